@@ -81,6 +81,8 @@ METRIC_THROTTLED_CALLS = "wdrip_throttled_calls"
 
 ANNOTATION_PAUSED = "wdrip/paused"
 """On a Node: wdrip leaves its machine alone, unless the value is `false`."""
+ANNOTATION_DELETE_LOCAL_VOLUMES = "wdrip/delete-local-volumes"
+"""On a Node: with the value `true`, wdrip may replace its machine although that destroys local volumes."""
 ANNOTATION_LAST_APPLIED = "wdrip/last-applied"
 """On a Node: the labels and taints that its pool last gave it, as JSON."""
 

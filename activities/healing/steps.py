@@ -9,6 +9,7 @@ from activities.api.session import await_node, cluster_api
 from activities.machine.bootstrap import replace_kubelet_certificate
 from activities.machine.drain import drain
 from activities.machine.join import NodeJoiner
+from activities.machine.local_data import check_local_volumes, read_node_data
 from activities.machine.lookup import (
     await_running,
     await_status,
@@ -74,7 +75,9 @@ class MachineSteps:
             try:
                 for heir in task.act.target.heirs:
                     carry_over(api, name, heir)
-                result = drain(api, name, policy)
+                # On another Node, a pod would not start, or would start on an empty hostPath directory.
+                volumes = () if task.act.target.ordered else read_node_data(api, name).volumes
+                result = drain(api, name, policy, None, [pod for volume in volumes for pod in volume.pods])
             except WdripError as error:
                 if extract_refusal(error) is None:
                     raise
@@ -138,7 +141,7 @@ class MachineSteps:
         return "" if responds else "it is running again, but its Cloud Assistant is not responding"
 
     @attempt_activity("replace_system_disk")
-    def replace_system_disk(self, task: StepCall) -> None:
+    def replace_system_disk(self, task: StepCall) -> str:
         """Replace the system disk, and wait until Cloud Assistant responds."""
         record, ecs, instance_id = task.record, self._ecs(task), task.act.target.instance_id
         machine = self._require_machine(task)
@@ -150,6 +153,7 @@ class MachineSteps:
             raise PermanentError(
                 f"its image {machine.image_id} is not available, so its disk was not replaced"
             )
+        deleted = self._check_local_volumes(task, machine)
         if machine.status != "Stopped":
             ecs.stop_instance(instance_id, force=True, keep_capacity=True)
             await_status(ecs, instance_id, "Stopped")
@@ -166,6 +170,7 @@ class MachineSteps:
                 ecs.tag_instances([instance_id], {names.TAG_SPEC: tag})
         start_when_possible(ecs, instance_id)
         await_running(ecs, instance_id)
+        return deleted
 
     @attempt_activity("join_worker")
     def join_worker(self, task: StepCall) -> None:
@@ -178,9 +183,12 @@ class MachineSteps:
         self.join_and_await(task, machine.instance_id, machine.node_pool, node_pool_state(pool).spec)
 
     @attempt_activity("delete_machine")
-    def delete_machine(self, task: StepCall) -> None:
+    def delete_machine(self, task: StepCall) -> str:
         """Delete the machine with its disk, and wait until it is gone."""
+        machine = self._find_machine(task)
+        deleted = self._check_local_volumes(task, machine) if machine else ""
         delete_and_await(self._ecs(task), task.record, task.act.target.instance_id)
+        return deleted
 
     @attempt_activity("delete_node")
     def delete_node(self, task: StepCall) -> None:
@@ -220,6 +228,10 @@ class MachineSteps:
                 tags |= {names.TAG_SPEC: known.spec} if known and known.spec else {}
         ecs.tag_instances([instance_id], {**cluster_tags(record), **tags})
         return f"tagged as a {role}"
+
+    def _check_local_volumes(self, task: StepCall, machine: MachineState) -> str:
+        with cluster_api(self._clients, task.record) as api:
+            return check_local_volumes(api, machine, ordered=task.act.target.ordered)
 
     def _desired_disk_gigabytes(self, task: StepCall, machine: MachineState) -> int:
         """Return the system disk size that the machine's pool, or else the cluster, specifies."""

@@ -1,6 +1,6 @@
 """Draining a Node by evictions, round by round, as `wdrip/planning/pools/drain.py` decides."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -33,7 +33,11 @@ _MAX_NAMED_VOLUMES = 3
 
 
 def drain(
-    api: ClusterApi, node: str, policy: DrainPolicy, interrupted: Callable[[], bool] | None = None
+    api: ClusterApi,
+    node: str,
+    policy: DrainPolicy,
+    interrupted: Callable[[], bool] | None = None,
+    keep: Collection[str] = (),
 ) -> DrainRound:
     """Cordon the Node and evict its pods in rounds; return the last round.
 
@@ -41,7 +45,7 @@ def drain(
     policy's timeout counts from when the activity was first scheduled, so a retry does not extend it.
 
     interrupted: makes the drain resumable. When it returns True, the unfinished round is returned. The
-    timeout then counts from the cordon.
+    timeout then counts from the cordon. keep: `namespace/name` of the pods that are not evicted.
     """
     since = activity.info().scheduled_time
     if interrupted is not None:
@@ -52,7 +56,7 @@ def drain(
     rejected: dict[str, str] = {}
     reported = False
     while True:
-        round_ = _plan_round(api, node, policy, since, rejected)
+        round_ = _plan_round(api, node, policy, since, rejected, keep)
         if round_.outcome is DrainOutcome.EMPTY:
             attached = _await_detach(api, node)
             return replace(round_, attached=attached) if attached else round_
@@ -124,13 +128,18 @@ def _await_detach(api: ClusterApi, node: str) -> str:
 
 
 def _plan_round(
-    api: ClusterApi, node: str, policy: DrainPolicy, since: datetime, rejected: Mapping[str, str]
+    api: ClusterApi,
+    node: str,
+    policy: DrainPolicy,
+    since: datetime,
+    rejected: Mapping[str, str],
+    keep: Collection[str],
 ) -> DrainRound:
     state, pods = api.node(node), read_pods(api, node)
     if isinstance(pods, str):
         return DrainRound(DrainOutcome.GAVE_UP, message=pods)
     return plan_drain(
-        pods,
+        [pod for pod in pods if pod.full_name not in keep],
         _read_budgets(api),
         policy,
         since,

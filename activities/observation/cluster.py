@@ -10,6 +10,7 @@ from typing import NamedTuple
 from activities.api.session import cluster_api
 from activities.machine.etcd_members import MasterReports, Membership, compare_members, query_masters
 from activities.machine.lookup import listed_machines, look_up
+from activities.observation.node_data import with_node_data
 from activities.observation.pools import observe_pools
 from activities.observation.system_events import read_system_events
 from activities.observation.workload import ApiView, read_api
@@ -124,7 +125,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     pools, workload = (
         observe_pools(ecs, record, memory, observation, view) if view and nodes is not None else ({}, None)
     )
-    return Observed(
+    observed = Observed(
         observation=observation,
         pools=pools,
         workload=workload,
@@ -132,6 +133,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         terminating_pools=view.terminating_pools if view else (),
         vswitch_ids=parse_stack_outputs(stack.stack_id, stack.outputs).vswitch_ids if stack else {},
     )
+    return with_node_data(clients, record, memory, observed)
 
 
 def _is_backend_unlisted(view: ApiView | None, stack: Stack | None, machines: Sequence[MachineState]) -> bool:

@@ -24,7 +24,8 @@ from wdrip.clients.kubernetes.objects.nodes import (
     oom_victims_by_node,
     starts_by_node,
 )
-from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state, ready_api_server_node, with_volumes
+from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state, ready_api_server_node
+from wdrip.clients.kubernetes.objects.volumes import with_volumes
 from wdrip.clients.kubernetes.transport import Json
 from wdrip.errors import InvalidInput
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD

@@ -13,6 +13,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState
 from wdrip.models.observation.refusal import Refusal
+from wdrip.models.observation.workload import NodeData
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
@@ -24,9 +25,12 @@ from wdrip.planning.healing.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER, R
 from wdrip.planning.healing.retries import MAX_TRIES, RECENT
 from wdrip.planning.outdated_masters import OutdatedMasters
 from wdrip.planning.topology import Master
+from wdrip.planning.workloads.volumes import has_consent, why_held
 
 LEASE_OVERDUE = timedelta(seconds=12)
 """A kubelet renews its lease every 10 s. This delay proves nothing alone, but can confirm another symptom."""
+
+_NO_DATA = NodeData()
 
 _OUTDATED = "an outdated master is being replaced"
 
@@ -116,6 +120,36 @@ class ControlPlane:
     @cached_property
     def outdated(self) -> OutdatedMasters:
         return OutdatedMasters(self.masters, self.memory, self.record)
+
+    # --- local volumes ---
+
+    def node_data(self, machine: MachineState) -> NodeData:
+        """Return what ties workloads to the machine, see `ClusterObservation.node_data`."""
+        return self.observation.node_data.get(machine.node_name, _NO_DATA)
+
+    def was_node_deleted(self, machine: MachineState) -> bool:
+        """True if a user has deleted the machine's Node, which is an order to replace the machine."""
+        if node := self.nodes.get(machine.node_name):
+            return node.deleted is not None
+        by_wdrip = self.memory.last(machine.instance_id, StepKind.DELETE_NODE) is not None
+        return self.nodes_readable and machine.instance_id in self.memory.joined and not by_wdrip
+
+    @property
+    def change_ignores_nodes(self) -> bool:
+        """True while a change runs whose user has accepted the loss of what the outdated machines have."""
+        change = self.record.change if self.record else None
+        return change is not None and change.is_active and change.ignores_nodes
+
+    def why_held(self, machine: MachineState, *, planned: bool = False) -> str:
+        """Return why wdrip must not destroy the machine on its own initiative; empty if it may.
+
+        planned: the machine would be replaced because it is outdated.
+        """
+        held = why_held(machine.instance_id, machine.node_name, self.node_data(machine))
+        if not held or self.was_node_deleted(machine) or (planned and self.change_ignores_nodes):
+            return ""
+        specs = {pool.name: pool.spec for pool in self.observation.node_pools or ()}
+        return "" if has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool)) else held
 
     # --- symptoms and attempts ---
 

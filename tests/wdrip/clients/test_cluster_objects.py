@@ -14,7 +14,8 @@ from wdrip.clients.kubernetes.objects.nodes import (
     node_state,
     starts_by_node,
 )
-from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state, with_volumes
+from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
+from wdrip.clients.kubernetes.objects.volumes import with_volumes
 from wdrip.errors import InvalidInput
 from wdrip.models.observation.workload import (
     ATTACHABLE_VOLUMES_PREFIX,

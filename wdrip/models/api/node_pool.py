@@ -46,6 +46,12 @@ DRAIN_SECONDS = 900
 
 MAX_DRAIN_SECONDS = 86400
 
+WORKLOAD_SECONDS = 600
+"""Default of `drain.workloadTimeoutSeconds`, like a Deployment's `progressDeadlineSeconds`."""
+
+MAX_IGNORED_BUDGETS = 64
+BUDGET_NAME = "[a-z0-9-]{1,63}/[a-z0-9.-]{1,253}"
+
 TAG_VALUE_LENGTH = 128
 ARGUMENT_VALUE_LENGTH = 1024
 IDENTIFIER_LENGTH = 253
@@ -74,6 +80,7 @@ _ArgumentValue = Annotated[
     StringConstraints(pattern=anchor(patterns.ARGUMENT_VALUE), max_length=ARGUMENT_VALUE_LENGTH),
     _NullIsEmpty,
 ]
+_BudgetName = Annotated[str, StringConstraints(pattern=anchor(BUDGET_NAME))]
 _Zone = Annotated[str, StringConstraints(pattern=anchor(patterns.REGION_OR_ZONE))]
 
 
@@ -157,6 +164,20 @@ class DrainPolicy(Document):
     on_timeout: OnTimeout = Field(default="Stop", alias="onTimeout")
     """`Stop`: uncordon the Node and retry later. `Delete`: delete the machine, even with pods that a
     PodDisruptionBudget protects."""
+    delete_local_volumes: Annotated[bool, Strict()] = Field(
+        default=False, alias="deleteLocalVolumes", exclude_if=lambda consent: not consent
+    )
+    """If True, wdrip replaces machines although that destroys their local volumes."""
+    workload_timeout_seconds: Annotated[int, Strict(), Field(ge=0, le=MAX_DRAIN_SECONDS)] = Field(
+        default=WORKLOAD_SECONDS,
+        alias="workloadTimeoutSeconds",
+        exclude_if=lambda seconds: seconds == WORKLOAD_SECONDS,
+    )
+    """How long a rollout waits for evicted pods to be Ready again. With 0 it does not watch the workloads."""
+    ignore_budgets: Annotated[list[_BudgetName], Field(max_length=MAX_IGNORED_BUDGETS)] = Field(
+        default_factory=list, alias="ignoreBudgets", exclude_if=lambda budgets: not budgets
+    )
+    """`namespace/name` of the PodDisruptionBudgets that block no drain."""
 
 
 class NodePoolSpec(Document):

@@ -31,7 +31,7 @@ POOL_FINALIZER = f"{GROUP}/machines"
 """Blocks the deletion of a NodePool until its machines are gone. Added before the first one is launched."""
 
 REVISION_ANNOTATION = f"{GROUP}/schema-revision"
-REVISION = 2
+REVISION = 3
 """Raise it with every change to a schema: wdrip upgrades the CRDs of a cluster that has a lower revision. A
 reworded description needs no new revision, but then reaches only new clusters."""
 
@@ -154,6 +154,24 @@ def node_pool_crd() -> dict[str, Any]:
                             "and retry later. Delete: delete it, even with pods that a "
                             "PodDisruptionBudget protects."
                         ),
+                    },
+                    "deleteLocalVolumes": {
+                        "type": "boolean",
+                        "description": "If true, machines are replaced although that destroys their local "
+                        "PersistentVolumes. Set it only if the data is replicated.",
+                    },
+                    "workloadTimeoutSeconds": _integer(
+                        "Seconds for which a rollout waits until evicted pods are Ready again. Defaults to "
+                        f"{node_pool.WORKLOAD_SECONDS}. With 0, a rollout does not watch the workloads.",
+                        0,
+                        node_pool.MAX_DRAIN_SECONDS,
+                    ),
+                    "ignoreBudgets": {
+                        "type": "array",
+                        "maxItems": node_pool.MAX_IGNORED_BUDGETS,
+                        "items": {"type": "string", "pattern": anchor(node_pool.BUDGET_NAME)},
+                        "description": "PodDisruptionBudgets, as namespace/name, that block no drain. Their "
+                        "pods are deleted after all other pods have left.",
                     },
                 },
             },

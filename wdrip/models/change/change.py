@@ -84,6 +84,8 @@ class Change(Stored):
     """The record's template before the change."""
     previous: Template | None = None
     """What the outdated machines are made from, until the stage that replaces them is done."""
+    ignores_nodes: bool = Field(default=False, exclude_if=lambda ignores: not ignores)
+    """True after `--ignore-preflight nodes`: outdated machines are replaced even with local volumes."""
 
     @property
     def is_active(self) -> bool:

@@ -16,7 +16,7 @@ from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.observation.workload import PoolObservation, Workload
+from wdrip.models.observation.workload import NodeData, PoolObservation, Workload
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd
 from wdrip.models.reconcile.system_events import SystemEvents
@@ -139,6 +139,8 @@ class NodeState(WorkflowState):
     `ClusterApi.node` always reads them."""
     paused: bool = False
     """True if it has `names.ANNOTATION_PAUSED`."""
+    delete_local_volumes: bool = Field(False, exclude_if=lambda consent: not consent)
+    """True if a user has consented with `names.ANNOTATION_DELETE_LOCAL_VOLUMES`."""
     last_applied: str = Field("", exclude_if=lambda text: not text)
     """Its `names.ANNOTATION_LAST_APPLIED`; empty if it has none."""
 
@@ -260,6 +262,9 @@ class ClusterObservation(WorkflowState):
     """Names the missing or damaged objects that `kubeadm join` needs; empty if none, or unknown."""
     system_events: SystemEvents | None = Field(None, exclude_if=lambda events: events is None)
     """None if ECS was not asked this time."""
+    node_data: dict[str, NodeData] = Field(default_factory=dict, exclude_if=lambda data: not data)
+    """By Node name. It is read only for machines that may be removed soon, so a missing entry proves nothing:
+    the step that destroys a machine reads it again."""
     unreadable: dict[str, Text] = Field(default_factory=dict)
     """The error of each read that failed although the API server is healthy, by `ApiRead` value."""
 

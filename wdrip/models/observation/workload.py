@@ -1,4 +1,4 @@
-"""Pods, Nodes and disruption budgets, as far as drains and the autoscaler need them.
+"""Pods, Nodes, volumes and disruption budgets, as far as drains and the autoscaler need them.
 
 These lists can be long. They stay inside the activity that reads them, and never enter a workflow's history.
 """
@@ -128,6 +128,15 @@ class PodState(_Model):
     """The message of that condition."""
     unplaceable: Text = ""
     """Why no Node at all could run it, e.g. a claim that does not exist."""
+    workload: str = ""
+    """`namespace/Kind/name` of the controller that keeps it running, e.g. `shop/Deployment/web`. Empty for a
+    pod that has no controller, or that runs to completion."""
+    not_ready: Text = ""
+    """Why it is not Ready, e.g. `ImagePullBackOff`; empty if it is Ready."""
+    pinned: bool = False
+    """True if it was created with a `nodeName`, so that its replacement would have the same."""
+    host_path: str = ""
+    """A directory of the Node that it can write to, if it has one."""
 
     @property
     def full_name(self) -> str:
@@ -165,13 +174,55 @@ class NodeCapacity(_Model):
     scale_down_disabled: bool = False
 
 
+class VolumeState(_Model):
+    """A PersistentVolume that has a user's data."""
+
+    name: str
+    claim: str
+    """`namespace/name` of its PersistentVolumeClaim."""
+    storage: Literal["node", "network", "unknown"] = "unknown"
+    """Where its type says that the data is. For most CSI drivers, only the node affinity tells."""
+    terms: tuple[Selector, ...] = ()
+    """Its node affinity, of which one term must match; empty if it has none."""
+    selected_node: str = ""
+    """The Node for which it was provisioned, if its claim says so."""
+    created: datetime | None = None
+
+
+class LocalVolume(_Model):
+    """A PersistentVolume whose data exists only on one Node."""
+
+    name: str
+    claim: str
+    pods: tuple[str, ...] = ()
+    """`namespace/name` of the pods that use it on that Node."""
+
+    def describe(self) -> str:
+        """Return its claim and pod, e.g. `claim shop/data-db-0 of pod db-0`."""
+        pod = f" of pod {self.pods[0].partition('/')[2]}" if self.pods else ""
+        return f"claim {self.claim}{pod}"
+
+
+class NodeData(_Model):
+    """What ties workloads to one Node."""
+
+    volumes: tuple[LocalVolume, ...] = ()
+    unknown: Text = ""
+    """Why the volumes could not be read; empty if they were."""
+    zonal: bool = False
+    """True if a volume can be used only in this Node's zone, such as a cloud disk."""
+    unsafe_to_evict: bool = False
+    """True if one of its pods has the annotation SAFE_TO_EVICT with the value `false`."""
+
+
 class Workload(_Model):
-    """What the autoscaler needs to know about the whole cluster."""
+    """The Nodes of the whole cluster, and what runs on them."""
 
     nodes: tuple[NodeCapacity, ...]
     pods: tuple[PodState, ...]
-    budgets: tuple[BudgetState, ...]
-    node_labels: dict[str, str]
+    budgets: tuple[BudgetState, ...] = ()
+    volumes: tuple[VolumeState, ...] = ()
+    node_labels: dict[str, str] = Field(default_factory=dict)
     """The labels that every new Node gets: region, operating system and architecture."""
 
 

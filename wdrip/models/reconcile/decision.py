@@ -49,6 +49,8 @@ class Target(_Model):
     """The Nodes that replace those of the first `instance_ids`, and get the labels that users put on them."""
     rollout: bool = Field(False, exclude_if=lambda rollout: not rollout)
     """True if `instance_ids` are removed only because they are outdated."""
+    ordered: bool = Field(False, exclude_if=lambda ordered: not ordered)
+    """True if a user has ordered the removal, so that local volumes are deleted without further consent."""
     stage: str = Field("", exclude_if=lambda stage: not stage)
     """See `Change.position`."""
 

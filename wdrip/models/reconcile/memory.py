@@ -242,6 +242,8 @@ class Memory(WorkflowState):
     """The cluster's pause at the last pass."""
     paused_machines: tuple[str, ...] = ()
     """Instance ids of the machines whose Nodes were last seen with `names.ANNOTATION_PAUSED`."""
+    held: tuple[str, ...] = Field((), exclude_if=lambda held: not held)
+    """Instance ids of the broken worker nodes that stay because of their local volumes, oldest hold first."""
     resumed: dict[str, AwareDatetime] = Field(default_factory=dict)
     """When pauses ended within the last hour, by instance id; the cluster's has the empty key."""
     system_events: SystemEvents | None = Field(None, exclude_if=lambda events: events is None)

@@ -82,6 +82,12 @@ def _has_no_size(spec: Mapping[str, object]) -> bool:
     return not isinstance(infra, dict) or infra.get("desiredCapacity") is None
 
 
+def _has_workload_settings(spec: Mapping[str, object]) -> bool:
+    drain = spec.get("drain")
+    fields = {"deleteLocalVolumes", "workloadTimeoutSeconds", "ignoreBudgets"}
+    return isinstance(drain, dict) and not fields.isdisjoint(drain)
+
+
 FEATURES: Mapping[str, Feature] = {
     "encrypt-secrets": Feature("kubernetes.encryptSecrets", _encrypts_secrets),
     "key-rotation": Feature("a rotated encryption key", _has_rotated_key),
@@ -92,6 +98,10 @@ FEATURES: Mapping[str, Feature] = {
     ),
     "pool-strategy": Feature(
         "a NodePool with the field strategy", _any_pool(lambda spec: "strategy" in spec)
+    ),
+    "pool-workload-settings": Feature(
+        "a NodePool with drain.deleteLocalVolumes, drain.workloadTimeoutSeconds or drain.ignoreBudgets",
+        _any_pool(_has_workload_settings),
     ),
     "network-settings": Feature(
         "iaas.vpc, iaas.deploymentSet, iaas.metadataTokens, apiEndpoint or runtime.registries",

@@ -63,6 +63,7 @@ def node_state(
     if not manages_pod_network and _NETWORK_NOT_READY.match(condition.get("message") or ""):
         ready = Health.HEALTHY
     labels, cordon = node["metadata"].get("labels") or {}, _find_wdrip_cordon(node)
+    annotations = get_map(node, "metadata", "annotations")
     return NodeState(
         name=node["metadata"]["name"],
         ready=ready,
@@ -81,7 +82,8 @@ def node_state(
             volume["name"] for volume in get_list(get_map(node, "status"), "volumesAttached")
         ),
         paused=_is_paused(node),
-        last_applied=get_map(node, "metadata", "annotations").get(names.ANNOTATION_LAST_APPLIED, ""),
+        delete_local_volumes=annotations.get(names.ANNOTATION_DELETE_LOCAL_VOLUMES, "").lower() == "true",
+        last_applied=annotations.get(names.ANNOTATION_LAST_APPLIED, ""),
     )
 
 

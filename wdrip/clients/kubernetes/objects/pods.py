@@ -1,8 +1,8 @@
-"""Converts pods, with their volumes and disruption budgets."""
+"""Converts pods and their disruption budgets."""
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 from wdrip.clients.kubernetes.objects.fields import (
     Json,
@@ -15,11 +15,9 @@ from wdrip.clients.kubernetes.objects.fields import (
 )
 from wdrip.clients.kubernetes.quantities import parse_amount
 from wdrip.models.observation.workload import (
-    ATTACHABLE_VOLUMES_PREFIX,
     NODE_NAME,
     SAFE_LOCAL_VOLUMES,
     SAFE_TO_EVICT,
-    ZONE,
     BudgetState,
     PodRule,
     PodState,
@@ -35,7 +33,6 @@ _UNPLACEABLE = re.compile(
     r"|unbound immediate PersistentVolumeClaims"
 )
 """The scheduler's messages for a pod whose volumes are missing. Another Node would not help it."""
-_ZONE_LABELS = (ZONE, "failure-domain.beta.kubernetes.io/zone")
 
 
 def ready_api_server_node(pod: Json) -> str:
@@ -74,7 +71,7 @@ def pod_state(pod: Json) -> PodState:
         priority=spec.get("priority") or 0,
         requests=_effective_requests(spec),
         node_selector=spec.get("nodeSelector") or {},
-        node_affinity=_node_terms(required),
+        node_affinity=node_terms(required),
         tolerations=tuple(
             Toleration(
                 key=toleration.get("key", ""),
@@ -99,39 +96,15 @@ def pod_state(pod: Json) -> PodState:
         unschedulable_since=parse_time(unscheduled.get("lastTransitionTime")),
         unschedulable=unscheduled.get("message") or "",
         unplaceable=_first_match(_UNPLACEABLE, unscheduled.get("message") or ""),
+        workload=_find_workload(pod, owner),
+        not_ready=_why_not_ready(pod),
+        # The scheduler's binding is not recorded in managedFields.
+        pinned=any(
+            "f:nodeName" in get_map(entry, "fieldsV1", "f:spec")
+            for entry in get_list(metadata, "managedFields")
+        ),
+        host_path=_find_writable_host_path(spec),
     )
-
-
-def with_volumes(
-    pods: Sequence[PodState], claims: Iterable[Json], volumes: Iterable[Json], classes: Iterable[Json]
-) -> tuple[PodState, ...]:
-    """Add to each pod the node affinity of its PersistentVolumes and the volume attachments that it needs.
-
-    `classes` are the StorageClasses, which name the driver of a volume that does not exist yet.
-    """
-    existing = {volume["metadata"]["name"]: volume for volume in volumes}
-    provisioners = {item["metadata"]["name"]: item.get("provisioner", "") for item in classes}
-    terms, drivers = dict[tuple[str, str], tuple[Selector, ...]](), dict[tuple[str, str], str]()
-    for claim in claims:
-        key, spec = (claim["metadata"]["namespace"], claim["metadata"]["name"]), claim["spec"]
-        volume = existing.get(spec.get("volumeName"))
-        terms[key] = _volume_terms(volume) if volume else ()
-        drivers[key] = (
-            get_map(volume, "spec", "csi").get("driver", "")
-            if volume
-            else provisioners.get(spec.get("storageClassName"), "")
-        )
-
-    def add_volumes(pod: PodState) -> PodState:
-        own = [(pod.namespace, claim) for claim in pod.claims]
-        attached = Counter(f"{ATTACHABLE_VOLUMES_PREFIX}{drivers[key]}" for key in own if drivers.get(key))
-        found = {
-            "volumes": tuple(filter(None, (terms.get(key) for key in own))),
-            "requests": {**pod.requests, **attached},
-        }
-        return pod.model_copy(update=found) if own else pod
-
-    return tuple(map(add_volumes, pods))
 
 
 def budget_state(budget: Json) -> BudgetState:
@@ -145,6 +118,45 @@ def budget_state(budget: Json) -> BudgetState:
         name=budget["metadata"]["name"],
         selector=None if selector is None else parse_selector(selector),
         disruptions_allowed=budget.get("status", {}).get("disruptionsAllowed") or 0,
+    )
+
+
+def _find_workload(pod: Json, owner: Json) -> str:
+    """Return `PodState.workload`. The ReplicaSets of a Deployment count as one workload."""
+    kind, name = owner.get("kind"), owner.get("name")
+    if not name or kind in ("Job", "Node") or pod["spec"].get("restartPolicy", "Always") != "Always":
+        return ""
+    suffix = f"-{get_map(pod, 'metadata', 'labels').get('pod-template-hash')}"
+    if kind == "ReplicaSet" and name.endswith(suffix):
+        kind, name = "Deployment", name.removesuffix(suffix)
+    elif (group := owner.get("apiVersion", "").rpartition("/")[0]) not in ("", "apps"):
+        kind = f"{kind}.{group}"
+    return f"{pod['metadata']['namespace']}/{kind}/{name}"
+
+
+def _why_not_ready(pod: Json) -> str:
+    """Return the most specific reason that the pod's status has; empty if the pod is Ready."""
+    status, ready = get_map(pod, "status"), find_condition(pod, "Ready")
+    if status.get("phase") == "Running" and ready.get("status", "True") == "True":
+        return ""
+    containers = (*get_list(status, "initContainerStatuses"), *get_list(status, "containerStatuses"))
+    states = (_unschedulable_condition(pod), *(get_map(one, "state", "waiting") for one in containers), ready)
+    for state in states:
+        if state.get("reason"):
+            return ": ".join(filter(None, (state["reason"], state.get("message"))))
+    return f"its phase is {status.get('phase') or 'Pending'}"
+
+
+def _find_writable_host_path(spec: Json) -> str:
+    mounts = [
+        mount for container in get_list(spec, "containers") for mount in get_list(container, "volumeMounts")
+    ]
+    writable = {mount["name"] for mount in mounts if not mount.get("readOnly")}
+    sources = (
+        get_map(volume, "hostPath") for volume in get_list(spec, "volumes") if volume["name"] in writable
+    )
+    return next(
+        (one["path"] for one in sources if one and one.get("type") not in ("Socket", "CharDevice")), ""
     )
 
 
@@ -173,7 +185,7 @@ def _own_requests(item: Json) -> Counter[str]:
     )
 
 
-def _node_terms(required: Json) -> tuple[Selector, ...]:
+def node_terms(required: Json) -> tuple[Selector, ...]:
     """Convert the terms of a node selector, of which one must match. Fields become labels, see NODE_NAME."""
     return tuple(
         Selector(
@@ -246,16 +258,6 @@ def _find_local_data(annotations: Json, spec: Json) -> str:
         if kind and not in_memory and volume["name"] not in safe:
             return f"{kind} {volume['name']}"
     return ""
-
-
-def _volume_terms(volume: Json) -> tuple[Selector, ...]:
-    """Return the node selector terms of a PersistentVolume. Older volumes have their zones in a label."""
-    terms = _node_terms(get_map(volume, "spec", "nodeAffinity", "required"))
-    labels = volume["metadata"].get("labels") or {}
-    zones = next((labels[key] for key in _ZONE_LABELS if key in labels), "")
-    if terms or not zones:
-        return terms
-    return (Selector(requirements=(Requirement(key=ZONE, operator="In", values=tuple(zones.split("__"))),)),)
 
 
 def _first_match(expression: re.Pattern[str], text: str) -> str:

@@ -1,0 +1,78 @@
+"""Reading what runs on machines, and the last check before a machine or its system disk is destroyed."""
+
+from collections.abc import Sequence
+
+from wdrip import names
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
+from wdrip.clients.kubernetes.objects.fields import Json, get_map
+from wdrip.clients.kubernetes.objects.nodes import attachable_volumes, node_capacity
+from wdrip.clients.kubernetes.objects.pods import pod_state
+from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
+from wdrip.errors import PermanentError, WdripError
+from wdrip.models.observation.cluster import MachineState
+from wdrip.models.observation.workload import NodeData, Workload
+from wdrip.planning.workloads.volumes import VolumeLocations, describe_deleted, has_consent, why_held
+
+
+class MachineHeldError(PermanentError):
+    """The machine has, or may have, local volumes, and no user has consented to their loss."""
+
+
+def read_workload(api: ClusterApi) -> Workload:
+    """Read all Nodes, pods and volumes, for `assess_removal`. Raises the client's errors."""
+    pods, volumes = tuple(map(pod_state, api.list_pods())), api.list_volumes()
+    claims = api.list_claims() if volumes else []
+    attachable = {}
+    if claims:
+        pods = with_volumes(pods, claims, volumes, ())
+        attachable = {node["metadata"]["name"]: attachable_volumes(node) for node in api.list_csi_nodes()}
+    nodes = tuple(
+        node_capacity(node, _pool_of(node), attachable.get(node["metadata"]["name"], {}))
+        for node in api.list_nodes()
+    )
+    return Workload(nodes=nodes, pods=pods, volumes=volume_states(volumes, claims))
+
+
+def locate_volumes(api: ClusterApi) -> VolumeLocations | None:
+    """Read on which Nodes the volumes are; None if the cluster has none. Raises the client's errors."""
+    volumes: Sequence[Json] = api.list_volumes()
+    if not volumes:
+        return None
+    nodes = [node_capacity(node, _pool_of(node)) for node in api.list_node_summaries()]
+    return VolumeLocations(nodes, volume_states(volumes, api.list_claims()))
+
+
+def read_node_data(api: ClusterApi, node: str) -> NodeData:
+    """Read the local volumes of one Node from etcd. If a read fails, the data is unknown."""
+    try:
+        locations = locate_volumes(api)
+        return (
+            locations.find_data(node, list(map(pod_state, api.list_pods(node)))) if locations else NodeData()
+        )
+    except WdripError as error:
+        return NodeData(unknown=str(error))
+
+
+def check_local_volumes(api: ClusterApi, machine: MachineState, *, ordered: bool) -> str:
+    """Raise MachineHeldError unless the machine may be destroyed. Describe the volumes that go with it.
+
+    Call it immediately before the machine or its system disk is deleted. ordered: see `Target.ordered`.
+    """
+    if not machine.private_ip:
+        return ""
+    data = read_node_data(api, machine.node_name)
+    held = why_held(machine.instance_id, machine.node_name, data)
+    if held and not ordered:
+        node = api.node(machine.node_name)
+        if node is None and data.unknown:
+            # The machine has never joined, or a user has deleted its Node.
+            return ""
+        pool = api.node_pool(machine.node_pool) if machine.node_pool else None
+        if not has_consent(node, node_pool_state(pool).spec if pool else None):
+            raise MachineHeldError(held)
+    return describe_deleted(data)
+
+
+def _pool_of(node: Json) -> str:
+    return str(get_map(node, "metadata", "labels").get(names.TAG_NODE_POOL, ""))

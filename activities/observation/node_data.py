@@ -1,0 +1,65 @@
+"""Adding to an observation what ties workloads to the machines that may be removed soon."""
+
+from collections.abc import Sequence
+from time import monotonic
+
+from activities.api.session import cluster_api
+from activities.machine.local_data import locate_volumes
+from activities.support.clients import Clients
+from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
+from wdrip.clients.kubernetes.objects.pods import pod_state
+from wdrip.errors import WdripError
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import MachineState, Observed
+from wdrip.models.observation.workload import NodeData
+from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.pools.grow import MAX_LAUNCHES
+from wdrip.planning.pools.outdated import find_rollout
+from wdrip.planning.removal_candidates import list_candidates
+from wdrip.planning.workloads.volumes import VolumeLocations
+
+MAX_POD_LISTS = 100
+MAX_SECONDS = 15
+"""Beyond either limit, only the volumes' node affinity counts. A step reads the pods before it destroys."""
+
+
+def with_node_data(clients: Clients, record: ClusterRecord, memory: Memory, observed: Observed) -> Observed:
+    """Return the observation with `ClusterObservation.node_data`. What cannot be read is unknown."""
+    plane = ControlPlane(observed.observation, memory, record.config, record)
+    groups = list_candidates(plane, observed) if plane.nodes_readable else []
+    if not groups:
+        return observed
+    try:
+        with cluster_api(clients, record) as api:
+            # A list that hangs must not use up the time of the pass.
+            api.request_seconds = 2 * REACH_SECONDS
+            data = _read_groups(api, plane, groups)
+    except WdripError as error:
+        data = {machine.node_name: NodeData(unknown=str(error)) for group in groups for machine in group}
+    observation = observed.observation.model_copy(update={"node_data": data})
+    return observed.model_copy(update={"observation": observation})
+
+
+def _read_groups(
+    api: ClusterApi, plane: ControlPlane, groups: Sequence[Sequence[MachineState]]
+) -> dict[str, NodeData]:
+    """Read the pods of each group's Nodes until enough are found that can go first."""
+    deadline, located = monotonic() + MAX_SECONDS, locate_volumes(api)
+    locations = located or VolumeLocations((), ())
+    # Without volumes, the pods matter only for the order of a rollout.
+    rolling = {
+        pool.name for pool in plane.observation.node_pools or () if find_rollout(plane, pool).is_active
+    }
+    data: dict[str, NodeData] = {}
+    for group in groups if located else (group for group in groups if group[0].node_pool in rolling):
+        free = 0
+        for name in (machine.node_name for machine in group):
+            if free >= MAX_LAUNCHES or len(data) >= MAX_POD_LISTS or monotonic() > deadline:
+                break
+            if name not in data:
+                data[name] = locations.find_data(name, list(map(pod_state, api.list_pods(name, cached=True))))
+            free += not (data[name].volumes or data[name].unsafe_to_evict)
+    return {
+        machine.node_name: locations.find_data(machine.node_name) for group in groups for machine in group
+    } | data

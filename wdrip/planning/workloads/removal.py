@@ -1,0 +1,151 @@
+"""What removing machines would cost: data that exists only there, and pods that can run nowhere else."""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from wdrip.models.observation.workload import LocalVolume, NodeCapacity, PodState, Workload
+from wdrip.planning.workloads.layout import Layout, SimulatedNode
+from wdrip.planning.workloads.scheduling import (
+    group_by_node,
+    is_expendable,
+    matches_node,
+    needs_eviction,
+    placement_order,
+)
+from wdrip.planning.workloads.volumes import VolumeLocations
+
+
+@dataclass(frozen=True)
+class StrandedPod:
+    """A Ready pod whose replacement would fit on no Node."""
+
+    pod: PodState
+    reason: str
+    pinned: bool
+    """True if it selects no other Node, so that more room would not help."""
+
+    def describe(self) -> str:
+        return f"pod {self.pod.full_name} fits on no other Node: {self.reason}"
+
+
+@dataclass(frozen=True)
+class RemovalCost:
+    """What would be lost with some Nodes."""
+
+    volumes: Mapping[str, tuple[LocalVolume, ...]]
+    """By Node name, for the Nodes that have any."""
+    evicted: tuple[PodState, ...]
+    """All pods that the drains would evict."""
+    stranded: tuple[StrandedPod, ...]
+    """Without the pods that use one of `volumes`."""
+    last_replicas: tuple[PodState, ...]
+    """One Ready pod of each workload that has several replicas, of which none is Ready on another Node."""
+
+    @property
+    def pods_with_volumes(self) -> frozenset[str]:
+        """`namespace/name` of the pods that use one of `volumes`."""
+        return _list_users(self.volumes)
+
+    @property
+    def host_paths(self) -> tuple[PodState, ...]:
+        """The evicted pods that would find a directory of their Node empty."""
+        return tuple(pod for pod in self.evicted if pod.host_path)
+
+    @property
+    def unsafe_to_evict(self) -> tuple[PodState, ...]:
+        """The evicted pods whose annotation asks not to be evicted."""
+        return tuple(pod for pod in self.evicted if pod.safe_to_evict is False)
+
+
+def assess_removal(
+    workload: Workload, nodes: Collection[str], coming: Sequence[NodeCapacity] = ()
+) -> RemovalCost:
+    """Return what it would cost to remove these Nodes together.
+
+    coming: the replacements that do not exist yet, with the room that DaemonSets leave on them.
+    """
+    removed, on_node = frozenset(nodes), group_by_node(workload.pods)
+    locations = VolumeLocations(workload.nodes, workload.volumes)
+    volumes = {
+        name: found
+        for name in sorted(removed)
+        if (found := locations.find_data(name, on_node.get(name, ())).volumes)
+    }
+    evicted = [
+        pod for pod in workload.pods if pod.node in removed and needs_eviction(pod) and not pod.deleting
+    ]
+    evicted.sort(key=placement_order)
+    ready_nodes, users = {node.name for node in workload.nodes if node.ready}, _list_users(volumes)
+    # Placeholder pods with a very low priority are meant to be displaced.
+    running = [
+        pod for pod in evicted if is_serving(pod, ready_nodes) and pod.owner and not is_expendable(pod)
+    ]
+    staying = [node for node in workload.nodes if node.ready and node.name not in removed]
+    moving = [pod for pod in running if pod.full_name not in users]
+    elsewhere, replicas = count_ready(workload.pods, ready_nodes - removed), count_replicas(workload.pods)
+    last = {
+        pod.workload: pod for pod in running if replicas[pod.workload] > 1 and not elsewhere[pod.workload]
+    }
+    stranded = _find_stranded(moving, [*staying, *coming], on_node) if moving else ()
+    return RemovalCost(volumes, tuple(evicted), tuple(stranded), tuple(last.values()))
+
+
+def is_serving(pod: PodState, ready_nodes: Collection[str]) -> bool:
+    """True if the pod is Ready. The pods of a dead or deleted Node still say so for a while."""
+    return pod.phase == "Running" and not pod.not_ready and not pod.deleting and pod.node in ready_nodes
+
+
+def count_ready(pods: Iterable[PodState], ready_nodes: Collection[str]) -> Counter[str]:
+    """Count the Ready pods on these Nodes by `PodState.workload`."""
+    return Counter(pod.workload for pod in pods if pod.workload and is_serving(pod, ready_nodes))
+
+
+def count_replicas(pods: Iterable[PodState]) -> Counter[str]:
+    """Count the pods that have not ended by `PodState.workload`."""
+    return Counter(
+        pod.workload
+        for pod in pods
+        # A Deployment has already replaced a terminating pod, but a StatefulSet has not.
+        if pod.workload and needs_eviction(pod) and not (pod.deleting and pod.owner == "ReplicaSet")
+    )
+
+
+def _list_users(volumes: Mapping[str, Sequence[LocalVolume]]) -> frozenset[str]:
+    return frozenset(pod for found in volumes.values() for volume in found for pod in volume.pods)
+
+
+def _find_stranded(
+    pods: Sequence[PodState], nodes: Sequence[NodeCapacity], on_node: Mapping[str, Sequence[PodState]]
+) -> Iterator[StrandedPod]:
+    layout = Layout(
+        SimulatedNode.of(node, [pod for pod in on_node.get(node.name, ()) if not is_expendable(pod)])
+        for node in nodes
+    )
+    # A pod that can go anywhere must not take the only place of a pod with constraints.
+    constrained_first = sorted(
+        pods, key=lambda pod: not (pod.volumes or pod.node_selector or pod.node_affinity or pod.rules)
+    )
+    unplaced = [pod for pod in constrained_first if pod.pinned or layout.place(pod) is None]
+    for pod in unplaced:
+        if pod.pinned:
+            yield StrandedPod(pod, "its template sets nodeName", pinned=True)
+        # A second try succeeds for a pod whose affinity needs one that was placed after it.
+        elif layout.place(pod) is None:
+            pinned = not any(matches_node(pod, node) for node in nodes)
+            yield StrandedPod(pod, _explain(layout, pod), pinned)
+
+
+def _explain(layout: Layout, pod: PodState) -> str:
+    """Return why the pod does not fit on the newest worker node, which is usually the replacement."""
+
+    def rank(target: SimulatedNode) -> tuple[bool, bool, float]:
+        node = target.node
+        return (
+            not node.unschedulable,
+            bool(node.pool),
+            node.created.timestamp() if node.created else float("inf"),
+        )
+
+    newest = max(reversed(layout.nodes), key=rank, default=None)
+    return layout.why_not(pod, newest) if newest else "there is no other Ready Node"

@@ -1,0 +1,131 @@
+"""Which volumes exist only on one Node, and whether wdrip may destroy them."""
+
+from collections.abc import Iterable, Sequence
+
+from wdrip import names
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.observation.cluster import NodeState
+from wdrip.models.observation.workload import (
+    NODE_NAME,
+    ZONE,
+    LocalVolume,
+    NodeCapacity,
+    NodeData,
+    PodState,
+    Requirement,
+    Selector,
+    VolumeState,
+)
+from wdrip.planning.workloads.scheduling import needs_eviction, selects
+
+_SHARED_LABELS = ("/zone", "/region", "kubernetes.io/os", "kubernetes.io/arch", "/instance-type")
+"""The endings of the labels that a replacement has too."""
+
+
+class VolumeLocations:
+    """The Nodes on which the cluster's volumes have their data."""
+
+    def __init__(self, nodes: Sequence[NodeCapacity], volumes: Iterable[VolumeState]) -> None:
+        self._nodes = {node.name: node for node in nodes}
+        self._labels = {node.name: {**node.labels, NODE_NAME: node.name} for node in nodes}
+        self._by_label: dict[tuple[str, str], list[str]] = {}
+        for name, labels in self._labels.items():
+            for label in labels.items():
+                self._by_label.setdefault(label, []).append(name)
+        self._zones = {node.labels.get(ZONE) for node in nodes}
+        self._matches: dict[Selector, list[str]] = {}
+        self._on_node: dict[str, list[VolumeState]] = {}
+        self._follows_pod: dict[str, VolumeState] = {}
+        """The `local` and `hostPath` volumes by claim. They have data wherever a pod mounts them."""
+        self._zonal: set[str] = set()
+        for volume in volumes:
+            self._add(volume)
+
+    def find_data(self, node: str, pods: Sequence[PodState] = ()) -> NodeData:
+        """Return what ties workloads to the Node, which may be deleted already. pods: those on the Node."""
+        users: dict[str, list[str]] = {}
+        for pod in pods:
+            for claim in pod.claims:
+                users.setdefault(f"{pod.namespace}/{claim}", []).append(pod.full_name)
+        mounted = (self._follows_pod[claim] for claim in users if claim in self._follows_pod)
+        claims = {volume.name: volume.claim for volume in (*self._on_node.get(node, ()), *mounted)}
+        return NodeData(
+            volumes=tuple(
+                LocalVolume(name=name, claim=claim, pods=tuple(sorted(users.get(claim, ()))))
+                for name, claim in sorted(claims.items())
+            ),
+            zonal=node in self._zonal,
+            unsafe_to_evict=any(pod.safe_to_evict is False and needs_eviction(pod) for pod in pods),
+        )
+
+    def _add(self, volume: VolumeState) -> None:
+        rules = [rule for term in volume.terms for rule in term.requirements]
+        matching = {name for term in volume.terms for name in self._select(term)}
+        if volume.storage == "node":
+            self._follows_pod[volume.claim] = volume
+        elif volume.storage == "network" or all(map(self._is_shared, rules)):
+            if any(self._is_zone(rule) and len(rule.values) == 1 for rule in rules):
+                self._zonal |= matching
+            return
+        # A later Node with the same labels, such as the replacement of a held machine, lacks the data.
+        holders = {name for name in matching if not self._is_newer(name, volume)} or matching
+        if volume.storage != "node" and len(holders) > 1:
+            return
+        if volume.selected_node in matching:
+            holders = {volume.selected_node}
+        # The labels of a deleted Node are unknown, but most drivers use its name as the value.
+        named = {value for rule in rules if rule.operator == "In" for value in rule.values}
+        for name in holders or {volume.selected_node, *named}:
+            self._on_node.setdefault(name, []).append(volume)
+
+    def _select(self, term: Selector) -> list[str]:
+        """Return the Nodes that match the term, without testing every Node for every volume."""
+        if term not in self._matches:
+            candidates = [
+                [name for value in rule.values for name in self._by_label.get((rule.key, value), ())]
+                for rule in term.requirements
+                if rule.operator == "In"
+            ]
+            fewest = min(candidates or [list(self._nodes)], key=len)
+            self._matches[term] = [name for name in fewest if selects(term, self._labels[name])]
+        return self._matches[term]
+
+    def _is_newer(self, node: str, volume: VolumeState) -> bool:
+        created = self._nodes[node].created
+        return bool(created and volume.created and created > volume.created)
+
+    def _is_zone(self, rule: Requirement) -> bool:
+        return rule.key.endswith("/zone") or not self._zones.isdisjoint(rule.values)
+
+    def _is_shared(self, rule: Requirement) -> bool:
+        return rule.key.endswith(_SHARED_LABELS) or self._is_zone(rule)
+
+
+def has_consent(node: NodeState | None, pool: NodePoolSpec | None) -> bool:
+    """True if a user has allowed wdrip to destroy the Node's local volumes."""
+    return bool((node and node.delete_local_volumes) or (pool and pool.drain.delete_local_volumes))
+
+
+def consent_command(node: str) -> str:
+    """Return the command that allows wdrip to destroy the Node's local volumes."""
+    return f"kubectl annotate node {node} {names.ANNOTATION_DELETE_LOCAL_VOLUMES}=true"
+
+
+def why_held(instance_id: str, node: str, data: NodeData) -> str:
+    """Return why the machine must not be destroyed without consent; empty if it has no data."""
+    if data.volumes:
+        cause = f"it has local data ({abbreviate_list([volume.describe() for volume in data.volumes], 1)})"
+    elif data.unknown:
+        cause = f"it may have local data ({data.unknown})"
+    else:
+        return ""
+    return f"{instance_id} is held and still billed: {cause}; to delete it, run `{consent_command(node)}`"
+
+
+def describe_deleted(data: NodeData) -> str:
+    """Return the volumes that go with a machine, for the history; empty if it has none."""
+    if data.unknown:
+        return "its volumes could not be read, so local data may have been deleted"
+    volumes = [f"{volume.name} (claim {volume.claim})" for volume in data.volumes]
+    return f"deleted local volumes: {abbreviate_list(volumes)}" if volumes else ""

@@ -9,7 +9,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from wdrip.models.api.condition_reasons import CLUSTER_REASONS, MASTER_SET_CONDITIONS, NODE_POOL_CONDITIONS
-from wdrip.models.api.conditions import ConditionType, Reason
+from wdrip.models.api.conditions import NEEDS_USER, ConditionType, Meanwhile, Reason
 
 _HEAD = """\
 # Conditions and reasons
@@ -39,6 +39,18 @@ Some conditions are absent while all is well, so do not wait for their healthy v
 down, no status is written: use `wdrip status`.
 """
 
+_NEEDS_USER = """\
+## Reasons that need your action
+While wdrip waits for one of these reasons, even if it works on something else meanwhile:
+
+* `wdrip status` shows the message, reports `Unhealthy` and exits with 1.
+* An `Unhealthy` [notification](operations/notifications.md) is sent after five minutes. `ApprovalNeeded` and
+  `MachineHeld` are announced at once.
+* The [metric](metrics.md) `wdrip_cluster_action_needed` is 1 (for an approval,
+  `wdrip_cluster_approval_needed`).
+* The cluster's page in the Web UI has a warning.
+"""
+
 _CLUSTER = """\
 ## Reasons that are on no object
 These concern the cluster as a whole, or occur while no status can be written, so `kubectl wait` cannot wait
@@ -51,6 +63,8 @@ def reference() -> str:
     """Return the page as Markdown."""
     parts = [
         _HEAD,
+        _NEEDS_USER,
+        _needs_user_table(),
         *_sections("MasterSet", MASTER_SET_CONDITIONS),
         *_sections("NodePool", NODE_POOL_CONDITIONS),
         _CLUSTER,
@@ -75,6 +89,14 @@ def _sections(kind: str, conditions: Mapping[ConditionType, Iterable[Reason]]) -
         f"## {kind}\n{_table('type', conditions, meanings(ConditionType))}",
         *(f"### {kind} `{type_}`\n{_table('reason', conditions[type_], reasons)}" for type_ in conditions),
     ]
+
+
+def _needs_user_table() -> str:
+    table = "| reasons | until you act |\n| --- | --- |\n"
+    for meanwhile, meaning in meanings(Meanwhile).items():
+        reasons = ", ".join(f"`{reason}`" for reason, own in NEEDS_USER.items() if own == meanwhile)
+        table += f"| {reasons} | {meaning} |\n"
+    return table
 
 
 def _table(heading: str, values: Iterable[str], meaning: Mapping[str, str]) -> str:

@@ -15,7 +15,7 @@ from temporalio import activity
 
 from activities.reconcile.access import Access, CloudAccess
 from activities.reconcile.context import PassContext, begin_pass
-from activities.reconcile.metrics import record_etcd_metrics, record_pass_delay
+from activities.reconcile.metrics import record_etcd_metrics, record_observation, record_pass_delay
 from activities.reconcile.status import StatusTask, digest
 from activities.reconcile.tasks import ObservationSummary, Pass, PassTask, StepPreemption, StepWatchTask
 from activities.reconcile.writes import IncompleteStatusError
@@ -24,12 +24,12 @@ from activities.support.waiting import WaitHeartbeat, pause
 from wdrip.errors import TakenOverError, TemporaryError, WdripError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ClusterObservation
-from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Wait
+from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import Plan, decide
-from wdrip.planning.events.problems import list_problems, list_unknown
+from wdrip.planning.events.problems import list_actions_needed, list_problems, list_unknown
 from wdrip.planning.obstacles import may_have_been_slow, select_write_obstacles, write_obstacles
 from wdrip.planning.pacing import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
@@ -76,6 +76,7 @@ def reconcile(access: Access, task: PassTask) -> Pass:
     record_etcd_metrics(context.record.name, observation, context.memory)
     change = context.update_record()
     plan = _plan_next_step(context, task)
+    _remember_actions_needed(context, plan)
     reported = _report(context, plan)
     version = context.save_memory(plan.scaling)
     revisions = [member.revision for member in context.memory.last_members if member.revision is not None]
@@ -84,7 +85,7 @@ def reconcile(access: Access, task: PassTask) -> Pass:
     plane = ControlPlane(observation, context.memory, context.record.config, context.record)
     return Pass(
         decision=plan.chosen,
-        masters_settled=isinstance(plan.masters, Settled),
+        masters_settled=plan.masters_settled,
         looked=ObservationSummary(
             at=observation.at,
             api=observation.api,
@@ -98,6 +99,7 @@ def reconcile(access: Access, task: PassTask) -> Pass:
         reported=reported,
         write_failed=bool(select_write_obstacles(context.memory.obstacles)),
         notes=tuple(context.notes),
+        actions_needed=context.memory.actions_needed,
         problems=list_problems(plane, plan, task.backups),
         unknown=list_unknown(plane, plan, task.backups),
     )
@@ -152,6 +154,15 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
         wait = Wait(message=task.unwritten, reason_code=Reason.SIZES_NOT_WRITTEN)
         return replace(plan, chosen=wait, masters=wait)
     return plan
+
+
+def _remember_actions_needed(context: PassContext, plan: Plan) -> None:
+    """Record what needs a user in the memory, and correct the metrics if that has changed."""
+    record, observation = context.record, context.observed.observation
+    actions = list_actions_needed(ControlPlane(observation, context.memory, record.config, record), plan)
+    if actions != context.memory.actions_needed:
+        context.memory = context.memory.model_copy(update={"actions_needed": actions})
+        record_observation(record, observation, context.memory, context.objects)
 
 
 def _decide(context: PassContext, released: str = "", *, ignore_specs: bool = False) -> Plan:

@@ -13,7 +13,7 @@ from wdrip.models.events.event import Event
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Act, Decision
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, Memory
+from wdrip.models.reconcile.memory import ActionNeeded, Attempt, Memory
 from wdrip.models.reconcile.pause import Pause
 
 
@@ -132,9 +132,10 @@ class Pass(_Task):
     """True if a status write failed. The next pass then comes soon, even if all else is settled."""
     notes: tuple[Text, ...] = ()
     """What failed and will be retried by the next pass."""
+    actions_needed: tuple[ActionNeeded, ...] = Field((), exclude_if=lambda actions: not actions)
     problems: tuple[Problem, ...] = Field((), exclude_if=lambda problems: not problems)
     unknown: tuple[EventKind, ...] = Field((), exclude_if=lambda kinds: not kinds)
-    """For both, see `wdrip.planning.events.problems`."""
+    """For these three, see `wdrip.planning.events.problems`."""
 
 
 class StepWatchTask(_ObservationTask):

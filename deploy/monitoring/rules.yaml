@@ -18,6 +18,10 @@ groups:
         expr: |
           max by (job, cluster) (last_over_time(wdrip_cluster_healthy[10m])
             and on (job, instance, cluster) instance_cluster:wdrip_cluster_observed_timestamp_seconds:latest)
+      - record: cluster:wdrip_cluster_action_needed:latest
+        expr: |
+          max by (job, cluster) (last_over_time(wdrip_cluster_action_needed[10m])
+            and on (job, instance, cluster) instance_cluster:wdrip_cluster_observed_timestamp_seconds:latest)
       - record: cluster:wdrip_cluster_paused:latest
         expr: |
           max by (job, cluster) (last_over_time(wdrip_cluster_paused[10m])
@@ -140,6 +144,14 @@ groups:
         annotations:
           summary: Cluster {{ $labels.cluster }} is unhealthy; `wdrip status {{ $labels.cluster }}` says why.
           runbook_url: docs/operations/runbook.md#wdripclusterunhealthy
+
+      - alert: WdripActionNeeded
+        expr: cluster:wdrip_cluster_action_needed:latest == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.cluster }} needs your action; `wdrip status {{ $labels.cluster }}` says which.
+          runbook_url: docs/operations/runbook.md#wdripactionneeded
 
       - alert: WdripOperationStuck
         expr: max by (job, cluster, phase) (wdrip_cluster_phase{phase!="Running"})

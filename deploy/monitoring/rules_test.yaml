@@ -285,6 +285,22 @@ tests:
         eval_time: 9m
         exp_samples: []
 
+  - name: wdrip waits for a user
+    interval: 1m
+    input_series:
+      - *up
+      - *running
+      - *observed
+      - {series: 'wdrip_cluster_action_needed{job="wdrip", instance="a", cluster="k8s"}', values: 1x15 0}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="WdripActionNeeded"}', value: 1}
+      - expr: *firing
+        eval_time: 16m
+        exp_samples: []
+
   - name: a pause is forgotten
     interval: 1m
     input_series:

@@ -7,12 +7,12 @@ from starters.client.last_seen import STALE_AFTER, LastSeen, assess_freshness
 from starters.client.management import ManagementState
 from starters.client.status_models import BackupStatus, ClusterHealth, ClusterStatus, MasterStatus, PoolStatus
 from wdrip import names
-from wdrip.models.api.conditions import Reason
+from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
 from wdrip.models.change.change import ChangePhase, StageKind
 from wdrip.models.cluster.digests import DesiredSpecs, runs_package
-from wdrip.models.cluster.progress import ChangeProgress, Progress, StepStatus
+from wdrip.models.cluster.progress import ChangeProgress, Progress, StepStatus, describe_wait
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
@@ -129,9 +129,10 @@ def _find_problems(
         problems.append((progress.failure if progress else "") or "it failed; see the notes")
     if progress and progress.condition == Reason.APPROVAL_NEEDED:
         problems.append(f"a recovery waits for approval: wdrip approve -n {record.name}")
-    # Retrying does not help while a webhook or a policy refuses a pool's step.
-    elif progress and (progress.needs_user or progress.condition == Reason.REQUEST_REFUSED):
+    elif progress and progress.condition in NEEDS_USER:
         problems.append(progress.wait_message)
+    if phase is Phase.RUNNING:
+        problems += [describe_wait(action.message, of_step=False) for action in memory.actions_needed]
     if alarm := describe_corrupt_alarm(members):
         problems.append(alarm)
     unhealthy = [member for member in members if member.health is Health.UNHEALTHY]

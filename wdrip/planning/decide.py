@@ -53,6 +53,13 @@ class Plan:
     """The work that waits for a maintenance window."""
     waits: tuple[Wait, ...] = ()
     """What each subject waits for, also if `chosen` hides it."""
+    complete: bool = False
+    """True if all planners ran, and could read the Nodes and NodePools."""
+
+    @property
+    def masters_settled(self) -> bool:
+        """True if the masters need no step, though a former master's machine may be held."""
+        return isinstance(_settle_notice(self.masters), Settled)
 
 
 def decide(
@@ -92,8 +99,14 @@ def _choose(
     released: str,
     scaling: Mapping[str, ScalingDecision],
 ) -> Plan:
-    pacer = Pacer(plane, released)
-    gate = _make_gate(pacer)
+    pacer, gated = Pacer(plane, released), list[Decision]()
+    admit = _make_gate(pacer)
+
+    def gate(decision: Decision) -> Decision:
+        # A planner returns one decision for all its subjects, so their waits are collected here.
+        gated.append(admit(decision))
+        return gated[-1]
+
     if (split := plan_split(plane)) is not None:
         return Plan(split, split, None, scaling)
     # Restore tags first: a lost quorum would prevent it, and it delays other steps only briefly.
@@ -123,8 +136,10 @@ def _choose(
     chosen = first_of(sorted(decisions, key=lambda decision: decision in workers and _has_failed(decision)))
     # Problems of worker nodes do not belong in the MasterSet's status.
     masters = first_of((control_plane, wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET), growth))
-    waits = tuple(decision for decision in decisions if isinstance(decision, Wait))
-    return Plan(chosen, masters, frozenset(pacer.pending), scaling, tuple(maintenance.deferred), waits)
+    waits = tuple(decision for decision in (*decisions, *gated) if isinstance(decision, Wait))
+    pending, deferred = frozenset(pacer.pending), tuple(maintenance.deferred)
+    complete = plane.nodes_readable and plane.observation.node_pools is not None
+    return Plan(_settle_notice(chosen), masters, pending, scaling, deferred, waits, complete)
 
 
 def plan_healing(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:
@@ -157,6 +172,11 @@ def _heal(plane: ControlPlane, gate: Gate) -> tuple[Decision, tuple[Decision, ..
 def _make_gate(pacer: Pacer) -> Gate:
     plane = pacer.plane
     return lambda decision: pacer.pace(require_reads(plane, spare_paused_nodes(plane.memory, decision)))
+
+
+def _settle_notice(decision: Decision) -> Decision:
+    """Return Settled in place of a notice, so that the cluster is idle and commands stop waiting."""
+    return Settled() if isinstance(decision, Wait) and decision.is_notice else decision
 
 
 def _has_failed(decision: Decision) -> bool:

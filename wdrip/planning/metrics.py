@@ -23,6 +23,7 @@ DESCRIPTIONS = {
     names.METRIC_BACKUPS_HEALTHY: "1 if the backups meet the policy",
     names.METRIC_OBSERVED: "When this worker last observed the cluster",
     names.METRIC_HEALTHY: "1 if the last observation found no problem",
+    names.METRIC_ACTION_NEEDED: "1 while wdrip waits for something that needs a user",
     names.METRIC_API_SERVER_UP: "1 if an API server responds and can read from etcd",
     names.METRIC_MASTERS_DESIRED: "The replicas of the MasterSet",
     names.METRIC_MASTERS_READY: "Healthy masters behind the load balancer",
@@ -62,6 +63,7 @@ def measure_observation(cluster: str, plane: ControlPlane, stored_masters: int |
     labels, observation = {"cluster": cluster}, plane.observation
     yield Sample(names.METRIC_OBSERVED, plane.at.timestamp(), labels)
     yield Sample(names.METRIC_HEALTHY, find_unhealthy(plane) is None, labels)
+    yield Sample(names.METRIC_ACTION_NEEDED, bool(plane.memory.actions_needed), labels)
     yield Sample(names.METRIC_PAUSED, plane.memory.pause is not None, labels)
     if observation.api is not Health.UNKNOWN:
         yield Sample(names.METRIC_API_SERVER_UP, observation.api is Health.HEALTHY, labels)

@@ -137,6 +137,7 @@ class Reconciler:
         for note in result.notes:
             workflow.logger.warning("%s: %s", cluster.name, note)
         state.remember_pass(task, result, workflow.now())
+        cluster.run.actions_needed = result.actions_needed
         if result.record is not None:
             self._state.record = result.record.of(cluster.record)
         if unsaved:

@@ -36,7 +36,7 @@ from wdrip.models.cluster.requests import CreateRequest, DeleteRequest, ScaleReq
 from wdrip.models.events.stream import EventStream
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Act, Wait
-from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, latest_attempts
+from wdrip.models.reconcile.memory import ActionNeeded, Attempt, Memory, Outcome, latest_attempts
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.recovery.plan import Offer
 
@@ -281,6 +281,8 @@ class RunState:
     memo_written: bool = False
     reconcile_label: str = ""
     """The kind of the running step or the reason code of the wait, for `WdripOperation`; empty if idle."""
+    actions_needed: tuple[ActionNeeded, ...] = ()
+    """What needed a user at the last pass, for the Web UI."""
     validating_create: bool = False
     rejection: ApplicationError | None = None
     """Why an update that could have started this workflow failed."""

@@ -5,7 +5,7 @@ from temporalio.common import SearchAttributeKey
 
 with workflow.unsafe.imports_passed_through():
     from wdrip import names
-    from wdrip.models.api.conditions import Reason
+    from wdrip.models.api.conditions import NEEDS_USER, Reason
     from wdrip.models.change.change import ChangePhase
     from wdrip.models.cluster.progress import ChangeProgress
     from wdrip.models.cluster.record import Phase
@@ -37,6 +37,8 @@ def show_cluster(state: ClusterState, run: RunState, tracker: ProgressTracker) -
     pause = state.record.pause if state.record else None
     if pause is not None:
         warnings.insert(0, f"no step begins, because the cluster is {pause.describe()}")
+    if progress.phase is Phase.RUNNING:
+        warnings += _describe_actions_needed(state, run)
     warnings += state.events.errors
     if run.cancellation_rejected:
         warnings.append(f"cancelling this workflow is rejected: {explain_cancellation(state.cluster)}")
@@ -64,3 +66,15 @@ def show_cluster(state: ClusterState, run: RunState, tracker: ProgressTracker) -
         workflow.upsert_search_attributes(
             [key.value_set(value) if value else key.value_unset() for key, value in keys]
         )
+
+
+def _describe_actions_needed(state: ClusterState, run: RunState) -> list[str]:
+    progress, reasons = state.progress, {action.message: action.reason for action in run.actions_needed}
+    # The wait for an approval is the workflow's own, so no pass reports it.
+    if (
+        progress.condition in NEEDS_USER
+        and progress.condition not in reasons.values()
+        and progress.waiting_for
+    ):
+        reasons[progress.waiting_for] = progress.condition
+    return [f"your action is needed ({reason}): {message}" for message, reason in reasons.items()]

@@ -36,6 +36,7 @@ def test_masters_and_pools_are_counted(world):
     world.cluster.break_machine(next(host.id for host in world.cluster.hosts.values() if host.node_pool))
     assert measure(world) == {
         "cluster_healthy": 0,
+        "cluster_action_needed": 0,
         "cluster_paused": 0,
         "api_server_up": 1,
         "masters_desired": 3,
@@ -54,7 +55,7 @@ def test_a_pool_that_is_being_deleted_lacks_no_nodes(world):
 
 def test_without_an_api_server_the_pools_are_unknown(world):
     unread = {"nodes": None, "master_set": None, "node_pools": None}
-    known = {"cluster_healthy": 0, "cluster_paused": 0, "masters_desired": 5}
+    known = {"cluster_healthy": 0, "cluster_action_needed": 0, "cluster_paused": 0, "masters_desired": 5}
     assert measure(world, api=Health.UNHEALTHY, **unread) == {**known, "api_server_up": 0, "masters_ready": 0}
     assert measure(world, api=Health.UNKNOWN, **unread) == known
 

@@ -18,6 +18,8 @@ _MACHINE_WAITS = (
     Reason.PAUSED,
     Reason.NODE_PAUSED,
     Reason.MACHINE_LOCKED,
+    Reason.MACHINE_HELD,
+    Reason.WAITING_FOR_WORKLOADS,
 )
 
 MASTER_SET_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {

@@ -5,6 +5,7 @@ The values are public, so never change one. Models hold them as `str`, so that a
 version of wdrip can still be read.
 """
 
+from collections.abc import Mapping
 from datetime import datetime
 from enum import StrEnum
 from typing import Literal
@@ -137,6 +138,11 @@ class Reason(StrEnum):
     """ECS's system events cannot be read, e.g. for lack of a permission."""
     MACHINE_LOCKED = "MachineLocked"
     """ECS has locked a machine, e.g. because the account owes money."""
+    MACHINE_HELD = "MachineHeld"
+    """A machine that wdrip would remove stays, and is billed, because it has local volumes. The message names
+    the claim, the pod and the command that gives consent."""
+    WAITING_FOR_WORKLOADS = "WaitingForWorkloads"
+    """A rollout waits, with a deadline, for the evicted pods to be Ready again."""
 
     # Masters and etcd
     MASTER_UNHEALTHY = "MasterUnhealthy"
@@ -303,6 +309,39 @@ class Reason(StrEnum):
     """The cluster has not been observed yet, or the last observation failed."""
     FAULT = "Fault"
     """A bug in wdrip prevented a decision. The Temporal worker's log has the traceback."""
+
+
+class Meanwhile(StrEnum):
+    """What wdrip does while it waits for a user."""
+
+    STOPS = "stops"
+    """The work does not go on. A command that waits exits with 1."""
+    RETRIES = "retries"
+    """wdrip tries again, which rarely helps until you remove the cause. A command that waits goes on
+    waiting."""
+    CONTINUES = "continues"
+    """All other work goes on. A command that waits is not affected."""
+
+
+NEEDS_USER: Mapping[str, Meanwhile] = {
+    Reason.APPROVAL_NEEDED: Meanwhile.STOPS,
+    Reason.NO_MASTER_SET: Meanwhile.STOPS,
+    Reason.REFUSED: Meanwhile.STOPS,
+    Reason.REPLICAS_REFUSED: Meanwhile.STOPS,
+    Reason.STRAY_MACHINES: Meanwhile.STOPS,
+    Reason.DELETION_PROTECTED: Meanwhile.STOPS,
+    Reason.ROLLOUT_STOPPED: Meanwhile.STOPS,
+    Reason.REQUEST_REFUSED: Meanwhile.RETRIES,
+    Reason.SIZES_NOT_WRITTEN: Meanwhile.RETRIES,
+    Reason.TAGS_MISSING: Meanwhile.RETRIES,
+    Reason.COMMANDS_REFUSED: Meanwhile.RETRIES,
+    Reason.JOIN_FAILED: Meanwhile.RETRIES,
+    Reason.FAULT: Meanwhile.RETRIES,
+    Reason.NODE_PAUSED: Meanwhile.STOPS,
+    Reason.MACHINE_HELD: Meanwhile.CONTINUES,
+}
+"""The reasons of the waits that need a user, in the order in which they are reported. `wdrip status`,
+notifications, metrics, the Web UI and the commands that wait all read this table."""
 
 
 class Condition(Document):

@@ -5,24 +5,12 @@ from enum import StrEnum
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from wdrip.models.api.conditions import Reason
+from wdrip.models.api.conditions import NEEDS_USER, Meanwhile, Reason
 from wdrip.models.base.text import Text
 from wdrip.models.change.change import Change, ChangePhase
 from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.reconcile.pause import Pause
-
-_REASONS_THAT_NEED_A_USER = frozenset(
-    {
-        Reason.APPROVAL_NEEDED,
-        Reason.NO_MASTER_SET,
-        Reason.REFUSED,
-        Reason.REPLICAS_REFUSED,
-        Reason.STRAY_MACHINES,
-        Reason.DELETION_PROTECTED,
-        Reason.NODE_PAUSED,
-    }
-)
 
 _SHOWN_FOR = timedelta(minutes=10)
 """How long after its end a change is part of the progress, for those who follow it."""
@@ -146,6 +134,9 @@ class Progress(ClusterRef):
     @property
     def needs_user(self) -> bool:
         """True if nothing happens until a user does what `waiting_for` says."""
-        return self.condition in _REASONS_THAT_NEED_A_USER and self.waiting_until is None
+        if self.condition == Reason.ROLLOUT_STOPPED and self.change is not None and self.change.is_active:
+            # The change stops or rolls back by itself.
+            return False
+        return NEEDS_USER.get(self.condition) is Meanwhile.STOPS and self.waiting_until is None
 
     waits, needs_person = wait_message, needs_user  # released names

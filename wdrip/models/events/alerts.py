@@ -115,8 +115,14 @@ class Alerts(BaseModel):
             elif alert.announced:
                 events.append(alert.to_event(now, resolved=True, message="", detail="", until=None))
         added = [Alert(problem=problem, since=now) for problem in found.values()]
-        # Maintenance is the only kind with many subjects, and must not crowd out the others.
-        ordered = sorted([*remaining, *added], key=lambda alert: bool(alert.problem.subject))
+        # Problems of single machines must not crowd out the cluster's, nor maintenance a held machine.
+        ordered = sorted(
+            [*remaining, *added],
+            key=lambda alert: (
+                bool(alert.problem.subject),
+                alert.problem.kind is EventKind.MAINTENANCE_PLANNED,
+            ),
+        )
         self.open = ordered[:MAX_ALERTS]
         return [*events, *self._announce(now, timedelta())]
 

@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
-from wdrip.models.api.conditions import Reason
+from wdrip.models.api.conditions import NEEDS_USER, Meanwhile, Reason
 from wdrip.models.base.text import Text
 from wdrip.models.change.template import Template
 from wdrip.models.reconcile.step_kind import StepKind
@@ -95,6 +95,13 @@ class Wait(_Model):
     """When to observe again at the latest; None: when something changes."""
     reason_code: str = Field(default=Reason.WAITING.value, alias="condition")
     """A `Reason`, of this or another version."""
+    subject: str = Field(default="", exclude_if=lambda subject: not subject)
+    """For `MachineHeld`, the instance id: each held machine has a notification of its own."""
+
+    @property
+    def is_notice(self) -> bool:
+        """True if it only tells the user something, and leaves no work unfinished."""
+        return NEEDS_USER.get(self.reason_code) is Meanwhile.CONTINUES
 
     @property
     def reason(self) -> str:
@@ -135,8 +142,8 @@ Gate = Callable[[Decision], Decision]
 def first_of(decisions: Iterable[Act | Wait | Settled | QuorumLost]) -> Act | Wait | Settled | QuorumLost:
     """Return the first Act or QuorumLost, else the first Wait, else Settled.
 
-    The wait has the message of the first one, and ends when the earliest one ends. One planner's wait does
-    not block later planners: each checks for itself what must not happen meanwhile.
+    The wait has the message of the first one that is not just a notice, and ends when the earliest one ends.
+    One planner's wait does not block later planners: each checks for itself what must not happen meanwhile.
     """
     waits: list[Wait] = []
     for decision in decisions:
@@ -147,4 +154,4 @@ def first_of(decisions: Iterable[Act | Wait | Settled | QuorumLost]) -> Act | Wa
     if not waits:
         return Settled()
     until = min((wait.until for wait in waits if wait.until is not None), default=None)
-    return waits[0].model_copy(update={"until": until})
+    return min(waits, key=lambda wait: wait.is_notice).model_copy(update={"until": until})

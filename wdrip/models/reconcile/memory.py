@@ -197,6 +197,14 @@ class Obstacle(WorkflowState):
     """True if a webhook or policy answered the write with a denial, so trying it again takes no time."""
 
 
+class ActionNeeded(WorkflowState):
+    """A wait whose reason is in `NEEDS_USER`. For the fields, see `Wait`."""
+
+    reason: str
+    message: Text
+    subject: Text = Field("", exclude_if=lambda subject: not subject)
+
+
 class Memory(WorkflowState):
     """What is known beyond one observation. `refresh_memory` updates it before each decision."""
 
@@ -236,6 +244,8 @@ class Memory(WorkflowState):
     """By name of the pool; None: not read yet."""
     unelected: tuple[str, ...] = ()
     """Those of kube-controller-manager and kube-scheduler that a user runs without leader election."""
+    actions_needed: tuple[ActionNeeded, ...] = Field((), exclude_if=lambda actions: not actions)
+    """What needed a user at the last pass, for `wdrip status` and the metrics."""
     reported: str = ""
     """Digest of the last status."""
     pause: Pause | None = None

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import truncate_bytes
 from wdrip.models.config.notifications import Language
@@ -102,7 +103,8 @@ def _list_briefly(items: Sequence[Item], room: int) -> tuple[list[str], int]:
     for title, (item, *more) in groups.items():
         line = f"- {title}" + (f" (x{len(more) + 1})" if more else "")
         if not item.event.is_good and not item.event.kind.is_operation:
-            line += f": {item.command}"
+            # The message about a held machine has the command that gives consent.
+            line += f": {item.what if item.event.reason == Reason.MACHINE_HELD else item.command}"
         room -= len(line.encode()) + 1
         if room >= 0:
             lines.append(line)
@@ -116,7 +118,7 @@ def _rank(item: Item) -> tuple[bool, bool, bool, float]:
     event = item.event
     is_approval = event.kind is EventKind.APPROVAL_NEEDED and not event.resolved
     # "Well again" comes before the failures that preceded it.
-    is_minor = event.is_good and not (event.kind is EventKind.UNHEALTHY and event.resolved)
+    is_minor = event.is_good and not (event.kind is EventKind.UNHEALTHY and not event.subject)
     return not is_approval, is_minor, event.kind.is_operation or event.resolved, -event.at.timestamp()
 
 

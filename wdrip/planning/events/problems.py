@@ -3,12 +3,13 @@
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
 
-from wdrip.models.api.conditions import Reason
+from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.events.alerts import MAX_ALERTS, Problem, rate_severity
-from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Wait
+from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import ActionNeeded
 from wdrip.planning.certificates import RENEW_BEFORE_EXPIRY, describe_expiry, expires_soon
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.decide import Plan
@@ -19,26 +20,14 @@ from wdrip.planning.system_events import list_events
 
 RENEWAL_OVERDUE = "RenewalOverdue"
 
+MAX_ACTIONS = 10
+"""How many held machines, and how many other waits that need a user, are reported at a time."""
+
 _RENEWED_BY = RENEW_BEFORE_EXPIRY - timedelta(days=10)
 """A certificate with less time left should have been renewed, even with a weekly maintenance window."""
 
 _BREAKERS = (Reason.CIRCUIT_BREAKER, Reason.THROTTLED)
 _URGENT_BACKUPS = (Reason.BACKUP_BAD, Reason.BACKUPS_PUBLIC)
-_BLOCKED = (
-    Reason.NO_MASTER_SET,
-    Reason.REFUSED,
-    Reason.REPLICAS_REFUSED,
-    Reason.STRAY_MACHINES,
-    Reason.DELETION_PROTECTED,
-    Reason.ROLLOUT_STOPPED,
-    Reason.REQUEST_REFUSED,
-    Reason.TAGS_MISSING,
-    Reason.SIZES_NOT_WRITTEN,
-    Reason.COMMANDS_REFUSED,
-    Reason.JOIN_FAILED,
-    Reason.FAULT,
-)
-"""The waits that rarely end without a user."""
 _MASTER_SYMPTOMS = {
     symptoms.STOPPED: "is stopped",
     symptoms.UNREADY: "is not Ready",
@@ -46,14 +35,35 @@ _MASTER_SYMPTOMS = {
 }
 
 
+def list_actions_needed(plane: ControlPlane, plan: Plan) -> tuple[ActionNeeded, ...]:
+    """Return the waits of all subjects that need a user, whichever decision was chosen."""
+    found = {
+        ActionNeeded(reason=wait.reason_code, message=wait.message, subject=wait.subject)
+        for wait in (plan.chosen, plan.masters, *plan.waits)
+        if isinstance(wait, Wait) and wait.reason_code in NEEDS_USER
+    }
+    held = {action for action in found if action.reason == Reason.MACHINE_HELD}
+    others = found - held
+    if not held and not plan.complete:
+        # This pass cannot tell, and the machines are still billed.
+        held = {action for action in plane.memory.actions_needed if action.reason == Reason.MACHINE_HELD}
+    return (*sorted(others, key=_rank)[:MAX_ACTIONS], *sorted(held, key=_rank)[:MAX_ACTIONS])
+
+
+def _rank(action: ActionNeeded) -> tuple[int, str, str]:
+    return list(NEEDS_USER).index(action.reason), action.subject, action.message
+
+
 def list_problems(plane: ControlPlane, plan: Plan, backups: BackupHealth | None) -> tuple[Problem, ...]:
     """Return what is wrong now. The workflow adds an open approval."""
     decisions = (plan.chosen, plan.masters, *plan.waits)
+    actions = list_actions_needed(plane, plan)
     found = (
-        _find_lost_quorum(plan.chosen) or find_unhealthy(plane) or _find_blocked(decisions),
+        _find_lost_quorum(plan.chosen) or find_unhealthy(plane) or _find_blocked(actions),
         _find_failing_backups(backups),
         _find_circuit_breaker(decisions),
         _find_expiring_certificates(plane),
+        *_find_held(actions),
         *_find_maintenance(plane),
     )
     return tuple(filter(None, found))
@@ -65,7 +75,7 @@ def list_unknown(plane: ControlPlane, plan: Plan, backups: BackupHealth | None) 
     complete = plane.nodes_readable and not isinstance(plan.chosen, Act) and plane.memory.pause is None
     unknown = {
         # While a lost master is being replaced, the cluster works but is not well yet.
-        EventKind.UNHEALTHY: not (plane.nodes_readable and isinstance(plan.masters, Settled)),
+        EventKind.UNHEALTHY: not (plane.nodes_readable and plan.masters_settled),
         EventKind.BACKUPS_FAILING: backups is None,
         EventKind.CIRCUIT_BREAKER: not complete,
         EventKind.CERTIFICATES_EXPIRING: not plane.memory.certificates,
@@ -116,11 +126,26 @@ def _find_lost_quorum(decision: Decision) -> Problem | None:
     return Problem(kind=EventKind.UNHEALTHY, reason=Reason.QUORUM_LOST, message=decision.reason, urgent=True)
 
 
-def _find_blocked(decisions: Sequence[Decision]) -> Problem | None:
-    wait = _find_wait(decisions, _BLOCKED)
-    if wait is None:
+def _find_blocked(actions: Sequence[ActionNeeded]) -> Problem | None:
+    first = next((action for action in actions if action.reason != Reason.MACHINE_HELD), None)
+    if first is None:
         return None
-    return Problem(kind=EventKind.UNHEALTHY, reason=wait.reason_code, message=wait.message)
+    return Problem(kind=EventKind.UNHEALTHY, reason=first.reason, message=first.message)
+
+
+def _find_held(actions: Sequence[ActionNeeded]) -> list[Problem]:
+    """Return a problem for each held machine. Its subject keeps it apart from the other problems."""
+    return [
+        Problem(
+            kind=EventKind.UNHEALTHY,
+            reason=action.reason,
+            subject=action.subject or "a machine",
+            message=action.message,
+            urgent=True,
+        )
+        for action in actions
+        if action.reason == Reason.MACHINE_HELD
+    ]
 
 
 def _find_circuit_breaker(decisions: Sequence[Decision]) -> Problem | None:

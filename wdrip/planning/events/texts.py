@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.config.notifications import Language
 from wdrip.models.events.event import Event
@@ -156,6 +157,15 @@ _APPROVED_BY_POLICY_LATER = Wording(
     ),
     _APPROVE,
 )
+_HELD = Wording(
+    _both("{subject} is held because it has local volumes", "{subject} 存有本地卷，已被保留"),
+    _both(
+        "The machine stays, and is billed, until you move its data or consent to losing it.",
+        "在您迁移数据或同意丢弃数据之前，该机器将一直保留并继续计费。",
+    ),
+    _STATUS,
+)
+_NO_LONGER_HELD = Wording(_both("{subject} is no longer held", "{subject} 已不再被保留"), _WATCHING, _STATUS)
 _NOT_REPEATED = _both("Nothing: wdrip does not try again by itself.", "wdrip 不会自动重试。")
 _OF_OPERATION = {
     ("create", False): Wording(_FAILED, _NOT_REPEATED, "wdrip get operations {cluster}"),
@@ -171,6 +181,8 @@ def choose_wording(event: Event) -> Wording:
         return _APPROVED
     if event.kind is EventKind.APPROVAL_NEEDED and event.until:
         return _APPROVED_BY_POLICY_LATER
+    if event.reason == Reason.MACHINE_HELD:
+        return _NO_LONGER_HELD if event.resolved else _HELD
     if event.kind.is_operation and (special := _OF_OPERATION.get((event.reason, event.is_good))):
         return special
     return (_RESOLVED if event.resolved else _BEGUN).get(event.kind, _UNKNOWN)

@@ -54,10 +54,9 @@ def plan_pools(
         decisions.append(
             gate(guard_step(plane, plan_pool(plane, pool, facts, cluster_zones, scaling.get(pool.name))))
         )
+    decisions.append(gate(_report_strays(plane)))
     acts = [decision for decision in decisions if isinstance(decision, Act)]
-    return (
-        choose_step(plane, acts, grow.MAX_LAUNCHES) if acts else first_of([*decisions, _report_strays(plane)])
-    )
+    return choose_step(plane, acts, grow.MAX_LAUNCHES) if acts else first_of(decisions)
 
 
 def plan_pool(

@@ -7,9 +7,9 @@ from typing import Self
 
 from pydantic import Field
 
+from wdrip.models.base.refusal import Refusal, find_refusal
 from wdrip.models.base.text import truncate, truncate_bytes
 from wdrip.models.base.workflow_state import WorkflowState
-from wdrip.models.observation.refusal import Refusal, find_refusal
 
 _MAX_QUOTE_BYTES = 253
 """The limit of a refuser's name and of its message. No Kubernetes object has a longer name."""

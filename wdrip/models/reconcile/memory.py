@@ -9,9 +9,9 @@ from operator import attrgetter
 from pydantic import AwareDatetime, Field
 
 from wdrip.models.base.log_reference import REFERENCE
+from wdrip.models.base.refusal import Refusal
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
-from wdrip.models.observation.refusal import Refusal
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.pause import Pause

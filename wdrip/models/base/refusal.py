@@ -1,0 +1,126 @@
+"""Refusals: requests that a healthy API server rejects because of rules stored in the cluster.
+
+A refusal is recognized by its text, so that an API error, a failed attempt and a line from the log of a
+kubelet or of kubeadm are all treated alike.
+"""
+
+import re
+from dataclasses import dataclass
+from enum import StrEnum
+
+from wdrip.models.base.log_reference import REFERENCE
+from wdrip.models.base.text import MAX_TEXT_LENGTH
+
+_MIN_MESSAGE_LENGTH = 40
+"""So much of the refuser's message is shown even if the text then exceeds its limit."""
+
+
+class RefuserKind(StrEnum):
+    """What can refuse a request. The values are used in messages."""
+
+    WEBHOOK = "admission webhook"
+    VALIDATING_POLICY = "ValidatingAdmissionPolicy"
+    MUTATING_POLICY = "MutatingAdmissionPolicy"
+    QUOTA = "ResourceQuota"
+    RBAC = "RBAC"
+    POD_SECURITY = "Pod Security"
+    CONVERSION_WEBHOOK = "conversion webhook"
+
+
+_REMEDIES = {
+    RefuserKind.WEBHOOK: "find it with "
+    "`kubectl get validatingwebhookconfigurations,mutatingwebhookconfigurations -o yaml`",
+    RefuserKind.VALIDATING_POLICY: "see `kubectl describe validatingadmissionpolicy {name}`",
+    RefuserKind.MUTATING_POLICY: "see `kubectl describe mutatingadmissionpolicy {name}`",
+    RefuserKind.QUOTA: "see `kubectl describe resourcequota -A`",
+    RefuserKind.RBAC: "check `kubectl get clusterrolebindings,rolebindings -A -o wide`",
+    RefuserKind.POD_SECURITY: "see `kubectl get namespaces -L pod-security.kubernetes.io/enforce`",
+    RefuserKind.CONVERSION_WEBHOOK: "see `spec.conversion` in `kubectl get crd -o yaml`",
+}
+
+_QUOTED = r"""["'](?P<name>[^"'\s]+)["']"""
+_BINDING = r"(?: with binding '[^']*')?"
+_PATTERNS = tuple(
+    (kind, re.compile(rf"{pattern}[:,]?\s*(?P<message>.*)"))
+    for kind, pattern in (
+        # What `Refusal.describe` writes.
+        *((kind, rf"refused by {kind.value} {_QUOTED}") for kind in RefuserKind),
+        (RefuserKind.WEBHOOK, rf"admission webhook {_QUOTED} denied the request"),
+        (RefuserKind.WEBHOOK, rf"(?P<down>failed calling) (?:admission )?webhook {_QUOTED}"),
+        (RefuserKind.VALIDATING_POLICY, rf"ValidatingAdmissionPolicy {_QUOTED}{_BINDING} denied request"),
+        (RefuserKind.MUTATING_POLICY, rf"policy {_QUOTED}{_BINDING} denied request"),
+        (RefuserKind.QUOTA, r"(?:exceeded|failed|status unknown for) quota: (?P<name>[\w.-]+)"),
+        (RefuserKind.POD_SECURITY, rf"violates PodSecurity {_QUOTED}"),
+        (RefuserKind.CONVERSION_WEBHOOK, r"conversion webhook for \S+ Kind=(?P<name>\w+) failed"),
+        (RefuserKind.RBAC, rf"User {_QUOTED} (?=cannot )"),
+    )
+)
+_CALL = re.compile(r'^(?:failed to call webhook: )?(?:Post "?https://(?P<host>[^/"]+)\S* )?')
+"""The start of the API server's error for a webhook that could not be called."""
+
+
+@dataclass(frozen=True)
+class Refusal:
+    """Who refused a request, and why."""
+
+    kind: RefuserKind
+    name: str
+    """The webhook, policy or quota; or the user (RBAC), the level (Pod Security), the kind (conversion)."""
+    message: str
+    """The refuser's own message, on one line."""
+    unreachable: bool = False
+    """True for a fail-closed webhook that could not be called."""
+
+    @property
+    def refuser(self) -> str:
+        """For example `admission webhook "guard.example.com"`."""
+        if self.kind is RefuserKind.RBAC:
+            return f'RBAC for "{self.name}"'
+        return f'{self.kind.value} "{self.name}"'
+
+    @property
+    def remedy(self) -> str:
+        """The kubectl command that shows the refuser."""
+        return _REMEDIES[self.kind].format(name=self.name)
+
+    def describe(self, prefix: str = "", limit: int = MAX_TEXT_LENGTH) -> str:
+        """Return `prefix`, the refuser, its message and the remedy. `find_refusal` can parse this.
+
+        Only the message is shortened to fit `limit`: a `Text` would otherwise lose the refuser's name.
+        """
+        if self.unreachable:
+            head = f'failed calling webhook "{self.name}": '
+        elif self.kind is RefuserKind.WEBHOOK:
+            head = f"{self.refuser} denied the request: "
+        elif self.kind is RefuserKind.RBAC:
+            head = f'refused by RBAC: User "{self.name}" '
+        else:
+            head = f"refused by {self.refuser}: "
+        tail = f"; {self.remedy}"
+        room = max(limit - len(prefix) - len(head) - len(tail), _MIN_MESSAGE_LENGTH)
+        message = self.message if len(self.message) <= room else f"{self.message[: room - 1]}…"
+        return f"{prefix}{head}{message or 'no reason given'}{tail}"
+
+
+def find_refusal(text: str) -> Refusal | None:
+    """Parse the refusal in `text`, if any. Pass a log line by line: the message runs to the text's end."""
+    # Structured logs escape the quotes of the error that they contain.
+    line = " ".join(re.sub(r'\\+"', '"', REFERENCE.sub("", text)).split())
+    matches = [(found, kind) for kind, pattern in _PATTERNS if (found := pattern.search(line))]
+    if not matches:
+        return None
+    # Take the first in the text: a webhook's message may quote another refusal.
+    found, kind = min(matches, key=lambda match: match[0].start())
+    name, unreachable = found["name"], bool(found.groupdict().get("down"))
+    message = found["message"].partition(f"; {_REMEDIES[kind].format(name=name)}")[0]
+    if unreachable:
+        message = _CALL.sub(lambda call: f"{call['host']}: " if call["host"] else "", message, count=1)
+    return Refusal(kind, name, message, unreachable)
+
+
+def describe_failure(prefix: str, text: str) -> str:
+    """Return `prefix` and `text`. A refusal is shortened so that its refuser and remedy fit into a `Text`."""
+    refusal, log = find_refusal(text), REFERENCE.search(text)
+    if refusal is None:
+        return f"{prefix}{text}"
+    return refusal.describe(prefix) + (log[0] if log else "")

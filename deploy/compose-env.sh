@@ -9,10 +9,39 @@ reject() {
   exit 2
 }
 
-append_missing() {
-  grep -Eqs "^(export )?$1=" .env || printf "%s='%s'\n" "$1" "$2" >>.env
+# Prints a key's value in .env, and fails if it has none. Further arguments are options for awk.
+read_key() {
+  key=$1
+  shift
+  [ -f .env ] && LC_ALL=C awk -v key="$key" "$@" -f deploy/read-env.awk .env
 }
 
+has_key() {
+  read_key "$1" >/dev/null
+}
+
+# Compose uses the last line of a key, so a second one would replace the user's value.
+append_missing() {
+  has_key "$1" || printf "%s='%s'\n" "$1" "$2" >>.env
+}
+
+if [ -e .env ]; then
+  [ -r .env ] || reject ".env: cannot be read; run this as its owner"
+  if od -An -tx1 .env | grep -q ' 00'; then
+    reject ".env: is in UTF-16, which compose cannot read; save it as UTF-8"
+  fi
+fi
+for name in COMPOSE_PROJECT_NAME POSTGRES_PASSWORD TEMPORAL_SHARDS WDRIP_UID WDRIP_HOME; do
+  answer=$(read_key "$name" -v warn=1) || [ $? = 1 ] || reject ".env: $answer"
+done
+
+project=${COMPOSE_PROJECT_NAME-$(read_key COMPOSE_PROJECT_NAME || true)}
+case $project in
+  *\$*)
+    { has_key POSTGRES_PASSWORD && has_key TEMPORAL_SHARDS; } ||
+      reject "COMPOSE_PROJECT_NAME: has a variable, so the database cannot be found; set it in the environment too"
+    ;;
+esac
 volumes=$(docker volume ls --quiet) ||
   reject "docker: does not say whether a database exists; start it, or get access to it"
 password=${POSTGRES_PASSWORD:-}
@@ -20,10 +49,10 @@ case $password in
   *[\'\\]* | *'
 '*) reject "POSTGRES_PASSWORD: has a quote, a backslash or a line break; write .env by hand" ;;
 esac
-if printf '%s\n' "$volumes" | grep -Fqx "${COMPOSE_PROJECT_NAME:-wdrip}_postgresql"; then
+if printf '%s\n' "$volumes" | grep -Fqx "${project:-wdrip}_postgresql"; then
   # PostgreSQL takes its password, and Temporal its number of shards, only at the first start.
   shards=4
-  [ -n "$password" ] || grep -Eqs '^(export )?POSTGRES_PASSWORD=' .env ||
+  [ -n "$password" ] || has_key POSTGRES_PASSWORD ||
     reject "POSTGRES_PASSWORD: a database exists; set this to the password of its first start (default: temporal)"
 else
   shards=512
@@ -35,10 +64,14 @@ touch .env
 chmod 600 .env
 [ -z "$(tail -c 1 .env)" ] || echo >>.env
 append_missing POSTGRES_PASSWORD "$password"
-append_missing TEMPORAL_SHARDS "$shards"
+append_missing TEMPORAL_SHARDS "${TEMPORAL_SHARDS:-$shards}"
 append_missing WDRIP_UID "${WDRIP_UID:-$(id -u)}"
 append_missing WDRIP_HOME "${WDRIP_HOME:-$HOME/.wdrip}"
-if grep -Eq "^(export )?POSTGRES_PASSWORD=['\"]?temporal['\"]?$" .env; then
+saved=$(read_key POSTGRES_PASSWORD)
+if [ "${POSTGRES_PASSWORD:-$saved}" != "$saved" ]; then
+  echo "wdrip: warning: .env keeps its POSTGRES_PASSWORD, which differs from the one in the environment" >&2
+fi
+if [ "${saved:-temporal}" = temporal ]; then
   echo "wdrip: warning: the database has the default password; see docs/operations/running.md" >&2
 fi
 echo "wdrip: wrote $PWD/.env; save it with your configuration" >&2

@@ -55,6 +55,67 @@ def test_an_existing_database_keeps_its_password_and_shards(checkout):
     assert expected.items() <= read_env(checkout).items()
 
 
+SPELLINGS = [
+    "\ufeffPOSTGRES_PASSWORD=temporal\nTEMPORAL_SHARDS=64\n",
+    "POSTGRES_PASSWORD=temporal\r\nTEMPORAL_SHARDS=64\r\n",
+    "POSTGRES_PASSWORD = temporal # old\nTEMPORAL_SHARDS = 64",
+    "  POSTGRES_PASSWORD: 'temporal' # it's old\nexport\tTEMPORAL_SHARDS=\"64\"\n",
+    "POSTGRES_PASSWORD=\nTEMPORAL_SHARDS\u00a0=64\n",
+    'POSTGRES_PASSWORD=temporal\nNOTE="a \\"\nWDRIP_UID=7\n"\n# WDRIP_UID=8\nTEMPORAL_SHARDS=64\n',
+]
+"""Each sets the default password and 64 shards, and no uid."""
+
+
+@pytest.mark.parametrize("text", SPELLINGS)
+@pytest.mark.parametrize("docker", ["", "echo wdrip_postgresql"])
+def test_a_key_in_any_spelling_is_not_added_again(checkout, text, docker):
+    (checkout / ".env").write_bytes(text.encode())
+    assert "the default password" in write_env(checkout, docker).stderr
+    added = (checkout / ".env").read_bytes().decode().removeprefix(text)
+    assert re.findall(r"(\w+)=", added) == ["WDRIP_UID", "WDRIP_HOME"]
+
+
+def test_the_database_is_looked_for_in_the_project_that_compose_uses(checkout):
+    (checkout / ".env").write_bytes(b"COMPOSE_PROJECT_NAME=team\r\n")
+    assert "a database exists" in write_env(checkout, "echo team_postgresql").stderr
+    assert (
+        "a database exists" in write_env(checkout, "echo own_postgresql", COMPOSE_PROJECT_NAME="own").stderr
+    )
+    assert write_env(checkout, "echo wdrip_postgresql").returncode == 0
+    assert read_env(checkout)["TEMPORAL_SHARDS"] == "512"
+
+
+def test_shards_in_the_environment_are_saved(checkout):
+    write_env(checkout, "echo wdrip_postgresql", POSTGRES_PASSWORD="mine", TEMPORAL_SHARDS="512")
+    assert read_env(checkout)["TEMPORAL_SHARDS"] == "512"
+
+
+def test_conflicting_passwords_are_reported_but_not_shown(checkout):
+    (checkout / ".env").write_text("POSTGRES_PASSWORD = secret1\nPOSTGRES_PASSWORD='secret2'\n")
+    done = write_env(checkout, POSTGRES_PASSWORD="secret3")
+    assert done.returncode == 0
+    assert "POSTGRES_PASSWORD differs in lines 1 and 2" in done.stderr
+    assert "differs from the one in the environment" in done.stderr
+    assert "secret" not in done.stderr + done.stdout
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        ("POSTGRES_PASSWORD=mine\n".encode("utf-16"), "UTF-16"),
+        ("\nPOSTGRES_PASSWORD\uff1dmine\n".encode(), "line 2: is not KEY=value"),
+        (b"NOTE='open\nPOSTGRES_PASSWORD=mine\n", "line 1: has a quote"),
+        (b"NOTE=a\rPOSTGRES_PASSWORD=mine\r", "CR alone"),
+        (b"COMPOSE_PROJECT_NAME=${USER}\n", "has a variable"),
+    ],
+)
+def test_a_file_whose_settings_are_unknown_stays_unchanged(checkout, content, cause):
+    (checkout / ".env").write_bytes(content)
+    done = write_env(checkout)
+    assert (done.returncode, (checkout / ".env").read_bytes()) == (2, content)
+    assert cause in done.stderr
+
+
 @pytest.fixture
 def compose(checkout):
     """Runs `config`, which only reads files."""
@@ -87,3 +148,14 @@ def test_compose_warns_when_it_uses_the_default_password(compose):
     assert services["postgresql"]["environment"]["POSTGRES_PASSWORD"] == "temporal"
     assert services["temporal"]["environment"]["NUM_HISTORY_SHARDS"] == "4"
     assert "POSTGRES_PASSWORD" in warnings
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("text", SPELLINGS)
+def test_compose_reads_each_spelling_as_the_script_does(checkout, compose, text):
+    (checkout / ".env").write_bytes(text.encode())
+    assert write_env(checkout, WDRIP_UID="1234").returncode == 0
+    services, _ = compose()
+    assert services["postgresql"]["environment"]["POSTGRES_PASSWORD"] == "temporal"
+    assert services["temporal"]["environment"]["NUM_HISTORY_SHARDS"] == "64"
+    assert services["worker"]["user"] == "1234"

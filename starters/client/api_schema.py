@@ -9,7 +9,7 @@ from importlib import import_module
 from itertools import pairwise
 from typing import Any, get_args
 
-from pydantic import TypeAdapter
+from pydantic import BaseModel, TypeAdapter
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaMode, JsonSchemaValue
 from pydantic_core import core_schema
 from temporalio import workflow
@@ -110,7 +110,7 @@ class _Generator(GenerateJsonSchema):
 
 def _document(model: type) -> dict[str, str]:
     """Return the docstrings below the fields that the class itself declares."""
-    if not vars(model).get("__annotations__") or model.__module__.startswith("pydantic"):
+    if not issubclass(model, BaseModel) or model.__module__.startswith("pydantic"):
         return {}
     definition = ast.parse(textwrap.dedent(inspect.getsource(model))).body[0]
     return {

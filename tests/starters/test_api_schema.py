@@ -8,8 +8,10 @@ import pytest
 from jsonschema import Draft202012Validator, ValidationError
 from temporalio import workflow
 
+from starters.client.api_schema import build_api_schema
 from tests.examples.programs import read_config
 from tests.starters.api_schema import assert_matches, read_schema
+from wdrip.models.cluster.requests import ScaleRequest
 from worker import WORKFLOWS
 
 _HISTORIES = Path(__file__).parents[1] / "workflows" / "histories"
@@ -33,6 +35,14 @@ def test_fields_have_their_documentation():
     fields = read_schema()["$defs"]["ScaleRequest"]["properties"]
     assert fields["target"]["description"] == "The desired number of masters."
     assert fields["uid"]["description"].startswith("Identifies the cluster")
+
+
+def test_documentation_is_found_where_python_evaluates_annotations_lazily(monkeypatch):
+    """From Python 3.14 on, a class has no `__annotations__` in its `__dict__`."""
+    if "__annotations__" in vars(ScaleRequest):
+        monkeypatch.delattr(ScaleRequest, "__annotations__")
+    fields = build_api_schema()["$defs"]["ScaleRequest"]["properties"]
+    assert fields["target"]["description"] == "The desired number of masters."
 
 
 @pytest.mark.parametrize(

@@ -73,7 +73,12 @@ class _GetCommand(click.Command):
 @click.option("-r", "--resource", type=_Resource(_RESOURCES), default="cluster", show_default=True,
               help="The resource to show.")  # fmt: skip
 @backup_option("all are listed")
-@click.option("--since", default="", metavar="TIME", help="Only operations since then: 8h, 7d or 2026-01-31.")
+@click.option(
+    "--since",
+    default="",
+    metavar="TIME",
+    help="Only operations since then: 8h, 7d or 2026-01-31+08:00. A time without a zone is in UTC.",
+)
 @output_option(*TABLES, "yaml", "json", "config")
 @click.option(
     "-w", "--write", "path", metavar="FILE", help="File to write the kubeconfig to; `-` is standard output."

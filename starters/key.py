@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import click
 
 from starters.log import log
-from starters.options import context_option, output_option
+from starters.options import Seconds, context_option, output_option
 from starters.run import DONE, FAILED, make_main, print_error
 from starters.view.documents import TABLES, format_document
 from starters.view.tables import table
@@ -235,11 +235,11 @@ def verify(file: str) -> int:
 @click.option("--abort", is_flag=True, help="Withdraw a new key that has not been used yet, or that is lost.")
 @click.option(
     "--timeout",
-    metavar="SECONDS",
-    type=click.FloatRange(min=0),
+    metavar="TIME",
+    type=Seconds(),
     default=120,
     show_default=True,
-    help="How long to wait for workers to have the new key, and for running backups.",
+    help="How long to wait for workers to have the new key, and for running backups: seconds, or e.g. 5m.",
 )
 @click.option(
     "--ignore-other-installations",

@@ -61,13 +61,15 @@ def command(
 
 def _parse_windows(schedules: tuple[str, ...], shared: dict[str, str | None]) -> "list[MaintenanceWindow]":
     from wdrip.models.base.parsing import read_document
-    from wdrip.models.config.maintenance import MAX_WINDOWS, MaintenanceWindow
+    from wdrip.models.config.maintenance import MAX_WINDOWS, MaintenanceWindow, find_reversed_offset
 
     if len(schedules) > MAX_WINDOWS:
         raise InvalidInput(
             "--schedule", f"is given more than {MAX_WINDOWS} times", "use lists such as `1,3,5`"
         )
     given = {key: value for key, value in shared.items() if value is not None}
+    if cause := find_reversed_offset(given.get("timeZone", "")):
+        log(f"warning: --time-zone: {'; '.join(cause)}")
     try:
         return [read_document(MaintenanceWindow, {"schedule": schedule, **given}) for schedule in schedules]
     except InvalidInput as error:

@@ -1,10 +1,9 @@
 """Options that several commands share, and their shell completion."""
 
-import re
 from collections.abc import Callable
 from datetime import timedelta
 from functools import wraps
-from typing import Any, ClassVar
+from typing import Any
 
 import click
 from click.shell_completion import CompletionItem
@@ -12,6 +11,7 @@ from click.shell_completion import CompletionItem
 from starters.context import CONTEXT
 from starters.log import verbose_option
 from starters.view.documents import TABLES
+from wdrip.models.base.times import DURATION_EXAMPLES, duration_to_seconds, parse_duration
 
 _Function = Callable[..., Any]
 Decorator = Callable[[_Function], _Function]
@@ -85,20 +85,38 @@ def backup_option(default: str) -> Decorator:
 
 
 class Duration(click.ParamType[timedelta]):
-    """A duration such as `30m`, `8h` or `7d`."""
+    """A positive duration such as `90s`, `1h30m` or `7d`."""
 
     name = "duration"
-    _SECONDS: ClassVar = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 
     def convert(
         self, value: str | timedelta, param: click.Parameter | None, ctx: click.Context | None
     ) -> timedelta:
         if isinstance(value, timedelta):
             return value
-        match = re.fullmatch(r"([1-9]\d{0,5})([smhd])", value)
-        if match is None:
-            self.fail(f"`{value}` is not a duration; write e.g. 30m, 8h or 7d", param, ctx)
-        return timedelta(seconds=int(match[1]) * self._SECONDS[match[2]])
+        try:
+            duration = parse_duration(value)
+        except ValueError as error:
+            self.fail(f"`{value.strip()}` {error}; write e.g. {DURATION_EXAMPLES}", param, ctx)
+        if not duration:
+            self.fail(
+                f"`{value.strip()}` is not a duration above zero; write e.g. {DURATION_EXAMPLES}", param, ctx
+            )
+        return duration
+
+
+class Seconds(click.FloatRange):
+    """A number of seconds, which may also be written as a duration."""
+
+    def __init__(self) -> None:
+        super().__init__(min=0)
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        try:
+            return super().convert(duration_to_seconds(value), param, ctx)
+        except click.BadParameter:
+            remedy = f"write seconds, or e.g. {DURATION_EXAMPLES}"
+            self.fail(f"`{str(value).strip()}` is not a duration; {remedy}", param, ctx)
 
 
 def output_option(*forms: str) -> Decorator:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from starters.log import log
-from starters.options import context_option, output_option
+from starters.options import Seconds, context_option, output_option
 from starters.run import DONE, FAILED, make_main
 from starters.view.documents import TABLES, format_list
 from wdrip.errors import PermanentError
@@ -38,10 +38,10 @@ def command() -> None:
 @click.option("-w", "--watch", is_flag=True, help="Wait until every cluster is on its intended version.")
 @click.option(
     "--timeout",
-    metavar="SECONDS",
-    type=click.FloatRange(min=0),
+    metavar="TIME",
+    type=Seconds(),
     default=0,
-    help="How long --watch waits at most; 0 means no limit.",
+    help="How long --watch waits at most: seconds, or e.g. 10m; 0 means no limit.",
 )
 @output_option()
 @context_option

@@ -49,6 +49,7 @@ def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
     `name` appears in usage lines. Nothing is raised, unless WDRIP_DEBUG is set.
     """
     arguments = None if argv is None else list(argv)
+    _warn_of_carriage_return(sys.argv[1:] if arguments is None else arguments)
     try:
         answer = _invoke(command, arguments, name)
     except click.ClickException as error:
@@ -71,6 +72,21 @@ def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
             raise
         return _report_error(error)
     return answer if isinstance(answer, int) else DONE
+
+
+def _warn_of_carriage_return(arguments: Sequence[str]) -> None:
+    """Name the first argument that ends in a carriage return, which no message would show.
+
+    It is not removed. After a backslash it means that the shell has cut the command short, and the missing
+    lines may hold a flag such as --dry-run.
+    """
+    for position, argument in enumerate(map(str, arguments), 1):
+        if argument.endswith("\r"):
+            print_error(
+                f"warning: argument {position} ends in a carriage return (CR); "
+                "save the script, or the file that the value comes from, with LF line endings"
+            )
+            return
 
 
 def _invoke(command: click.Command, arguments: list[str] | None, name: str) -> object:

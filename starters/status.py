@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import click
 
 from starters.log import log
-from starters.options import context_option, name_argument, output_option
+from starters.options import Seconds, context_option, name_argument, output_option
 from starters.run import DONE, FAILED, NOT_YET, make_main, print_error
 from starters.view.documents import TABLES, format_document, format_list
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
@@ -29,11 +29,11 @@ _PAUSE_SECONDS = 2.0
 @click.option(
     "--timeout",
     "seconds",
-    metavar="SECONDS",
-    type=click.FloatRange(min=0),
+    metavar="TIME",
+    type=Seconds(),
     default=1800,
     show_default=True,
-    help="How long --wait waits at most.",
+    help="How long --wait waits at most: seconds, or e.g. 10m.",
 )
 @context_option
 def command(name: str | None, output: str, wait: bool, seconds: float) -> int:

@@ -1,7 +1,6 @@
 """A cluster's operations: its history in the bucket, and the latest ones from its workflow."""
 
 import asyncio
-import re
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
@@ -13,6 +12,7 @@ from wdrip import names
 from wdrip.clients.history import find_latest_uid, read_history
 from wdrip.clients.temporal.workflow_service import query_in_full
 from wdrip.errors import InvalidInput, WdripError
+from wdrip.models.base.times import DURATION_EXAMPLES, TIME_EXAMPLES, parse_duration, parse_time
 from wdrip.models.cluster.operation import Operation, Operations
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import WdripConfig
@@ -25,18 +25,17 @@ if TYPE_CHECKING:
 QUERY = "operations"
 _QUERY_TIMEOUT = timedelta(seconds=30)
 
-_UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
-
 
 def parse_since(text: str, now: datetime) -> datetime:
     """Read an age, or a time that is in UTC unless it has an offset. Raises InvalidInput."""
     try:
-        if age := re.fullmatch(r"(\d{1,5})([smhd])", text):
-            return now - timedelta(**{_UNITS[age[2]]: int(age[1])})
-        time = datetime.fromisoformat(text)
+        try:
+            time = now - parse_duration(text)
+        except ValueError:
+            time = parse_time(text)
         time = time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
     except (ValueError, OverflowError):
-        remedy = "write e.g. 30m, 8h, 7d, 2026-01-31 or 2026-01-31T08:00+08:00"
+        remedy = f"write an age such as {DURATION_EXAMPLES}, or a time such as {TIME_EXAMPLES}"
         raise InvalidInput("--since", f"{text!r} is neither an age nor a time", remedy) from None
     if time > now:
         raise InvalidInput("--since", "is in the future", "times without an offset are in UTC")

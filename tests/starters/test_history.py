@@ -56,7 +56,7 @@ def test_since_is_an_age_or_a_time() -> None:
     assert parse_since("2026-03-01T08:00+08:00", T0) == datetime(2026, 3, 1, tzinfo=UTC)
 
 
-@pytest.mark.parametrize("text", ["yesterday", "-1h", "1.5h", "2027-01-01", "0001-01-01T00:00+08:00"])
+@pytest.mark.parametrize("text", ["yesterday", "-1h", "1h30", "2027-01-01", "0001-01-01T00:00+08:00"])
 def test_any_other_since_is_refused(text: str) -> None:
     with pytest.raises(InvalidInput, match="--since"):
         parse_since(text, T0)

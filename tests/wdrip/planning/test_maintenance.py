@@ -1,6 +1,7 @@
 """Maintenance windows hold what can wait, and nothing else."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo, available_timezones
 
 import pytest
 
@@ -53,12 +54,64 @@ def test_window_opens_on_the_day_on_which_clocks_skip_its_start():
     assert closed_until([window], utc("2026-03-29 01:59")) is None
 
 
+@pytest.mark.parametrize("minutes", [30, 60, 90, 240])
+@pytest.mark.parametrize(
+    ("zone", "schedule", "start"),
+    [
+        ("Europe/Berlin", "30 2 * * 0", "2027-10-31 00:30"),
+        ("Europe/Berlin", "30 1 * * 0", "2027-10-30 23:30"),
+        ("Europe/Berlin", "30 2 * * 0", "2027-03-28 01:00"),
+        ("Europe/Berlin", "30 1 * * 0", "2027-03-28 00:30"),
+        ("Australia/Lord_Howe", "45 1 * * 0", "2027-04-03 14:45"),
+    ],
+)
+def test_window_opens_once_for_its_duration_when_clocks_change(zone, schedule, start, minutes):
+    window = MaintenanceWindow(schedule=schedule, duration=f"{minutes}m", time_zone=zone)
+    times = {minute: utc(start) + timedelta(minutes=minute) for minute in range(-120, 480, 5)}
+    open_at = [minute for minute, time in times.items() if closed_until([window], time) is None]
+    assert open_at == list(range(0, minutes, 5))
+
+
+@pytest.mark.parametrize(
+    ("field", "written", "stored"),
+    [
+        ("schedule", "0 2 * * 7", "0 2 * * 0"),
+        ("schedule", "0 2 * * SAT,sun", "0 2 * * 6,0"),
+        ("schedule", "7 7 7 Jan-JUL mon-fri", "7 7 7 1-7 1-5"),
+        ("schedule", "0 2 * * FRI-SUN", "0 2 * * 0,5,6"),
+        ("schedule", "0 2 * * SUN-SUN", "0 2 * * 0-0"),
+        ("schedule", "0 2 * * 2-7/2", "0 2 * * 2,4,6"),
+        ("schedule", "0 2 * * */7", "0 2 * * */7"),
+        ("schedule", "@weekly", "0 0 * * 0"),
+        ("duration", "3600s", "1h"),
+        ("duration", "1.5d", "1d12h"),
+        ("duration", "90m", "90m"),
+        ("timeZone", "PRC", "Asia/Shanghai"),
+        ("timeZone", "Asia/Shanghai\r", "Asia/Shanghai"),
+    ],
+)
+def test_window_is_stored_in_a_spelling_that_the_previous_version_reads(field, written, stored):
+    window = read_document(MaintenanceWindow, {"schedule": "0 2 * * 6", field: written})
+    assert window.model_dump()[field] == stored
+
+
+def test_every_iana_name_is_accepted_and_keeps_its_offsets():
+    names = available_timezones() - {"localtime", "Factory"}
+    assert "PRC" in names
+    for name in names:
+        stored = MaintenanceWindow(schedule="0 2 * * 6", time_zone=name).time_zone
+        for time in (datetime(2025, 1, 1), datetime(2025, 7, 1)):
+            assert ZoneInfo(stored).utcoffset(time) == ZoneInfo(name).utcoffset(time), name
+
+
 @pytest.mark.parametrize(
     ("field", "value", "problem"),
     [
         ("schedule", "0 2 30 2 *", "never opens"),
         ("schedule", "0 2 29 2 *", "never opens"),
         ("schedule", "0 25 * * *", "hour"),
+        ("duration", "3601s", "whole number of minutes"),
+        *(("schedule", f"0 2 * * {day}", "day of week") for day in ("8", "7-1", "SATX", "JAN", "1-7/0")),
         ("schedule", "saturday", "five fields"),
         *(("duration", value, "30m to 7d") for value in ("0h", "5m", "", "8d", "four", "-1h")),
         *(("timeZone", zone, "time zone") for zone in ("Asia/Nowhere", "localtime", "../etc/passwd", "Asia")),

@@ -17,7 +17,20 @@ _FIELD = re.compile(rf"{_PART}(?:,{_PART})*")
 """The syntax that cronsim and Temporal interpret alike. Only cronsim knows names, `L` and `#`."""
 
 _SUNDAY_AS_SEVEN = re.compile(r"(?:^|[,-])7(?!\d)")
-"""Cron accepts 7 for Sunday, but older versions of wdrip, which also read stored policies, do not."""
+"""Older versions of wdrip, which also read stored schedules, reject it. `normalize_cron` replaces it."""
+
+_MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
+_WEEKDAYS = ("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT")
+_UP_TO_SEVEN = re.compile(r"(?:0?([0-7])-)?7(?:/([1-9][0-9]?))?")
+_MACROS = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
 
 _RANGE_OF_ONE = re.compile(r"(?<!\d)(\d{1,2})-\1/\d{1,2}")
 """`5-5/20` is minute 5, but cronsim reads it as `5/20`."""
@@ -65,10 +78,41 @@ class Cron:
 
     def first_after(self, moment: datetime) -> datetime:
         """Return the next matching time, in the time zone of `moment`. Raises ValueError if there is none."""
-        found = next(CronSim(" ".join(self._fields), moment), None)
-        if found is None:
-            raise ValueError("matches no date")
-        return found
+        for found in CronSim(" ".join(self._fields), moment):
+            # In the hour that repeats when clocks go back, cronsim returns times of the first pass. Python
+            # compares times of one zone by their wall clock, so only the timestamps show that.
+            if found.timestamp() > moment.timestamp():
+                return found
+        raise ValueError("matches no date")
+
+
+def normalize_cron(expression: str) -> str:
+    """Rewrite names, Sunday as 7, and macros such as `@daily` to the numbers that `Cron` accepts.
+
+    Every version of wdrip can read the result. Any other expression is returned unchanged.
+    """
+    fields = expression.split()
+    if len(fields) != len(_FIELDS):
+        return _MACROS.get(expression.strip().lower(), expression)
+    *others, month, weekday = fields
+    weekday = ",".join(map(_normalize_weekdays, weekday.split(",")))
+    normalized = [*others, _replace_names(month, _MONTHS, 1), weekday]
+    return expression if normalized == fields else " ".join(normalized)
+
+
+def _replace_names(field: str, names: tuple[str, ...], first: int) -> str:
+    numbers = {name: str(number) for number, name in enumerate(names, first)}
+    return re.sub(r"\w+", lambda word: numbers.get(word[0].upper(), word[0]), field)
+
+
+def _normalize_weekdays(part: str) -> str:
+    numeric = _replace_names(part, _WEEKDAYS, 0)
+    if "-SUN" in part.upper():
+        numeric = re.sub(r"(?<=[1-7])-0", "-7", numeric)
+    if found := _UP_TO_SEVEN.fullmatch(numeric):
+        days = {day % 7 for day in range(int(found[1] or 7), 8, int(found[2] or 1))}
+        return ",".join(map(str, sorted(days)))
+    return numeric
 
 
 def _is_valid(expression: str) -> bool:

@@ -6,19 +6,37 @@ from functools import lru_cache
 from typing import Self
 from zoneinfo import ZoneInfo
 
-from pydantic import Field, model_validator
+from pydantic import Field, field_validator, model_validator
 
-from wdrip.models.base.cron import Cron
+from wdrip.models.base.cron import Cron, normalize_cron
 from wdrip.models.base.parsing import StoredDocument, field_error
+from wdrip.models.base.times import format_duration, parse_duration
 
 MAX_WINDOWS = 10
 MIN_DURATION = timedelta(minutes=30)
 """The passes over an idle cluster are five minutes apart, and each master needs a step of its own."""
 MAX_DURATION = timedelta(days=7)
 
-_DURATION = re.compile(r"(?:([0-9]{1,3})d)?(?:([0-9]{1,3})h)?(?:([0-9]{1,5})m)?")
+_STORED_DURATION = re.compile(r"(?:([0-9]{1,3})d)?(?:([0-9]{1,3})h)?(?:([0-9]{1,5})m)?")
+"""The durations that wdrip 0.4.0 can read."""
 _ZONE_NAME = re.compile(r"UTC|[A-Z][A-Za-z]{1,20}(?:/[A-Za-z0-9_+-]{1,30}){1,2}")
 """Excludes names such as `localtime`, whose meaning depends on the host."""
+_ZONE_LINKS = {
+    "CET": "Europe/Brussels", "CST6CDT": "America/Chicago", "Cuba": "America/Havana", "EET": "Europe/Athens",
+    "EST": "America/Panama", "EST5EDT": "America/New_York", "Egypt": "Africa/Cairo", "Eire": "Europe/Dublin",
+    "GB": "Europe/London", "GB-Eire": "Europe/London", "GMT": "Etc/GMT", "GMT+0": "Etc/GMT",
+    "GMT-0": "Etc/GMT", "GMT0": "Etc/GMT", "Greenwich": "Etc/GMT", "HST": "Pacific/Honolulu",
+    "Hongkong": "Asia/Hong_Kong", "Iceland": "Atlantic/Reykjavik", "Iran": "Asia/Tehran",
+    "Israel": "Asia/Jerusalem", "Jamaica": "America/Jamaica", "Japan": "Asia/Tokyo",
+    "Kwajalein": "Pacific/Kwajalein", "Libya": "Africa/Tripoli", "MET": "Europe/Brussels",
+    "MST": "America/Phoenix", "MST7MDT": "America/Denver", "NZ": "Pacific/Auckland",
+    "NZ-CHAT": "Pacific/Chatham", "Navajo": "America/Denver", "PRC": "Asia/Shanghai",
+    "PST8PDT": "America/Los_Angeles", "Poland": "Europe/Warsaw", "Portugal": "Europe/Lisbon",
+    "ROC": "Asia/Taipei", "ROK": "Asia/Seoul", "Singapore": "Asia/Singapore", "Turkey": "Europe/Istanbul",
+    "UCT": "Etc/UTC", "Universal": "Etc/UTC", "W-SU": "Europe/Moscow", "WET": "Europe/Lisbon",
+    "Zulu": "Etc/UTC",
+}  # fmt: skip
+"""IANA's names without an area, and the zones that they stand for."""
 _COMMON_YEARS = (2021, 2022, 2023, 2025, 2026, 2027, 2029)
 """Years without 29 February."""
 
@@ -34,12 +52,33 @@ class MaintenanceWindow(StoredDocument):
         "UTC", alias="timeZone", description="Time zone of the schedule, e.g. `Asia/Shanghai`."
     )
 
+    # A window is stored in a spelling that the previous version can read, so that a rollback stays possible.
+    @field_validator("schedule")
+    @classmethod
+    def _normalize_schedule(cls, text: str) -> str:
+        return normalize_cron(text)
+
+    @field_validator("duration")
+    @classmethod
+    def _normalize_duration(cls, text: str) -> str:
+        try:
+            return text if _STORED_DURATION.fullmatch(text) else format_duration(parse_duration(text))
+        except ValueError:
+            return text
+
+    @field_validator("time_zone")
+    @classmethod
+    def _normalize_time_zone(cls, text: str) -> str:
+        return _ZONE_LINKS.get(text.strip(), text.strip())
+
     @model_validator(mode="after")
     def _validate(self) -> Self:
         if problem := _check_schedule(self.schedule):
             raise field_error(problem, "write e.g. `0 2 * * 6` for Saturdays at 02:00", "schedule")
         if not MIN_DURATION <= self.length <= MAX_DURATION:
             raise field_error("is not a duration from 30m to 7d", "write e.g. 4h or 1h30m", "duration")
+        if self.length % timedelta(minutes=1):
+            raise field_error("is not a whole number of minutes", "write e.g. 4h or 1h30m", "duration")
         if not _is_time_zone(self.time_zone):
             raise field_error("is not a known time zone", "write e.g. Asia/Shanghai or UTC", "timeZone")
         return self
@@ -47,14 +86,24 @@ class MaintenanceWindow(StoredDocument):
     @property
     def length(self) -> timedelta:
         """`duration`, parsed; zero if it is malformed."""
-        match = _DURATION.fullmatch(self.duration)
-        days, hours, minutes = map(int, match.groups("0")) if match else (0, 0, 0)
-        return timedelta(days=days, hours=hours, minutes=minutes)
+        try:
+            return parse_duration(self.duration)
+        except ValueError:
+            return timedelta()
 
     def opens(self, now: datetime) -> datetime:
         """Return when the window opened if it is open now, and otherwise when it opens next. In UTC."""
         earliest = (now.astimezone(UTC) - self.length).astimezone(ZoneInfo(self.time_zone))
         return Cron(self.schedule).first_after(earliest).astimezone(UTC)
+
+
+def find_reversed_offset(zone: str) -> tuple[str, str] | None:
+    """Return a problem and a remedy for a zone such as `Etc/GMT+8`, which looks like UTC+8 but is UTC-8."""
+    found = re.fullmatch(r"Etc/GMT\+([1-9][0-9]?)", zone.strip())
+    if found is None:
+        return None
+    problem = f"is UTC-{found[1]}, because the names in `Etc` have the opposite sign"
+    return problem, f"write a city such as Asia/Shanghai, or Etc/GMT-{found[1]} for UTC+{found[1]}"
 
 
 @lru_cache(maxsize=1024)

@@ -1,7 +1,7 @@
 """Record a release: `python -m tests.contract.record COMMIT`. See docs/compatibility.md.
 
-The commit's own code writes its stored documents and workflow histories, and describes its surface. A release
-that is recorded is never written again.
+The commit's own code writes its stored documents and workflow histories, and describes its surface. A file
+that is recorded is never written again, but a release gets the kinds of files that it lacks.
 """
 
 import argparse
@@ -17,7 +17,15 @@ import tomllib
 from pathlib import Path
 
 from tests.contract.outputs import describe_outputs, serving
-from tests.contract.releases import HISTORIES, RELEASED, recorded_surface, releases_with, unpack
+from tests.contract.releases import (
+    HISTORIES,
+    RELEASED,
+    list_columns,
+    read_lines,
+    recorded_surface,
+    releases_with,
+    unpack,
+)
 
 
 def run_python(code, *arguments, environment=None, **options):
@@ -59,21 +67,66 @@ async def record_surface(code, release):
     (release / "surface.txt").write_text("".join(f"{line}\n" for line in sorted(lines - recorded)))
 
 
+def run_script(code, name, lines=()):
+    """Run today's version of a script on the checkout's code, and return its output."""
+    script = Path(__file__).with_name(name)
+    return run_python(code, "-P", script, input="\n".join(lines), stdout=subprocess.PIPE, check=True).stdout
+
+
+def describe_members(code):
+    lines = set(run_script(code, "members.py", read_lines(RELEASED / "imports.txt")).splitlines())
+    for release in releases_with("members.txt"):
+        lines -= read_lines(release / "members.txt")
+    return "".join(f"{line}\n" for line in sorted(lines))
+
+
+def describe_accepted_files(code):
+    return run_script(code, "accepted.py")
+
+
+def describe_columns(code):
+    program = "import json; from tests.contract.current import CRDS; print(json.dumps(CRDS))"
+    crds = json.loads(run_python(code, "-c", program, stdout=subprocess.PIPE, check=True).stdout)
+    return json.dumps(list_columns(crds), indent=2) + "\n"
+
+
+DESCRIPTIONS = {
+    "members.txt": describe_members,
+    "accepted.jsonl": describe_accepted_files,
+    "columns.json": describe_columns,
+}
+
+
+def record_descriptions(code, release):
+    """Write those of `DESCRIPTIONS` that the release's folder lacks."""
+    for name, describe in DESCRIPTIONS.items():
+        if not (release / name).exists():
+            (release / name).write_text(describe(code))
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("commit", help="the abbreviated hash of the release's commit")
     parser.add_argument("--stored-only", action="store_true", help="for a release before the contract")
     arguments = parser.parse_args()
     earlier = releases_with("bucket")
-    if any(folder.name.endswith(arguments.commit[:7]) for folder in earlier):
+    recorded = next((folder for folder in earlier if folder.name.endswith(arguments.commit[:7])), None)
+    if recorded and (
+        recorded not in releases_with("surface.txt")
+        or all((recorded / name).exists() for name in DESCRIPTIONS)
+    ):
         parser.error(f"{arguments.commit} is recorded already")
     with tempfile.TemporaryDirectory() as temporary:
         code = unpack(arguments.commit, Path(temporary))
         release = code / "recorded"
         install_scripts(code)
+        if recorded:
+            record_descriptions(code, recorded)
+            return
         run_python(code, "-m", "tests.contract.write_stored", str(release), check=True)
         if not arguments.stored_only:
             asyncio.run(record_surface(code, release))
+            record_descriptions(code, release)
             record_histories(code, release)
         version = tomllib.loads((code / "pyproject.toml").read_text())["project"]["version"]
         shutil.copytree(release, RELEASED / f"{len(earlier) + 1:02}-{version}-{arguments.commit[:7]}")

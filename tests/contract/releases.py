@@ -50,6 +50,17 @@ def recorded_surface():
     return lines - read_lines(RELEASED / "relaxed.txt")
 
 
+def list_columns(crds):
+    """Return the names of the columns of `kubectl get -o wide` in their order, by CRD and version."""
+    return {
+        f"{crd['metadata']['name']}/{version['name']}": [
+            column["name"] for column in version["additionalPrinterColumns"]
+        ]
+        for crd in crds
+        for version in crd["spec"]["versions"]
+    }
+
+
 def unpack(commit, folder):
     """Write the files of a commit of this repository into a folder, and return the folder."""
     archive = subprocess.run(["git", "archive", commit], cwd=REPOSITORY, capture_output=True, check=False)

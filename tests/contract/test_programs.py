@@ -1,6 +1,7 @@
 """What programs written for 0.3.0 import, start and match on, beyond the recorded surface."""
 
 import importlib
+import json
 import re
 import runpy
 import sys
@@ -11,7 +12,14 @@ from temporalio import workflow
 from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
 from tests.contract import current
-from tests.contract.releases import RELEASED, REPOSITORY, read_lines, recorded_surface
+from tests.contract.releases import (
+    RELEASED,
+    REPOSITORY,
+    list_columns,
+    read_lines,
+    recorded_surface,
+    releases_with,
+)
 
 COMMANDS = sorted(
     match[1] for line in recorded_surface() if (match := re.fullmatch(r"command wdrip (\w+)", line))
@@ -46,6 +54,7 @@ async def test_released_paths_can_be_imported_in_the_workflow_sandbox(tmp_path, 
         "from temporalio import workflow\n"
         "from wdrip.models.backup_request import BackupRequest\n"
         "from wdrip.models.cluster import ScaleRequest\n"
+        "from wdrip.models import kept_objects, observation, workload\n"
         "@workflow.defn\n"
         "class Nightly:\n"
         "    @workflow.run\n"
@@ -82,3 +91,12 @@ def test_released_make_targets_exist():
 def test_status_column_has_its_released_words(managed, cell):
     record = SimpleNamespace(name="prod", phase="Running")
     assert current.status_cell(record, {"prod": SimpleNamespace(managed=managed)}) == cell
+
+
+@pytest.mark.parametrize("release", releases_with("columns.json"), ids=lambda release: release.name)
+def test_columns_of_the_crds_are_only_added_at_the_end(release):
+    today = list_columns(current.CRDS)
+    # 0.4.0 was released with this column in the middle: see docs/compatibility.md.
+    inserted = {"UP-TO-DATE"} if "-0.3.0-" in release.name else set()
+    for crd, recorded in json.loads((release / "columns.json").read_text()).items():
+        assert [name for name in today[crd] if name.upper() not in inserted][: len(recorded)] == recorded

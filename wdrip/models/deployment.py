@@ -4,6 +4,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
 
+from wdrip.models.base.renamed import alias_members
+
 
 class VersionState(StrEnum):
     """The state of a version, as `temporal worker deployment describe` shows it."""
@@ -90,3 +92,7 @@ class OpenWorkflow:
     def cluster(self) -> str:
         """The name of its cluster, which is the first part of its ID."""
         return self.id.partition("/")[0]
+
+
+alias_members(Deployment, spread="propagated")
+alias_members(Queue, takes="accepting_builds")

@@ -24,13 +24,15 @@ class StepInfo:
     waiting_for: str
     """Completes "waits for …"."""
     deadline: timedelta
-    then: str
+    then: str = "the step fails"
     """What happens when the deadline passes."""
     why: str = ""
     """Why the step is necessary, if a planner decided on it."""
 
     def as_pending(self) -> Step:
         return Step(name=self.name, title=self.title)
+
+    blank = as_pending  # Its name in 0.3.0.
 
 
 class ProgressTracker:

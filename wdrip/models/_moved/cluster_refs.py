@@ -1,7 +1,17 @@
+from wdrip.errors import InvalidInput
+from wdrip.models.base.renamed import alias_parameters
 from wdrip.models.cluster.matching import *
+from wdrip.models.cluster.matching import _explain_uid_lookup
+from wdrip.models.cluster.reference import ClusterRef
 
 NAMESPACE_EACH = NAMESPACE_HINT
-incomplete = find_missing_field
-mismatch = find_mismatch
-misplaced = is_other_context
-is_another = is_other_cluster
+incomplete = alias_parameters(asked="requested")(find_missing_field)
+mismatch = alias_parameters(asked="requested", kept="managed")(find_mismatch)
+misplaced = alias_parameters(asked="one", kept="other")(is_other_context)
+is_another = alias_parameters(meant="intended", answered="actual")(is_other_cluster)
+how_to_read_uid = _explain_uid_lookup
+
+
+def rejection(name: str, asked: ClusterRef, kept: ClusterRef) -> InvalidInput | None:
+    """Return the error for a request that is incomplete, or is for another cluster than `kept`."""
+    return find_missing_field(name, asked) or find_mismatch(name, asked, kept)

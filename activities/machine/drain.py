@@ -10,7 +10,7 @@ from temporalio import activity
 from activities.support.waiting import WaitHeartbeat, pause
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
-from wdrip.errors import UnreachableError, WdripError
+from wdrip.errors import PermanentError, UnreachableError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.refusal import find_refusal
@@ -73,6 +73,12 @@ def drain(
                 rejected[pod.full_name] = why
             if datetime.now(UTC) >= until:
                 break
+        for pod in round_.delete:
+            activity.heartbeat(waiting)
+            try:
+                api.delete_pod(pod.namespace, pod.name)
+            except PermanentError as error:
+                rejected[pod.full_name] = str(error)
         reported = reported or _report_refusal(api, node, rejected)
         activity.heartbeat(waiting)
         pause(ROUND_SECONDS)

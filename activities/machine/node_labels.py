@@ -4,9 +4,11 @@ from contextlib import suppress
 
 from wdrip import names
 from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER
 from wdrip.errors import WdripError
 from wdrip.models.api.node_pool import NodeMarks
-from wdrip.planning.pools.node_labels import plan_carry_over, plan_take_back, plan_update
+from wdrip.models.observation.workload import EXCLUDE_FROM_LOAD_BALANCERS
+from wdrip.planning.pools.node_labels import plan_carry_over, plan_rollout_mark, plan_take_back, plan_update
 
 
 def record_registration(api: ClusterApi, name: str, marks: NodeMarks) -> None:
@@ -31,7 +33,28 @@ def carry_over(api: ClusterApi, old_node: str, new_node: str) -> None:
 
 
 def take_back(api: ClusterApi, old_node: str, new_node: str) -> None:
-    """Remove the copied taints if the old Node stays: the new one must take the pods of another instead."""
+    """Remove the copied labels and taints from the new Node, because the old one stays."""
     old, new = api.node_object(old_node), api.node_object(new_node)
     if old and new and (patch := plan_take_back(old, new)):
         api.change_node(new_node, patch)
+
+
+def mark_outdated(api: ClusterApi, name: str, *, outdated: bool) -> None:
+    """Add or remove the taint that makes the scheduler avoid a Node which a rollout will drain."""
+    if node := api.node_object(name):
+        api.change_node(name, plan_rollout_mark(node, outdated=outdated))
+
+
+def leave_load_balancers(api: ClusterApi, name: str) -> bool:
+    """Exclude the Node from the Services' load balancers. Return False if it was excluded already."""
+    node = api.node_object(name)
+    if node is None or EXCLUDE_FROM_LOAD_BALANCERS in (node["metadata"].get("labels") or {}):
+        return False
+    api.label_node(name, {EXCLUDE_FROM_LOAD_BALANCERS: FIELD_MANAGER})
+    return True
+
+
+def rejoin_load_balancers(api: ClusterApi, name: str) -> None:
+    """Undo `leave_load_balancers`. A label that a user has set stays."""
+    if (node := api.node(name)) is not None and node.excluded_by_wdrip:
+        api.change_node(name, {"metadata": {"labels": {EXCLUDE_FROM_LOAD_BALANCERS: None}}})

@@ -4,16 +4,18 @@ from collections.abc import Sequence
 from time import monotonic
 
 from activities.api.session import cluster_api
+from activities.machine.evicted import read_unready
 from activities.machine.local_data import locate_volumes
 from activities.support.clients import Clients
 from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
 from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.errors import WdripError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.observation.cluster import MachineState, Observed
-from wdrip.models.observation.workload import NodeData
+from wdrip.models.observation.cluster import MachineState, NodePoolState, Observed
+from wdrip.models.observation.workload import EvictedWorkloads, NodeData, WorkloadWait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.pools.evicted import is_draining, must_read_workloads, with_deadline
 from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.removal_candidates import list_candidates
@@ -25,20 +27,37 @@ MAX_SECONDS = 15
 
 
 def with_node_data(clients: Clients, record: ClusterRecord, memory: Memory, observed: Observed) -> Observed:
-    """Return the observation with `ClusterObservation.node_data`. What cannot be read is unknown."""
+    """Return the observation with its `node_data`, and with the state of each pool's evicted workloads."""
     plane = ControlPlane(observed.observation, memory, record.config, record)
-    groups = list_candidates(plane, observed) if plane.nodes_readable else []
-    if not groups:
+    if not plane.nodes_readable:
         return observed
-    try:
-        with cluster_api(clients, record) as api:
-            # A list that hangs must not use up the time of the pass.
-            api.request_seconds = 2 * REACH_SECONDS
-            data = _read_groups(api, plane, groups)
-    except WdripError as error:
-        data = {machine.node_name: NodeData(unknown=str(error)) for group in groups for machine in group}
+    groups, pools = list_candidates(plane, observed), dict(observed.pools)
+    drained = [(pool, pool.evicted) for pool in plane.observation.node_pools or () if pool.evicted]
+    if not groups and not drained:
+        return observed
+    with cluster_api(clients, record) as api:
+        # A list that hangs must not use up the time of the pass.
+        api.request_seconds = 2 * REACH_SECONDS
+        try:
+            data = _read_groups(api, plane, groups) if groups else {}
+        except WdripError as error:
+            data = {machine.node_name: NodeData(unknown=str(error)) for group in groups for machine in group}
+        for pool, evicted in drained:
+            wait = (
+                _read_wait(api, plane, pool, evicted) if must_read_workloads(plane, pool, evicted) else None
+            )
+            update = {"workload_wait": wait, "workloads_ready": not wait and not is_draining(plane, evicted)}
+            pools[pool.name] = pools[pool.name].model_copy(update=update)
     observation = observed.observation.model_copy(update={"node_data": data})
-    return observed.model_copy(update={"observation": observation})
+    return observed.model_copy(update={"observation": observation, "pools": pools})
+
+
+def _read_wait(
+    api: ClusterApi, plane: ControlPlane, pool: NodePoolState, evicted: EvictedWorkloads
+) -> WorkloadWait | None:
+    nodes = {node.name for node in plane.nodes.values() if node.is_ready and node not in plane.orphaned_nodes}
+    unready = read_unready(api, evicted.ready, nodes)
+    return with_deadline(plane, pool, evicted, unready) if unready else None
 
 
 def _read_groups(

@@ -47,7 +47,7 @@ def observe_pools(
         can_scale = autoscaled and pods_readable and not pool.deleting
         needs_workload |= can_scale
         estimate = (
-            _estimate(ecs, record.config, pool, type_id, nodes) if can_scale and not allocatable else None
+            estimate_type(ecs, record.config, pool, type_id, nodes) if can_scale and not allocatable else None
         )
         pools[pool.name] = PoolObservation(
             loads={name: load for name, load in view.loads.items() if name in names},
@@ -105,9 +105,10 @@ def _choose_instance_type(
     return best.type_id, best.gpus, ""
 
 
-def _estimate(
+def estimate_type(
     ecs: EcsClient, config: ClusterConfig, pool: NodePoolState, type_id: str, nodes: Sequence[NodeCapacity]
 ) -> dict[str, int] | None:
+    """Estimate the allocatable resources of the pool's Nodes with this type; None if ECS does not say."""
     try:
         offer = ecs.instance_type(type_id) if type_id and nodes else None
     except WdripError:

@@ -1,13 +1,16 @@
 """Draining and deleting one machine of a pool."""
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 
 from activities.api.admission import why_pods_cannot_move
 from activities.api.session import cluster_api
 from activities.machine.drain import drain, read_pods
+from activities.machine.evicted import read_unready
+from activities.machine.local_data import MachineHeldError, check_local_volumes, read_node_data, read_workload
 from activities.machine.lookup import delete_and_await, find_machine, machines_in_service
-from activities.machine.node_labels import carry_over, take_back
+from activities.machine.node_labels import carry_over, leave_load_balancers, rejoin_load_balancers, take_back
 from activities.observation.workload import read_api
 from activities.runtime.attempts import make_attempt
 from activities.runtime.step_activity import StepCall
@@ -15,17 +18,26 @@ from activities.store.memory import read_memory
 from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
+from activities.support.waiting import pause
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.fields import get_map
+from wdrip.clients.kubernetes.objects.nodes import node_state
 from wdrip.errors import PermanentError, TakenOverError, WdripError
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.autoscaler.scale_down import why_unsafe_to_evict
+from wdrip.planning.pools.batch import Batch
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound
 from wdrip.planning.pools.shrink import confirm_removals
+from wdrip.planning.workloads.removal import assess_removal
 from wdrip.planning.workloads.scheduling import needs_eviction
+
+LOAD_BALANCER_SECONDS = 10.0
+"""How long the cloud controller manager gets to take a Node out of load balancers before its pods go."""
 
 _PROTECTED = (
     "its deletion protection is on, so it was not drained; turn that off in the ECS console, or raise the "
@@ -38,9 +50,10 @@ def remove_machine(
     task: StepCall,
     instance_id: str,
     pool: NodePoolState | None,
+    batch: Batch,
     should_stop: Callable[[], bool],
 ) -> Attempt | None:
-    """Drain the machine, and delete it if it must still be removed. None if `should_stop` ended the drain."""
+    """Drain the machine, and delete it if it must still be removed. None if a later step must continue."""
     ecs = clients.ecs(task.record.provider)
     machine = find_machine(ecs, task.record, instance_id)
     if machine is None:
@@ -55,7 +68,7 @@ def remove_machine(
         if pool is None:
             raise PermanentError(f"there is no node pool {machine.node_pool}")
         with cluster_api(clients, task.record) as api:
-            return _drain_and_delete(clients, task, api, machine, pool, should_stop)
+            return _Removal(clients, task, api, machine, pool, batch).run(should_stop)
     except TakenOverError:
         raise
     except WdripError as error:
@@ -65,51 +78,130 @@ def remove_machine(
         return make_attempt(task, Outcome.FAILED, str(error), subject=instance_id, not_deletable=True)
 
 
-def _drain_and_delete(
-    clients: Clients,
-    task: StepCall,
-    api: ClusterApi,
-    machine: MachineState,
-    pool: NodePoolState,
-    should_stop: Callable[[], bool],
-) -> Attempt | None:
-    target = task.act.target
-    heir = dict(zip(target.instance_ids, target.heirs, strict=False)).get(machine.instance_id)
+def keep_for_workloads(task: StepCall, instance_id: str, why: str) -> Attempt:
+    """Return the attempt for a machine that stays because its pods may not run elsewhere."""
+    cause = Cause.from_error(why).model_copy(update={"workloads": True})
+    attempt = make_attempt(task, Outcome.FAILED, why, subject=instance_id, not_deletable=bool(cause.refusal))
+    return attempt.model_copy(update={"cause": cause})
 
-    def abandon(outcome: Outcome, message: str, blocked_by: str = "") -> Attempt:
-        _uncordon(api, machine)
-        if heir:
-            with ignore_refusal():
-                take_back(api, machine.node_name, heir)
-        return make_attempt(task, outcome, message, subject=machine.instance_id, blocked_by=blocked_by)
 
-    last = DrainRound(DrainOutcome.EMPTY)
-    if machine.private_ip and (node := api.node(machine.node_name)) is not None:
+@dataclass(frozen=True)
+class _Removal:
+    clients: Clients
+    task: StepCall
+    api: ClusterApi
+    machine: MachineState
+    pool: NodePoolState
+    batch: Batch
+
+    def run(self, should_stop: Callable[[], bool]) -> Attempt | None:
+        """See `remove_machine`."""
+        if self.machine.node_name in self.batch.postponed:
+            return None
+        try:
+            # The history needs this answer too: only its pod shows where a hostPath volume is.
+            volumes = self._check_local_volumes()
+            if why := self.batch.blocked.get(self.machine.node_name):
+                return self._abandon(keep_for_workloads(self.task, self.machine.instance_id, why))
+            return self._finish(self._drain(should_stop), volumes)
+        except MachineHeldError as error:
+            attempt = self._attempt(Outcome.FAILED, str(error))
+            return self._abandon(attempt.model_copy(update={"cause": Cause(held=True)}))
+
+    @property
+    def _heir(self) -> str:
+        target = self.task.act.target
+        return dict(zip(target.instance_ids, target.heirs, strict=False)).get(self.machine.instance_id, "")
+
+    def _check_local_volumes(self) -> str:
+        return check_local_volumes(
+            self.api, self.machine, ordered=self.task.act.target.ordered or self.pool.deleting
+        )
+
+    def _drain(self, should_stop: Callable[[], bool]) -> DrainRound:
+        api, target = self.api, self.task.act.target
+        node = api.node(self.machine.node_name) if self.machine.private_ip else None
+        if node is None:
+            return DrainRound(DrainOutcome.EMPTY)
         if target.rollout and node.is_ready:
             _require_movable_pods(api, node.name)
-        if target.desired is not None and (unsafe := _cordon_and_check_pods(api, machine.node_name)):
-            return abandon(Outcome.FAILED, f"it was not removed: {unsafe}")
-        if heir:
-            carry_over(api, machine.node_name, heir)
-        last = drain(api, machine.node_name, pool.spec.drain, should_stop)
-    if last.outcome is DrainOutcome.IN_PROGRESS:
-        return None
-    if last.outcome is DrainOutcome.GAVE_UP:
-        return abandon(Outcome.FAILED, last.message, last.blocked[0].budget if last.blocked else "")
-    if machine.instance_id not in _recheck_removals(clients, task, api):
-        return abandon(Outcome.DONE, "it no longer has to be removed")
-    ecs = clients.ecs(task.record.provider)
-    try:
-        delete_and_await(ecs, task.record, machine.instance_id)
-    except PermanentError:
-        remaining = find_machine(ecs, task.record, machine.instance_id)
-        if remaining is not None and remaining.status == "Running":
-            _uncordon(api, machine)
-        raise
-    if machine.private_ip:
-        with ignore_refusal():
-            api.delete_node(machine.node_name)
-    return make_attempt(task, Outcome.DONE, last.attached, subject=machine.instance_id)
+        if target.desired is not None and (unsafe := _cordon_and_check_pods(api, node.name)):
+            return DrainRound(DrainOutcome.GAVE_UP, message=f"it was not removed: {unsafe}")
+        if self._heir:
+            carry_over(api, node.name, self._heir)
+        # A Node with the last Ready replica must still get requests.
+        if node.is_ready and not self.batch.keep:
+            self._leave_load_balancers()
+        return drain(api, node.name, self.pool.spec.drain, should_stop, self.batch.keep)
+
+    def _leave_load_balancers(self) -> None:
+        """Exclude the Node from load balancers. If that fails, their health checks notice the drain."""
+        with suppress(WdripError):
+            if leave_load_balancers(self.api, self.machine.node_name) and any(
+                get_map(service, "status", "loadBalancer").get("ingress")
+                for service in self.api.list_services()
+            ):
+                # A pass would return a Node that is not cordoned to the load balancers.
+                self.api.set_unschedulable(self.machine.node_name, True)
+                pause(LOAD_BALANCER_SECONDS)
+
+    def _finish(self, last: DrainRound, volumes: str) -> Attempt | None:
+        instance_id, keep = self.machine.instance_id, self.batch.keep
+        if last.outcome is DrainOutcome.GAVE_UP:
+            budget = last.blocked[0].budget if last.blocked else ""
+            return self._abandon(self._attempt(Outcome.FAILED, last.message, blocked_by=budget))
+        if last.outcome is DrainOutcome.FORCED and keep:
+            why = "its drain timed out, and it has all Ready replicas of a workload"
+            return self._abandon(keep_for_workloads(self.task, instance_id, why))
+        if last.outcome is DrainOutcome.IN_PROGRESS or keep or self._awaits_workloads():
+            return None
+        if instance_id not in _recheck_removals(self.clients, self.task, self.api):
+            return self._abandon(self._attempt(Outcome.DONE, "it no longer has to be removed"))
+        return self._delete(last, volumes)
+
+    def _awaits_workloads(self) -> bool:
+        """True if the machine must stay for now, so that pods which do not start elsewhere can return."""
+        evicted = self.batch.evicted
+        if evicted is None or evicted.after_deletion:
+            return False
+        ready_nodes = {node.name for node in map(node_state, self.api.list_node_summaries()) if node.is_ready}
+        return read_unready(self.api, evicted.ready, ready_nodes) is not None
+
+    def _delete(self, last: DrainRound, volumes: str) -> Attempt:
+        api, machine, record = self.api, self.machine, self.task.record
+        ecs = self.clients.ecs(record.provider)
+        is_vacated = (
+            self.task.act.target.rollout and not self._heir and read_node_data(api, machine.node_name).zonal
+        )
+        # A volume may have been bound, or the consent withdrawn, during the drain.
+        deleted = self._check_local_volumes()
+        try:
+            delete_and_await(ecs, record, machine.instance_id)
+        except PermanentError:
+            remaining = find_machine(ecs, record, machine.instance_id)
+            if remaining is not None and remaining.status == "Running":
+                _uncordon(api, machine)
+            raise
+        if machine.private_ip:
+            with ignore_refusal():
+                api.delete_node(machine.node_name)
+        detail = "; ".join(filter(None, (volumes or deleted, last.attached)))
+        return self._attempt(Outcome.DONE, detail, vacated_zone=machine.zone_id if is_vacated else "")
+
+    def _abandon(self, attempt: Attempt) -> Attempt:
+        _uncordon(self.api, self.machine)
+        if self._heir:
+            with ignore_refusal():
+                take_back(self.api, self.machine.node_name, self._heir)
+        return attempt
+
+    def _attempt(
+        self, outcome: Outcome, detail: str, *, blocked_by: str = "", vacated_zone: str = ""
+    ) -> Attempt:
+        subject = self.machine.instance_id
+        return make_attempt(
+            self.task, outcome, detail, subject=subject, blocked_by=blocked_by, vacated_zone=vacated_zone
+        )
 
 
 def _recheck_removals(clients: Clients, task: StepCall, api: ClusterApi) -> tuple[str, ...]:
@@ -142,15 +234,22 @@ def _cordon_and_check_pods(api: ClusterApi, node: str) -> str:
     """
     api.set_unschedulable(node, True)
     pods = read_pods(api, node)
-    return pods if isinstance(pods, str) else why_unsafe_to_evict(pods)
+    if isinstance(pods, str):
+        return pods
+    if (unsafe := why_unsafe_to_evict(pods)) or not any(map(needs_eviction, pods)):
+        return unsafe
+    return next((found.describe() for found in assess_removal(read_workload(api), [node]).stranded), "")
 
 
 def _uncordon(api: ClusterApi, machine: MachineState) -> None:
-    """Uncordon the machine's Node, unless a user cordoned it."""
+    """Uncordon the machine's Node, unless a user cordoned it, and return it to the load balancers."""
     node = api.node(machine.node_name) if machine.private_ip else None
     if node is not None and node.cordoned_by_wdrip:
         with ignore_refusal():
             api.set_unschedulable(machine.node_name, False)
+    if node is not None and node.excluded_by_wdrip:
+        with ignore_refusal():
+            rejoin_load_balancers(api, machine.node_name)
 
 
 @contextmanager

@@ -11,8 +11,9 @@ from activities.healing.steps import MachineSteps
 from activities.machine.lookup import await_running, find_machine, machines_in_service, require_machine
 from activities.machine.node_labels import record_registration
 from activities.machine.service_check import check_services
+from activities.pools.batch import begin_batch, end_batch
 from activities.pools.launch import launch_machine
-from activities.pools.removal import ignore_refusal, remove_machine
+from activities.pools.removal import ignore_refusal, keep_for_workloads, remove_machine
 from activities.runtime.attempts import make_attempt, run_attempt, run_attempt_on
 from activities.runtime.step_activity import StepCall, step_activity
 from activities.support import clock
@@ -31,6 +32,7 @@ from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.reconcile.decision import Launch
 from wdrip.models.reconcile.memory import Attempt, Outcome, Resize, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.pools.batch import Batch
 from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.shrink import MAX_REMOVALS
 
@@ -65,6 +67,7 @@ class PoolSteps:
 
         The size is raised again for each machine that stays, so that no machine in use is removed instead.
         A drain that is still blocked when another one is done records no attempt: the next step resumes it.
+        Neither does one whose machine stays until the evicted pods are Ready again.
         """
         target, resize = task.act.target, None
         pool = self._read_pools(task, {target.node_pool}).get(target.node_pool)
@@ -77,22 +80,29 @@ class PoolSteps:
         elif target.desired is not None and size == target.desired and activity.info().attempt > 1:
             # An earlier try wrote it. Unless it is recorded, that write would count as another writer's.
             resize = Resize(before=size + len(target.instance_ids), after=size)
+        try:
+            batch = begin_batch(self._clients, task, pool) if target.watched and pool else Batch()
+        except PermanentError as error:
+            return StepResult(
+                attempts=tuple(keep_for_workloads(task, one, str(error)) for one in target.instance_ids)
+            )
         finished = list[Attempt]()
 
         def should_stop() -> bool:
             return bool(finished) and clock.now() >= activity.info().scheduled_time + SHARED_DRAIN_TIMEOUT
 
         def remove(instance_id: str) -> Attempt | None:
-            result = remove_machine(self._clients, task, instance_id, pool, should_stop)
+            result = remove_machine(self._clients, task, instance_id, pool, batch, should_stop)
             finished.extend(filter(None, [result]))
             return result
 
         calls: list[Callable[[], Attempt | None]] = [partial(remove, id_) for id_ in target.instance_ids]
         attempts = [result for result in run_parallel(calls, MAX_REMOVALS) if result is not None]
+        end_batch(self._clients, task, batch)
         staying = sum(attempt.outcome is Outcome.FAILED for attempt in attempts)
         if resize is not None and staying:
             resize = self._restore_size(task, resize, resize.after + staying)
-        attempts[0] = attempts[0].model_copy(update={"resize": resize})
+        attempts[:1] = [first.model_copy(update={"resize": resize}) for first in attempts[:1]]
         return StepResult(attempts=tuple(attempts))
 
     @step_activity("set_desired")
@@ -142,8 +152,11 @@ class PoolSteps:
                 over_quota=isinstance(error, QuotaExceededError),
                 only_in=launch.zone_id if launch.only_here and subject == launch.zone_id else "",
                 rollout=launch.rollout,
+                replaces=launch.replaces,
             )
-        return make_attempt(task, Outcome.DONE, subject=subject, group=group, rollout=launch.rollout)
+        return make_attempt(
+            task, Outcome.DONE, subject=subject, group=group, rollout=launch.rollout, replaces=launch.replaces
+        )
 
     def _join(self, task: StepCall, launch: Launch, instance_id: str, pool: NodePoolState) -> None:
         record, ecs = task.record, self._clients.ecs(task.record.provider)

@@ -15,11 +15,13 @@ from wdrip.models.observation.workload import ScalingDecision
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
+from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.healing.problems import find_problems
 from wdrip.planning.healing.symptoms import refresh_memory, retain_workers
 from wdrip.planning.obstacles import observed_obstacles, recovery_obstacles, select_write_obstacles
 from wdrip.planning.pause import pause_obstacles, record_pauses
 from wdrip.planning.pools.autoscaler.plan import record_scaling
+from wdrip.planning.pools.heal import record_held
 from wdrip.planning.system_events import cloud_obstacles
 
 Task = PassTask | StepWatchTask
@@ -101,6 +103,7 @@ def begin_pass(access: Access, task: Task) -> PassContext:
         observation = observation.model_copy(update={"bucket_reachable": False})
         observed = observed.model_copy(update={"observation": observation})
     memory = record_pauses(refresh_memory(previous, observation, observed.pools), observation, task.pause)
+    memory = record_held(ControlPlane(observation, memory, record.config, record))
     # Failed writes are reported until the next status is written.
     failed = select_write_obstacles(previous.obstacles) if observation.api is Health.HEALTHY else ()
     obstacles = (*find_problems(observation, memory), *observed_obstacles(observation), *failed)

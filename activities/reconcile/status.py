@@ -9,7 +9,8 @@ from functools import cached_property, partial
 from pydantic import BaseModel, ValidationError
 
 from activities.api.session import cluster_api
-from activities.machine.node_labels import update_node
+from activities.machine.evicted import write_evicted
+from activities.machine.node_labels import mark_outdated, rejoin_load_balancers, update_node
 from activities.reconcile.crd_upgrade import upgrade_crds
 from activities.reconcile.events import build_cluster_events, build_pod_events
 from activities.reconcile.writes import ApiWrites
@@ -43,7 +44,7 @@ from wdrip.planning.obstacles import (
 )
 from wdrip.planning.pause import hold_if_paused
 from wdrip.planning.pools.drain import BlockedPod, find_blocked_pods
-from wdrip.planning.pools.node_labels import find_stale_nodes
+from wdrip.planning.pools.node_labels import find_left_excluded, find_rollout_marks, find_stale_nodes
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.status import pool_status, with_transition_times
 
@@ -101,7 +102,9 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         change_conditions(task.record.change),
         REVISION,
         missing_labels(observation, task.record.region),
-        find_stale_nodes(task.plane),
+        (find_stale_nodes(task.plane), find_rollout_marks(task.plane), find_left_excluded(task.plane)),
+        [(facts.workload_wait, facts.workloads_ready) for facts in task.observed.pools.values()],
+        (task.memory.held, observation.node_data),
         [
             (name, scaling.reason, scaling.unplaced, scaling.unplaced_count)
             for name, scaling in sorted(task.scaling.items())
@@ -131,17 +134,26 @@ def write_status(clients: Clients, task: StatusTask) -> None:
             writes.attempt("events", partial(api.add_event, event), fail_fast=True)
         for event in build_pod_events(task.scaling, observation.at):
             writes.attempt("events", partial(_add_pod_event, api, event))
-        for node, labels in sorted(missing_labels(observation, task.record.region).items())[
-            :_MAX_LABELLED_NODES
-        ]:
-            writes.attempt("nodes", partial(api.label_node, node, labels))
-        for node, marks in find_stale_nodes(task.plane).items():
-            writes.attempt("nodes", partial(update_node, api, node, *marks))
+        _write_nodes(api, writes, task)
         if master_set is not None:
             # Last, so that it reports the writes that were refused.
             write = partial(_write_master_set, api, task, master_set, writes.errors)
             writes.attempt("masterset", write, essential=True)
     writes.finish()
+
+
+def _write_nodes(api: ClusterApi, writes: ApiWrites, task: StatusTask) -> None:
+    plane = task.plane
+    for node, labels in sorted(missing_labels(plane.observation, task.record.region).items())[
+        :_MAX_LABELLED_NODES
+    ]:
+        writes.attempt("nodes", partial(api.label_node, node, labels))
+    for node, marks in find_stale_nodes(plane).items():
+        writes.attempt("nodes", partial(update_node, api, node, *marks))
+    for node in find_left_excluded(plane):
+        writes.attempt("nodes", partial(rejoin_load_balancers, api, node))
+    for node, outdated in find_rollout_marks(plane).items():
+        writes.attempt("nodes", partial(mark_outdated, api, node, outdated=outdated))
 
 
 def _add_pod_event(api: ClusterApi, event: Json) -> None:
@@ -174,6 +186,8 @@ def _write_node_pool(api: ClusterApi, writes: ApiWrites, task: StatusTask, raw: 
         writes.attempt("nodepools", partial(api.set_finalizers, raw, [*finalizers, POOL_FINALIZER]))
     refused = next(filter(find_refusal, writes.errors[earlier_errors:]), "")
     facts, scaling = task.observed.pools.get(name, PoolObservation()), task.scaling.get(name)
+    if facts.workloads_ready and not task.draining:
+        writes.attempt("nodepools", partial(write_evicted, api, name, None))
     blocked = _read_blocked_pods(api, task, name)
     decision = guard_step(plane, plan_pool(plane, pool, facts, task.record.config.iaas.all_zones, scaling))
     decision = hold_if_paused(plane.memory, decision)

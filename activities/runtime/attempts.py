@@ -46,6 +46,8 @@ def make_attempt(
     over_quota: bool = False,
     only_in: str = "",
     rollout: bool = False,
+    replaces: str = "",
+    vacated_zone: str = "",
 ) -> Attempt:
     """Return an attempt that ends now. Its subject and group default to the step's."""
     return Attempt(
@@ -63,4 +65,6 @@ def make_attempt(
         over_quota=over_quota,
         only_in=only_in,
         rollout=rollout,
+        replaces=replaces,
+        vacated_zone=vacated_zone,
     )

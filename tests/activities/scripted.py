@@ -42,6 +42,8 @@ class ScriptedApi(MemoryApi):
     crds: dict[str, Json] = field(default_factory=lambda: {name: crd_item(name, "1") for name in DEFINITIONS})
     """wdrip's CRDs that exist, by name."""
     pods: list[Json] = field(default_factory=list)
+    replicas: dict[str, int] = field(default_factory=dict)
+    """`spec.replicas` by the name of the workload."""
     pods_read: list[str] = field(default_factory=list)
     """The Nodes whose pods were read; an empty name for all."""
     pod_lists_from_etcd: int = 0
@@ -126,6 +128,16 @@ class ScriptedApi(MemoryApi):
         self.pods_read.append(node)
         self.pod_lists_from_etcd += bool(node) and not cached
         return [pod for pod in self.pods if node in ("", pod["spec"]["nodeName"])]
+
+    def list_namespace_pods(self, namespace: str) -> list[Json]:
+        return [pod for pod in self.pods if pod["metadata"]["namespace"] == namespace]
+
+    def desired_replicas(self, namespace: str, kind: str, name: str) -> int | None:
+        return self.replicas.get(name, 0)
+
+    def delete_pod(self, namespace: str, name: str) -> None:
+        self.changes.append(("delete pod", f"{namespace}/{name}"))
+        self.pods = [item for item in self.pods if item["metadata"]["name"] != name]
 
     def count_pods(self) -> Mapping[str, int]:
         return Counter(pod["spec"]["nodeName"] for pod in self.pods)
@@ -271,7 +283,11 @@ class ScriptedApi(MemoryApi):
         if item is not None and item["spec"].get("unschedulable", False) != unschedulable:
             item["spec"]["unschedulable"] = unschedulable
             owned = {"manager": FIELD_MANAGER, "fieldsV1": {"f:spec": {"f:unschedulable": {}}}}
-            item["metadata"]["managedFields"] = [owned]
+            entries = item["metadata"].get("managedFields", ())
+            item["metadata"]["managedFields"] = [
+                *(one for one in entries if "f:spec" not in one["fieldsV1"]),
+                owned,
+            ]
         return item is not None
 
     def evict(self, namespace: str, pod: str) -> str:

@@ -99,7 +99,9 @@ class Reconciler:
             return
         until = decision.until if isinstance(decision, Wait) else None
         settled = decision.kind == "settled" and self._state.reconcile.scale is None
-        idle, pause = settled and not (result and result.write_failed), cluster.record.pause
+        # The watch does not see a user's consent for a held machine, which is an annotation.
+        idle = settled and not (result and (result.write_failed or result.actions_needed))
+        pause = cluster.record.pause
         await cluster.wakeup.wait(until, idle, interrupted, pause.until if pause else None)
 
     async def _run_pass(self, sizes_failure: str, unsaved: str) -> tuple[Pass | None, Decision]:

@@ -118,6 +118,10 @@ class StepRunner:
                 on_new_backup(self._cluster)
             elif step.step is StepKind.RUN_STAGE:
                 note = "".join(attempt.detail for attempt in attempts)
+            elif step.step.traits.destructive and step.step.traits.needs_bucket:
+                # The history must say which local volumes were deleted.
+                note = "; ".join(one.detail for one in attempts if one.outcome is Outcome.DONE and one.detail)
+                note = note if attempts else "drained; the deletion waits until the evicted pods are Ready"
         self._cluster.log_operation(
             step.step.value, steps.describe_subject(step), step.reason, started, failure, note=note
         )

@@ -6,10 +6,11 @@ from pathlib import Path
 import pytest
 
 from activities.pools.steps import PoolSteps
+from tests.activities.pools.hosting import Hosting
 from tests.activities.pools.reconciling import Reconciling
 from tests.activities.recovery.recoveries import secrets_of
 from tests.activities.scripted import ScriptedCloud, node_item, pool_item
-from tests.activities.step_helpers import REPORT, indexed, tags
+from tests.activities.step_helpers import REPORT, indexed, report, tags
 from tests.world.stocked import stock
 from wdrip import names
 from wdrip.clients.ros import Stack
@@ -62,7 +63,21 @@ def add_worker(cloud: ScriptedCloud, record: ClusterRecord) -> AddWorker:
 @pytest.fixture
 def loop(cloud: ScriptedCloud, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch) -> Reconciling:
     """A master that takes no pods, and no workers yet."""
-    made = Reconciling(cloud, record)
+    return _prepare(Reconciling(cloud, record), monkeypatch)
+
+
+@pytest.fixture
+def cluster(cloud: ScriptedCloud, record: ClusterRecord, monkeypatch: pytest.MonkeyPatch) -> Hosting:
+    """Like `loop`, with workloads and healing."""
+    monkeypatch.setattr("activities.pools.steps.check_services", lambda *_: None)
+    made = _prepare(Hosting(cloud, record), monkeypatch)
+    cloud.machines.report = report(1)
+    made.install(monkeypatch)
+    return made
+
+
+def _prepare(made, monkeypatch):
+    cloud, record = made.cloud, made.record
     cloud.machines.report = REPORT
     cloud.machines.add("i-m1", tags(record), names.ROLE_MASTER)
     made.register("i-m1")["spec"]["taints"] = [{"key": "control-plane", "effect": "NoSchedule"}]

@@ -29,6 +29,7 @@ from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.healing.symptoms import refresh_memory
 from wdrip.planning.pause import record_pauses
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling, record_scaling
+from wdrip.planning.pools.heal import record_held
 from wdrip.planning.pools.rollout import pools_rollout
 from wdrip.planning.pools.scale import plan_pool, plan_pools
 from wdrip.planning.pools.status import pool_status
@@ -100,7 +101,7 @@ class Reconciling:
             self.neighbour()
             self._schedule()
             plane, pools, scaling = self._observe()
-            decision = plan_pools(plane, pools, self.record.config.iaas.all_zones, scaling=scaling)
+            decision = self._decide(plane, pools, scaling)
             if isinstance(decision, Act):
                 self._run_step(decision)
             self.now += timedelta(seconds=10) if isinstance(decision, Act) else _IDLE_INTERVAL
@@ -150,6 +151,9 @@ class Reconciling:
         node["status"]["allocatable"] = {"cpu": "4", "memory": "7Gi", "pods": "110"}
         return node
 
+    def _decide(self, plane, pools, scaling):
+        return plan_pools(plane, pools, self.record.config.iaas.all_zones, scaling=scaling)
+
     def _schedule(self):
         used = {pod["spec"]["nodeName"] for pod in self.cloud.api.pods}
         free = [
@@ -169,6 +173,9 @@ class Reconciling:
             refresh_memory(self.memory, observed.observation, observed.pools), scaling
         )
         self.memory = record_pauses(self.memory, observed.observation, None)
+        self.memory = record_held(
+            ControlPlane(observed.observation, self.memory, self.record.config, self.record)
+        )
         plane = ControlPlane(observed.observation, self.memory, self.record.config, self.record)
         return plane, observed.pools, scaling
 
@@ -176,13 +183,20 @@ class Reconciling:
         self.steps.append(act)
         stored = StoredMemory(cluster_uid=self.record.uid, version=1, at=self.now, memory=self.memory)
         write_memory(self.cloud.clients(), self.record.key, stored)
-        pools = PoolSteps(self.cloud.clients())
+        pools, machines = PoolSteps(self.cloud.clients()), MachineSteps(self.cloud.clients())
         activity = {
             StepKind.GROW_POOLS: pools.grow_pools,
             StepKind.SHRINK_POOL: pools.shrink_pool,
             StepKind.SET_DESIRED: pools.set_desired,
             StepKind.RELEASE_POOL: pools.release_pool,
-            StepKind.UNCORDON: MachineSteps(self.cloud.clients()).uncordon,
+            StepKind.UNCORDON: machines.uncordon,
+            StepKind.RESTART_SERVICES: machines.restart_services,
+            StepKind.DRAIN: machines.drain,
+            StepKind.REBOOT: machines.reboot,
+            StepKind.REPLACE_SYSTEM_DISK: machines.replace_system_disk,
+            StepKind.JOIN_WORKER: machines.join_worker,
+            StepKind.DELETE_MACHINE: machines.delete_machine,
+            StepKind.DELETE_NODE: machines.delete_node,
         }[act.step]
         task = StepTask(cluster=self.record.key, act=act, attempt_id=self.now.isoformat())
         environment = self._environment()

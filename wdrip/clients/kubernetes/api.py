@@ -229,6 +229,17 @@ class ClusterApi(ApiTransport):
         selector = f"fieldSelector=spec.nodeName%3D{node}{version}" if node else "resourceVersion=0"
         return self._list(PODS, "list the pods", selector)
 
+    def list_namespace_pods(self, namespace: str) -> list[Json]:
+        return self._list(f"/api/v1/namespaces/{quote(namespace)}/pods", f"list the pods of {namespace}")
+
+    def desired_replicas(self, namespace: str, kind: str, name: str) -> int | None:
+        """Return a workload's `spec.replicas`: 0 if it is gone, and None for a kind outside apps/v1."""
+        if kind not in ("Deployment", "ReplicaSet", "StatefulSet"):
+            return None
+        path = f"/apis/apps/v1/namespaces/{quote(namespace)}/{kind.lower()}s/{quote(name)}"
+        found = self._read(path, f"read {kind} {namespace}/{name}")
+        return int(found["spec"].get("replicas", 1)) if found else 0
+
     def count_pods(self) -> Mapping[str, int]:
         """Count the pods that have not terminated, by Node name, from the server's cache."""
         selector = quote("spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed")
@@ -402,6 +413,13 @@ class ClusterApi(ApiTransport):
             # Pods that are not scheduled yet have not run, so they need no restart.
             path += f"&fieldSelector={quote(f'spec.nodeName!=,spec.nodeName!={except_on}')}"
         self._call("DELETE", path, f"delete the pods {labels}")
+
+    def delete_pod(self, namespace: str, name: str) -> None:
+        """Delete a pod with its grace period, whatever its budget allows; one that is gone is ignored."""
+        with suppress(NotFoundError):
+            self._call(
+                "DELETE", f"/api/v1/namespaces/{namespace}/pods/{name}", f"delete pod {namespace}/{name}"
+            )
 
     def force_delete_pod(self, namespace: str, name: str) -> None:
         """Delete a pod without waiting for a kubelet; one that is gone counts as deleted."""

@@ -12,6 +12,7 @@ from typing import Any
 
 from pydantic import AwareDatetime, ConfigDict, Field
 
+from wdrip import names
 from wdrip.models.base.stored import Stored
 
 MAX_BYTES = 128 * 1024
@@ -60,7 +61,8 @@ class StoredObject(_Frozen):
             annotations={
                 key: value
                 for key, value in (metadata.get("annotations") or {}).items()
-                if key != _LAST_APPLIED and len(value) <= MAX_ANNOTATION_LENGTH
+                if key not in (_LAST_APPLIED, names.ANNOTATION_EVICTED)
+                and len(value) <= MAX_ANNOTATION_LENGTH
             },
             spec=manifest["spec"],
         )

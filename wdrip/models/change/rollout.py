@@ -15,3 +15,5 @@ class RolloutStatus:
     """True if none is outdated or surplus, and all are healthy."""
     failure: str = ""
     """Why the rollout cannot go on. Set only once its failed machines are removed."""
+    held: str = ""
+    """Why an outdated machine stays until a user consents, once its pool has nothing else to replace."""

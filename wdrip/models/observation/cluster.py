@@ -16,7 +16,7 @@ from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.cluster.record import MachineRecord
-from wdrip.models.observation.workload import NodeData, PoolObservation, Workload
+from wdrip.models.observation.workload import EvictedWorkloads, NodeData, PoolObservation, Workload
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd
 from wdrip.models.reconcile.system_events import SystemEvents
@@ -141,6 +141,10 @@ class NodeState(WorkflowState):
     """True if it has `names.ANNOTATION_PAUSED`."""
     delete_local_volumes: bool = Field(False, exclude_if=lambda consent: not consent)
     """True if a user has consented with `names.ANNOTATION_DELETE_LOCAL_VOLUMES`."""
+    marked_outdated: bool = Field(False, exclude_if=lambda marked: not marked)
+    """True if wdrip has given it `names.TAINT_OUTDATED`."""
+    excluded_by_wdrip: bool = Field(False, exclude_if=lambda excluded: not excluded)
+    """True if wdrip has excluded it from load balancers."""
     last_applied: str = Field("", exclude_if=lambda text: not text)
     """Its `names.ANNOTATION_LAST_APPLIED`; empty if it has none."""
 
@@ -168,6 +172,7 @@ class NodePoolState(WorkflowState):
     deleted: AwareDatetime | None = None
     """Its deletionTimestamp; None if it has none, or this was not recorded."""
     spec: NodePoolSpec
+    evicted: EvictedWorkloads | None = Field(None, exclude_if=lambda evicted: evicted is None)
 
     @property
     def spec_digest(self) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Literal
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.base.text import Text
 
@@ -26,6 +26,9 @@ INSTANCE_TYPE = "node.kubernetes.io/instance-type"
 """Labels that wdrip puts on every Node."""
 
 HOSTNAME = "kubernetes.io/hostname"
+
+EXCLUDE_FROM_LOAD_BALANCERS = "node.kubernetes.io/exclude-from-external-load-balancers"
+"""Node label. wdrip gives it the value `wdrip`, which tells its own from a user's."""
 
 NODE_NAME = "metadata.name"
 """The only Node field that a node affinity can match."""
@@ -234,6 +237,38 @@ class NodeLoad(_Model):
     """How many of them have no controller that would recreate them."""
 
 
+class EvictedWorkloads(_Model):
+    """How Ready the workloads of a drain were before it. See `names.ANNOTATION_EVICTED`."""
+
+    model_config = ConfigDict(extra="ignore")
+
+    since: AwareDatetime
+    """When the drain began, or ended once it has."""
+    nodes: tuple[str, ...]
+    ready: dict[str, int]
+    """The number of Ready pods by `PodState.workload`."""
+    after_deletion: bool = False
+    """True if the pods may not run before the machines are deleted, e.g. without a surge machine."""
+
+
+class UnreadyWorkload(_Model):
+    """A workload that is less Ready than before a drain."""
+
+    message: Text
+    pod_created: datetime | None = None
+    """When its newest pod that is not Ready was created; None if it has no such pod."""
+    terminating: bool = False
+    """True if the replacement waits for the evicted pod to end."""
+
+
+class WorkloadWait(_Model):
+    """What a pool's next drain waits for."""
+
+    message: Text
+    until: datetime | None
+    """The deadline; None while the pods' new machine is still starting."""
+
+
 class PoolObservation(_Model):
     """What was observed about one pool, besides its machines."""
 
@@ -254,6 +289,9 @@ class PoolObservation(_Model):
     newest_schedulable: datetime | None = None
     """The creation time of the newest Node that has been schedulable. Nodes up to that time are not suspected
     of a stuck startup taint. None if the pool is not autoscaled."""
+    workload_wait: WorkloadWait | None = None
+    workloads_ready: bool = False
+    """True if the drain of `NodePoolState.evicted` is over, and nothing more is expected of its workloads."""
 
 
 class UnplacedPod(_Model):

@@ -26,6 +26,10 @@ class Cause(WorkflowState):
     """Equal for errors that differ only in ids, addresses and times."""
     unelected: tuple[str, ...] = Field((), exclude_if=lambda names: not names)
     """The components that were not restarted, because they run without leader election."""
+    held: bool = Field(False, exclude_if=lambda held: not held)
+    """True if the machine stayed because of local volumes that the pass had not seen."""
+    workloads: bool = Field(False, exclude_if=lambda workloads: not workloads)
+    """True if the machine stayed because its pods could not run elsewhere."""
 
     @classmethod
     def from_error(cls, error: str) -> Self:

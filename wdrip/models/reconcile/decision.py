@@ -27,9 +27,11 @@ class Launch(_Model):
     zone_id: str
     """The preferred zone; a worker is launched in another zone of its pool if this one has no stock."""
     only_here: bool = Field(False, exclude_if=lambda only: not only)
-    """True if a worker in another zone would not help the pending pods."""
+    """True if a worker in another zone would not help: the pods can run only in this one."""
     rollout: bool = Field(False, exclude_if=lambda rollout: not rollout)
     """True if the launch fails unless a pod on the worker reaches a Service by name."""
+    replaces: str = Field("", exclude_if=lambda replaces: not replaces)
+    """The instance id of the machine for which this one is launched, and which is removed afterwards."""
 
 
 class Target(_Model):
@@ -51,6 +53,8 @@ class Target(_Model):
     """True if `instance_ids` are removed only because they are outdated."""
     ordered: bool = Field(False, exclude_if=lambda ordered: not ordered)
     """True if a user has ordered the removal, so that local volumes are deleted without further consent."""
+    watched: bool = Field(False, exclude_if=lambda watched: not watched)
+    """True if the removal can wait, so that it goes ahead only as far as the pods run again elsewhere."""
     stage: str = Field("", exclude_if=lambda stage: not stage)
     """See `Change.position`."""
 

@@ -90,6 +90,10 @@ class Attempt(WorkflowState):
     """What the step wrote, so that wdrip notices when another client reverts it."""
     rollout: bool = Field(False, exclude_if=lambda rollout: not rollout)
     """See `Launch.rollout`."""
+    replaces: str = Field("", exclude_if=lambda replaces: not replaces)
+    """See `Launch.replaces`."""
+    vacated_zone: str = Field("", exclude_if=lambda zone: not zone)
+    """The zone in which a removed machine must still be replaced, because volumes can be used only there."""
 
     @property
     def known_cause(self) -> Cause:
@@ -137,6 +141,13 @@ class KnownMachine(WorkflowState):
     """See `MachineState.spec`."""
 
 
+class Stall(WorkflowState):
+    """Evicted pods that were not Ready again at their deadline."""
+
+    at: AwareDatetime
+    message: Text
+
+
 class PoolMemory(WorkflowState):
     """The last known state of a pool."""
 
@@ -166,6 +177,12 @@ class PoolMemory(WorkflowState):
     machine without `names.TAG_SPEC`, and a Node without `names.ANNOTATION_LAST_APPLIED`, were made from."""
     size: int | None = None
     """The autoscaler's last decision; None if it made none."""
+    size_limit: int | None = None
+    """The most machines that the user wants: `autoscaling.max`, or else `desiredCapacity`."""
+    ordered_removals: int | None = None
+    """How many machines are above that limit because a user lowered it; None if that is unknown."""
+    stall: Stall | None = Field(None, exclude_if=lambda stall: stall is None)
+    """The last one. It stops the rollout even if the pods run again on the old machine."""
 
 
 class Comparison(WorkflowState):

@@ -94,6 +94,8 @@ class _Stage:
         if why := self.change.message or (rollout.failure and f"{self.stage.title}: {rollout.failure}"):
             # Without an old master there is no way back: etcd may have raised the version of its data.
             return self._stop(why, self.change.previous if rollout.outdated else None)
+        if rollout.held:
+            return self._wait(rollout.held)
         if rollout.outdated:
             return self._wait(f"{len(rollout.outdated)} of {rollout.total} machines are outdated")
         return self._wait("no machine is outdated, but not all are ready")

@@ -93,7 +93,11 @@ def disrupted_zones(
     observation: ClusterObservation, memory: Memory, gone: Mapping[str, GoneMachine]
 ) -> dict[str, str]:
     """Return a message for each zone that is probably disrupted. gone: see `find_gone`."""
-    zones = {machine.instance_id: machine.zone_id for machine in observation.machines if machine.node_pool}
+    zones = {
+        machine.instance_id: machine.zone_id
+        for machine in observation.machines
+        if machine.node_pool and machine.instance_id not in memory.held
+    }
     zones |= {instance: machine.zone for instance, machine in gone.items() if machine.pool}
 
     def count_lost(instance_ids: Sequence[str]) -> int:

@@ -3,6 +3,7 @@
 The values of the symptom constants are stored in the bucket, so they must not change.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from hashlib import sha256
@@ -13,7 +14,7 @@ from wdrip.models.cluster.digests import pool_digest
 from wdrip.models.observation.cluster import ClusterObservation, Discovery, MachineState, NodePoolState
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import RETENTION, KnownMachine, Memory, Outcome, PoolMemory
+from wdrip.models.reconcile.memory import RETENTION, KnownMachine, Memory, Outcome, PoolMemory, Stall
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import last_comparison, update_comparisons
 from wdrip.planning.healing import leases
@@ -179,7 +180,7 @@ def retain_workers(memory: Memory) -> Memory:
     joined = tuple(id_ for id_ in memory.joined if id_ in workers)
     # Nothing else says what machines without a spec tag were made from.
     pools = {name: PoolMemory(first_spec=pool.first_spec) for name, pool in (memory.pools or {}).items()}
-    return Memory(machines=workers, joined=joined, pools=pools or None)
+    return Memory(machines=workers, joined=joined, pools=pools or None, held=memory.held)
 
 
 def was_removed_by_wdrip(memory: Memory, instance_id: str) -> bool:
@@ -208,13 +209,23 @@ def _update_pools(
     if observation.node_pools is None or observation.nodes is None:
         return memory.pools
     before = memory.pools or {}
+    counts = Counter(one.node_pool for one in observation.machines if one.instance_id not in memory.held)
     return {
-        pool.name: _pool_memory(pool, pools.get(pool.name, PoolObservation()), before.get(pool.name))
+        pool.name: _pool_memory(
+            pool,
+            pools.get(pool.name, PoolObservation()),
+            before.get(pool.name),
+            counts[pool.name],
+            observation.at,
+        )
         for pool in observation.node_pools
     }
 
 
-def _pool_memory(pool: NodePoolState, observed: PoolObservation, before: PoolMemory | None) -> PoolMemory:
+def _pool_memory(
+    pool: NodePoolState, observed: PoolObservation, before: PoolMemory | None, machines: int, at: datetime
+) -> PoolMemory:
+    limit = pool.spec.autoscaling.max if pool.spec.autoscaling else pool.desired
     # If the autoscaler made no decision, e.g. because pods cannot be listed, the previous list still holds.
     in_vain = before.in_vain if before and before.shape == pool.spec_digest else ()
     return PoolMemory(
@@ -230,7 +241,29 @@ def _pool_memory(pool: NodePoolState, observed: PoolObservation, before: PoolMem
         first_spec=(before.first_spec if before else "") or pool_digest(pool.spec),
         first_marks=(before.first_marks if before else "") or pool.spec.marks.text,
         size=before.size if before and pool.spec.autoscaling else None,
+        size_limit=limit,
+        ordered_removals=_count_ordered_removals(before or PoolMemory(), limit, machines - limit),
+        stall=_update_stall(before.stall if before else None, pool, observed, at),
     )
+
+
+def _count_ordered_removals(before: PoolMemory, limit: int, surplus: int) -> int | None:
+    """Return how much of the surplus comes from a lower size, rather than from machines that wdrip added."""
+    if surplus <= 0 or not limit:
+        return max(surplus, 0)
+    if before.size_limit is None or (before.ordered_removals is None and before.size_limit <= limit):
+        return None
+    return max(0, min((before.ordered_removals or 0) + before.size_limit - limit, surplus))
+
+
+def _update_stall(
+    before: Stall | None, pool: NodePoolState, observed: PoolObservation, at: datetime
+) -> Stall | None:
+    """Record a missed deadline once for each drain, so that an edit of the spec can retry the rollout."""
+    wait, evicted = observed.workload_wait, pool.evicted
+    if wait is None or evicted is None or wait.until is None or at < wait.until:
+        return before
+    return before if before and before.at > evicted.since else Stall(at=at, message=wait.message)
 
 
 def _known_machine(machine: MachineState, at: datetime) -> KnownMachine:

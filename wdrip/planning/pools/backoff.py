@@ -134,6 +134,19 @@ def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone
     return LaunchFailures(len(batches), last.finished, last.detail, identical, last.over_quota)
 
 
+def find_vacated_zones(pool: str, memory: Memory) -> list[str]:
+    """Return a zone for each machine that was removed before its replacement, which must be in that zone."""
+    zones: list[str] = []
+    for attempt in memory.attempts:
+        if attempt.group != pool_group(pool) or attempt.outcome is not Outcome.DONE:
+            continue
+        if attempt.vacated_zone:
+            zones.append(attempt.vacated_zone)
+        elif attempt.step is StepKind.GROW_POOLS and (zone := _zone_of(memory, attempt.subject)) in zones:
+            zones.remove(zone)
+    return zones
+
+
 def _zone_of(memory: Memory, instance_id: str) -> str:
     known = memory.machines.get(instance_id)
     return known.zone_id if known is not None else ""
@@ -161,6 +174,12 @@ def removal_backoff(
     if last.not_deletable and last.refusal is not None:
         # The cordon was refused, so nothing was drained.
         until = last.finished + _exponential(INITIAL_BACKOFF, rejections, MAX_WRITE_BACKOFF)
+    if last.known_cause.workloads or last.known_cause.held:
+        # Nothing was drained, and a new Node may still be getting its devices or losing a startup taint.
+        failures = _count_consecutive_failures(
+            plane.memory.tried(last.subject, (last.step,), facts.spec_changed)
+        )
+        until = last.finished + _exponential(INITIAL_BACKOFF, 2 * failures, REMOVAL_BACKOFF)
     return (until, last) if plane.at < until else None
 
 

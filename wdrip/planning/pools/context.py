@@ -8,7 +8,7 @@ from wdrip.models.api.node_pool import Strategy
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, StepKind, Target
-from wdrip.models.reconcile.memory import pool_group
+from wdrip.models.reconcile.memory import PoolMemory, pool_group
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.machines import PoolMachines
 from wdrip.planning.pools.outdated import Rollout
@@ -38,6 +38,15 @@ class PoolContext:
     def surplus(self) -> int:
         """The number of machines above the size; negative if some are missing."""
         return len(self.machines.active) - self.pool.desired
+
+    @property
+    def memory(self) -> PoolMemory:
+        return (self.plane.memory.pools or {}).get(self.pool.name, PoolMemory())
+
+    @property
+    def is_shrink_ordered(self) -> bool:
+        """True if the whole surplus comes from a size that a user has lowered."""
+        return 0 < self.surplus <= (self.memory.ordered_removals or 0)
 
     def with_size(self, size: int) -> Self:
         return replace(self, pool=self.pool.model_copy(update={"desired": size}))

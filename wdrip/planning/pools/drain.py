@@ -7,7 +7,7 @@
 * A pod without a controller is evicted too, since the user asked for fewer machines. The message names it,
   because nothing recreates it.
 * Only the eviction API is used, so the API server enforces the PodDisruptionBudgets. They are read here only
-  to choose a good order and to name the one that blocks.
+  to choose a good order and to name the one that blocks. The exception is `drain.ignoreBudgets`.
 * A rejected eviction is retried until the deadline, whoever rejected it: budgets change by the second, and an
   admission webhook may allow later what it denies now.
 * After the pods have left, their volumes get some time to be detached.
@@ -71,6 +71,8 @@ class DrainRound:
     message: str = ""
     attached: str = ""
     """In the last round: names the volumes that were not detached in time, if any."""
+    delete: tuple[PodState, ...] = ()
+    """The pods to delete now, because only budgets in `drain.ignoreBudgets` block them."""
 
 
 def node_load(pods: Iterable[PodState]) -> NodeLoad:
@@ -103,7 +105,13 @@ def plan_drain(
     if not running and (not terminating or not kubelet_answers):
         return DrainRound(DrainOutcome.EMPTY, message="no pods are left to evict")
     allowed, blocked = order_evictions(running, budgets)
-    denied = [rejected[pod.full_name] for pod in allowed if pod.full_name in rejected]
+    enforced = [budget for budget in budgets if budget.full_name not in policy.ignore_budgets]
+    if not allowed and not any(_covers(budget, pod) for pod in running for budget in enforced):
+        # Last, because such a pod often serves the volumes of the others.
+        delete = () if terminating and kubelet_answers else tuple(running[:MAX_EVICTIONS])
+    else:
+        delete = ()
+    denied = [rejected[pod.full_name] for pod in (*allowed, *delete) if pod.full_name in rejected]
     obstacles = _describe_obstacles(terminating, blocked, denied)
     until = cordoned_at + timedelta(seconds=policy.timeout_seconds)
     if now >= until:
@@ -114,7 +122,7 @@ def plan_drain(
         return _plan_timeout(policy, obstacles, blocked, len(remaining))
     evict = allowed[:MAX_EVICTIONS]
     message = f"{_describe_progress(evict, obstacles)}, until {until:%H:%M:%S} UTC"
-    return DrainRound(DrainOutcome.IN_PROGRESS, evict, blocked, message)
+    return DrainRound(DrainOutcome.IN_PROGRESS, evict, blocked, message, delete=delete)
 
 
 def drain_start_time(node: NodeState | None, policy: DrainPolicy, scheduled: datetime) -> datetime:
@@ -181,7 +189,9 @@ def _plan_timeout(
     left = f"after {minutes:g} minutes {pods} {'pod is' if pods == 1 else 'pods are'} left; {obstacles}"
     if policy.on_timeout == "Delete":
         return DrainRound(DrainOutcome.FORCED, (), blocked, f"{left}; they are deleted with the machine")
-    fix = "make the budget allow an eviction" if blocked else "make the eviction possible"
+    fix = "make the eviction possible"
+    if blocked:
+        fix = "make the budget allow an eviction (if an operator manages it, see drain.ignoreBudgets)"
     remedy = f"the machine stays; {fix}, or set drain.onTimeout to Delete"
     return DrainRound(DrainOutcome.GAVE_UP, (), blocked, f"{left}; {remedy}")
 

@@ -6,10 +6,15 @@ from dataclasses import replace
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.reconcile.decision import Act, Decision, Launch, StepKind, Target, Wait
+from wdrip.models.reconcile.decision import Act, Decision, Launch, StepKind, Target, Wait, first_of
 from wdrip.planning.healing.symptoms import JOIN_DEADLINE
 from wdrip.planning.images import why_pool_image_fails
-from wdrip.planning.pools.backoff import MAX_IDENTICAL_FAILURES, find_launch_failures
+from wdrip.planning.pools.backoff import (
+    MAX_IDENTICAL_FAILURES,
+    LaunchFailures,
+    find_launch_failures,
+    find_vacated_zones,
+)
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.spec import zones_for
 from wdrip.planning.topology import describe_machines
@@ -19,42 +24,40 @@ MAX_LAUNCHES = 10
 load on the package download and the API server."""
 
 
-def plan_growth(context: PoolContext, preferred_zones: Sequence[str] = ()) -> Decision:
+def plan_growth(context: PoolContext, replaced: Sequence[MachineState] = ()) -> Decision:
     """Launch the missing machines, and continue the joins that were interrupted.
 
-    preferred_zones: one for each machine that belongs in a certain zone, if the pool can launch there.
+    replaced: the machines for which the new ones are launched.
     """
     plane, pool, machines = context.plane, context.pool, context.machines
     if refusal := context.facts.refusal or why_pool_image_fails(plane.config, pool.spec.infra.image_id):
         return Wait(message=str(refusal), reason_code=Reason.REFUSED)
     failures = find_launch_failures(pool.name, plane.memory, context.facts.spec_changed)
     one_at_a_time = failures.identical >= MAX_IDENTICAL_FAILURES
-    if (until := failures.retry_at) is not None and plane.at < until:
-        message = (
-            f"{failures.batches} launches failed in a row, last error: "
-            f"{failures.message or 'no reason was given'}; next try at {until:%H:%M:%S} UTC"
-            f"{', or when the spec changes' if one_at_a_time else ''}"
-        )
-        reason_code = Reason.QUOTA_EXCEEDED if failures.over_quota else Reason.LAUNCH_FAILED
-        return Wait(message=message, until=until, reason_code=reason_code)
+    if wait := _wait_after(context, failures):
+        return wait
     interrupted = find_interrupted(context)
     slots = (1 if one_at_a_time else MAX_LAUNCHES) - len(machines.joining)
     if slots <= 0 and not interrupted:
         return wait_for_joins(machines.joining)
     missing = min(pool.desired - len(machines.active), max(slots, 0))
-    zones = zones_for(pool.spec, context.cluster_zones)
-    required = [
-        zone for zone in (context.scaling.required_zones if context.scaling else ()) if zone in zones
-    ][:missing]
-    count = Counter([*(machine.zone_id for machine in machines.active), *required])
-    healthy_zones = [zone for zone in zones if zone not in plane.disrupted_zones] or zones
-    preferred = [zone for zone in preferred_zones if zone in healthy_zones][: missing - len(required)]
-    spread = _spread(healthy_zones, count + Counter(preferred), missing - len(required) - len(preferred))
+    new = _place_replacements(context, replaced[:missing]) if replaced else _place(context, missing)
+    # The autoscaler has its own backoff for the zones that it requires.
+    zones = {one.zone_id for one in new if one.only_here} - set(
+        context.scaling.required_zones if context.scaling else ()
+    )
+    since = context.facts.spec_changed
+    waits = {
+        zone: wait
+        for zone in sorted(zones)
+        if (wait := _wait_after(context, find_launch_failures(pool.name, plane.memory, since, zone)))
+    }
     launches = [
         *_resume_launches(pool.name, interrupted),
-        *(Launch(node_pool=pool.name, zone_id=zone, only_here=True) for zone in required),
-        *(Launch(node_pool=pool.name, zone_id=zone) for zone in (*preferred, *spread)),
+        *(launch for launch in new if not (launch.only_here and launch.zone_id in waits)),
     ]
+    if waits and not launches:
+        return first_of(waits.values())
     reason = f"pool {pool.name} has {len(machines.active)} of {pool.desired} machines"
     if interrupted:
         reason += f"; the launch of {describe_machines(interrupted)} was interrupted"
@@ -62,9 +65,9 @@ def plan_growth(context: PoolContext, preferred_zones: Sequence[str] = ()) -> De
 
 
 def launch_replacements(context: PoolContext, machines: Sequence[MachineState], reason: str) -> Decision:
-    """Add a machine for each of these, in the same zone if possible: their pods may have volumes there."""
+    """Add a machine for each of these."""
     larger = context.with_size(len(context.machines.active) + len(machines))
-    decision = plan_growth(replace(larger, scaling=None), [machine.zone_id for machine in machines])
+    decision = plan_growth(replace(larger, scaling=None), machines)
     return decision.model_copy(update={"reason": reason}) if isinstance(decision, Act) else decision
 
 
@@ -85,6 +88,54 @@ def wait_for_joins(joining: Sequence[MachineState]) -> Wait:
     until = min(machine.created for machine in joining) + JOIN_DEADLINE
     message = f"{describe_machines(joining)} must be Ready by {until:%H:%M:%S} UTC, or will be replaced"
     return Wait(message=message, until=until, reason_code=Reason.JOINING)
+
+
+def _wait_after(context: PoolContext, failures: LaunchFailures) -> Wait | None:
+    """Return the backoff after failed launches; None if the next one is due."""
+    if (until := failures.retry_at) is None or context.plane.at >= until:
+        return None
+    message = (
+        f"{failures.batches} launches failed in a row, last error: "
+        f"{failures.message or 'no reason was given'}; next try at {until:%H:%M:%S} UTC"
+        f"{', or when the spec changes' if failures.identical >= MAX_IDENTICAL_FAILURES else ''}"
+    )
+    reason_code = Reason.QUOTA_EXCEEDED if failures.over_quota else Reason.LAUNCH_FAILED
+    return Wait(message=message, until=until, reason_code=reason_code)
+
+
+def _place(context: PoolContext, number: int) -> list[Launch]:
+    """Choose the zones of new machines: first those that pods need, then the emptiest."""
+    name, (zones, healthy) = context.pool.name, _list_zones(context)
+    needed = list(context.scaling.required_zones if context.scaling else ())
+    needed += (Counter(find_vacated_zones(name, context.plane.memory)) - Counter(needed)).elements()
+    required = [zone for zone in needed if zone in zones][:number]
+    count = Counter([*(machine.zone_id for machine in context.machines.active), *required])
+    return [
+        *(Launch(node_pool=name, zone_id=zone, only_here=True) for zone in required),
+        *(Launch(node_pool=name, zone_id=zone) for zone in _spread(healthy, count, number - len(required))),
+    ]
+
+
+def _place_replacements(context: PoolContext, machines: Sequence[MachineState]) -> list[Launch]:
+    """Put each replacement into its machine's zone if possible, and nowhere else if that zone has volumes."""
+    zones, healthy = _list_zones(context)
+    count, launches = Counter(machine.zone_id for machine in context.machines.active), []
+    for machine in machines:
+        only_here = context.plane.node_data(machine).zonal and machine.zone_id in zones
+        zone = machine.zone_id if only_here or machine.zone_id in healthy else _spread(healthy, count, 1)[0]
+        count[zone] += 1
+        launches.append(
+            Launch(
+                node_pool=context.pool.name, zone_id=zone, only_here=only_here, replaces=machine.instance_id
+            )
+        )
+    return launches
+
+
+def _list_zones(context: PoolContext) -> tuple[Sequence[str], Sequence[str]]:
+    """Return the pool's zones, and those of them that are not disrupted, if there are any."""
+    zones = zones_for(context.pool.spec, context.cluster_zones)
+    return zones, [zone for zone in zones if zone not in context.plane.disrupted_zones] or zones
 
 
 def _launch(context: PoolContext, launches: Sequence[Launch], reason: str) -> Act:

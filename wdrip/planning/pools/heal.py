@@ -10,7 +10,7 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodeState
 from wdrip.models.reconcile.decision import Act, Gate, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Outcome, pool_group
+from wdrip.models.reconcile.memory import Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.healing import symptoms
@@ -18,6 +18,7 @@ from wdrip.planning.healing.circuit_breakers import TRIP_THRESHOLD, find_affecte
 from wdrip.planning.healing.remediation import CONFIRM_AFTER, GRACE_PERIODS, UNHEALTHY_AFTER, next_remediation
 from wdrip.planning.healing.retries import JOIN_GRACE, MAX_PAUSE, MAX_TRIES, RECENT
 from wdrip.planning.machine_guards import guard_step
+from wdrip.planning.pools.held import report_held
 from wdrip.planning.pools.machines import find_refused_join
 from wdrip.planning.topology import is_node_healthy
 
@@ -28,16 +29,45 @@ def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
     Nothing is done while the API server is down, because the Nodes' health is unknown then. Machines of
     deleted pools, or of no pool, are handled in `scale.py`.
     """
+    # `plan_pools` reports the held machines.
+    decision = first_of([gate(guard_step(plane, step)) for step in _plan_steps(plane) if not _is_hold(step)])
+    return decision if isinstance(decision, Act | Wait) else Settled()
+
+
+def record_held(plane: ControlPlane) -> Memory:
+    """Return the memory with the machines that healing would replace but for their local volumes.
+
+    A machine stays held until it is healthy or gone. Call this after `refresh_memory`.
+    """
+    memory = plane.memory
+    if not plane.nodes_readable or not (memory.held or plane.observation.node_data):
+        return memory
+    broken = {
+        machine.instance_id
+        for machine in plane.observation.machines
+        if machine.status != "Running"
+        or not ((node := plane.nodes.get(machine.node_name)) and is_node_healthy(node, plane.at))
+    }
+    new = [step.subject for step in _plan_steps(plane) if isinstance(step, Wait) and _is_hold(step)]
+    return memory.model_copy(
+        update={"held": tuple(one for one in dict.fromkeys((*memory.held, *new)) if one in broken)}
+    )
+
+
+def _is_hold(step: Act | Wait) -> bool:
+    return isinstance(step, Wait) and step.reason_code == Reason.MACHINE_HELD
+
+
+def _plan_steps(plane: ControlPlane) -> Iterator[Act | Wait]:
     if plane.observation.api is not Health.HEALTHY:
-        return Settled()
+        return
     pools = sorted({pool.name for pool in plane.observation.node_pools or () if not pool.deleting})
     if ApiRead.NODE_POOLS in plane.observation.unreadable:
         # Starting a machine or restarting its services does not need the pool's spec.
         pools = sorted(plane.memory.pools or ())
     breakers = _CircuitBreakers(plane, tuple(pools))
-    steps = (step for pool in pools for step in _PoolHealer(plane, pool, breakers).plan_steps())
-    decision = first_of([gate(guard_step(plane, step)) for step in steps])
-    return decision if isinstance(decision, Act | Wait) else Settled()
+    for pool in pools:
+        yield from _PoolHealer(plane, pool, breakers).plan_steps()
 
 
 @dataclass(frozen=True)
@@ -68,11 +98,13 @@ class _CircuitBreakers:
         return {pool: message for pool, message in messages.items() if message}
 
     def _list_workers(self, pool: str) -> list[str]:
-        """Machines in a disrupted zone are left out, so that they do not block the healing of others."""
+        """Return the machines that count. Held ones and those in a disrupted zone must block no other."""
         return [
             machine.instance_id
             for machine in self.plane.machines_by_pool.get(pool, ())
-            if machine.role == names.ROLE_WORKER and machine.zone_id not in self.plane.disrupted_zones
+            if machine.role == names.ROLE_WORKER
+            and machine.zone_id not in self.plane.disrupted_zones
+            and machine.instance_id not in self.plane.memory.held
         ]
 
     def _check(self, scope: str, workers: list[str], kinds: Collection[str]) -> str:
@@ -92,7 +124,8 @@ class _PoolHealer:
     def plan_steps(self) -> Iterator[Act | Wait]:
         """Yield a step for each machine that needs one, oldest machine first."""
         for machine in sorted(self._machines, key=lambda machine: (machine.created, machine.instance_id)):
-            step = self._plan_step(machine, self.plane.nodes.get(machine.node_name))
+            plan = self._release if machine.instance_id in self.plane.memory.held else self._plan_step
+            step = plan(machine, self.plane.nodes.get(machine.node_name))
             if step is not None:
                 yield step
 
@@ -114,6 +147,15 @@ class _PoolHealer:
         if is_node_healthy(node, self.plane.at):
             return self._uncordon(machine, node)
         return self._handle_not_ready(machine, node)
+
+    def _release(self, machine: MachineState, node: NodeState | None) -> Act | Wait | None:
+        """Delete a held machine once its data may go. Until then it is left alone, for a user to repair."""
+        if not self.plane.nodes_readable or not machine.is_confirmed or self.plane.why_held(machine):
+            return None
+        if node is None and machine.status == "Running":
+            return self._handle_missing_node(machine)
+        why = f"{machine.instance_id} is broken, and no longer held for its local volumes"
+        return self._act_with_backoff(machine, StepKind.DELETE_MACHINE, why)
 
     def _start(self, machine: MachineState) -> Act | Wait:
         subject, now = machine.instance_id, self.plane.at
@@ -205,6 +247,8 @@ class _PoolHealer:
         why: str,
         step: StepKind = StepKind.DELETE_MACHINE,
     ) -> Act | Wait:
+        if self.plane.why_held(machine):
+            return report_held(self.plane, machine)
         until = self.plane.throttled_until(pool_group(self.name), len(self._machines), machine.instance_id)
         if until is not None:
             message = f"{why}; too many machines of {self.name} were replaced within an hour"
@@ -252,5 +296,6 @@ class _PoolHealer:
             node_name=machine.node_name,
             zone_id=machine.zone_id,
             node_pool=self.name,
+            ordered=step.traits.replaces and self.plane.was_node_deleted(machine),
         )
         return Act(step=step, target=target, reason=reason, group=pool_group(self.name))

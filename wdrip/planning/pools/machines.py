@@ -12,6 +12,9 @@ from wdrip.planning.healing.symptoms import JOIN_DEADLINE
 REFUSAL_TTL = timedelta(hours=6)
 """How long a refusal explains later join failures of the same machine. After that it is replaced."""
 
+MAX_HELD = 3
+"""How many held machines of a pool get a replacement. Further ones count towards its size."""
+
 _REGISTRATION_TIME = timedelta(minutes=1)
 """A Ready condition that last changed this soon after the Node's creation is still the initial one."""
 
@@ -27,6 +30,8 @@ class PoolMachines:
     """They did not become Ready in time, reported a failure, or failed a rollout's check of Services."""
     refused: tuple[MachineState, ...] = ()
     """A webhook or policy refused their join. They are not replaced: new ones would be refused too."""
+    held: tuple[MachineState, ...] = ()
+    """They are broken, and stay because of their local volumes. Other machines take their place."""
 
     @property
     def active(self) -> tuple[MachineState, ...]:
@@ -41,15 +46,27 @@ class PoolMachines:
     @property
     def all(self) -> tuple[MachineState, ...]:
         """Every machine that is billed."""
-        return (*self.active, *self.failed)
+        return (*self.active, *self.failed, *self.held)
 
 
 def classify_machines(plane: ControlPlane, pool: str) -> PoolMachines:
     """Group the machines by state. Requires an observation whose Nodes could be read."""
     by_state: dict[str, list[MachineState]] = {}
-    for machine in plane.machines_by_pool.get(pool, ()):
-        by_state.setdefault(_classify(plane, machine), []).append(machine)
+    machines = {machine.instance_id: machine for machine in plane.machines_by_pool.get(pool, ())}
+    held = [instance_id for instance_id in plane.memory.held if instance_id in machines][:MAX_HELD]
+    for instance_id, machine in machines.items():
+        by_state.setdefault("held" if instance_id in held else _classify(plane, machine), []).append(machine)
     return PoolMachines(**{state: tuple(machines) for state, machines in by_state.items()})
+
+
+def find_replacements(plane: ControlPlane, machines: PoolMachines) -> dict[str, MachineState]:
+    """Return the surge machines by the instance id of the existing machine that each was launched for."""
+    active = {machine.instance_id: machine for machine in machines.confirmed}
+    return {
+        attempt.replaces: active[attempt.subject]
+        for attempt in plane.memory.attempts
+        if attempt.replaces in active and attempt.subject in active
+    }
 
 
 def find_refused_join(plane: ControlPlane, machine: MachineState) -> Attempt | None:

@@ -14,6 +14,7 @@ from wdrip.models.api.node_pool import NodeMarks
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.healing.symptoms import JOIN_DEADLINE
+from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.spec import find_spec_problems
 
 _Json = dict[str, Any]
@@ -54,6 +55,31 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
             if not joining and (applied := node.last_applied or known.first_marks) != desired:
                 stale[node.name] = applied, desired
     return stale
+
+
+def find_rollout_marks(plane: ControlPlane) -> dict[str, bool]:
+    """Return the Nodes that must get (True) or lose the taint that keeps pods off outdated Nodes."""
+    if plane.memory.pause is not None or plane.observation.node_pools is None:
+        return {}
+    rollouts = [find_rollout(plane, pool) for pool in plane.observation.node_pools]
+    outdated = [one.node_name for rollout in rollouts if rollout.is_active for one in rollout.replaceable]
+    marked = {node.name for node in plane.nodes.values() if node.marked_outdated}
+    missing = (name for name in outdated if name in plane.nodes and name not in marked)
+    return dict.fromkeys(sorted(marked.difference(outdated)), False) | dict.fromkeys(missing, True)
+
+
+def find_left_excluded(plane: ControlPlane) -> list[str]:
+    """Return the Nodes that wdrip has taken out of load balancers for a drain that was abandoned."""
+    return [node.name for node in plane.nodes.values() if node.excluded_by_wdrip and not node.unschedulable]
+
+
+def plan_rollout_mark(node: _Json, *, outdated: bool) -> _Json:
+    """Return the merge patch that adds or removes `names.TAINT_OUTDATED`."""
+    taints = [taint for taint in _taints(node) if taint["key"] != names.TAINT_OUTDATED]
+    own = [{"key": names.TAINT_OUTDATED, "effect": "PreferNoSchedule"}] if outdated else []
+    patch = _patch(node, {}, [*taints, *own])
+    patch["metadata"]["annotations"] = {names.TAINT_OUTDATED: "true" if outdated else None}
+    return patch
 
 
 def plan_update(node: _Json, applied: str, desired: str) -> _Json:
@@ -98,10 +124,16 @@ def plan_carry_over(old: _Json, new: _Json) -> _Json | None:
 
 
 def plan_take_back(old: _Json, new: _Json) -> _Json | None:
-    """Return the merge patch that removes the taints that `plan_carry_over` has copied, if any."""
+    """Return the merge patch that removes what `plan_carry_over` has copied, if anything."""
     copied = _find_user_taints(old, new)
     taints = [taint for taint in _taints(new) if taint not in copied]
-    return _patch(new, {}, taints) if taints != _taints(new) else None
+    carried, present = _annotation(new, _CARRIED_LABELS).split(","), new["metadata"].get("labels") or {}
+    labels = {
+        key: None
+        for key, value in (old["metadata"].get("labels") or {}).items()
+        if key in carried and present.get(key) == value
+    }
+    return _patch(new, labels, taints) if labels or taints != _taints(new) else None
 
 
 def _find_user_taints(old: _Json, new: _Json) -> list[_Json]:

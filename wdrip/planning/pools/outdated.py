@@ -32,6 +32,9 @@ MAX_EMPTY_BATCHES = 6
 MAX_FAILED_REMOVALS = 3
 """A rollout gives up on a machine whose drain or deletion has failed this often."""
 
+MAX_UNMOVABLE = 3
+"""A rollout stops once so many machines have stayed for their pods. Each has cost a surge machine."""
+
 _Machine = TypeVar("_Machine", MachineState, KnownMachine)
 
 
@@ -42,13 +45,15 @@ class Rollout:
     due: tuple[MachineState, ...] = ()
     """The machines that must be replaced."""
     replaceable: tuple[MachineState, ...] = ()
-    """Those that are neither paused nor given up on, in the order of their replacement."""
+    """Those that are not paused, held or given up on, in the order of their replacement."""
     lacks_last: bool = False
     """True if an upgrade has removed the last outdated machine, and its replacement is not Ready yet."""
     failure: str = ""
     """Why the rollout has stopped."""
     launch_failed: bool = False
     """True if the pool's last launch did not give it all the machines that it asked for."""
+    held: tuple[MachineState, ...] = ()
+    """The due machines that stay because of their local volumes."""
 
     @property
     def is_active(self) -> bool:
@@ -88,7 +93,8 @@ def count_outdated(record: ClusterRecord, memory: Memory, pool: StoredObject) ->
 
 def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
     """Return the state of the pool's rollout. Requires an observation whose Nodes could be read."""
-    due, lacks_last = _find_due(plane, pool), _lacks_last_machine(plane, pool)
+    due = [machine for machine in _find_due(plane, pool) if machine.instance_id not in plane.memory.held]
+    lacks_last = _lacks_last_machine(plane, pool)
     if not due and not lacks_last:
         return Rollout()
     attempts = _list_attempts(plane, pool)
@@ -97,21 +103,33 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
         failed.get(attempt.subject, []).append(attempt)
     blocked = [tries[-1] for tries in failed.values() if len(tries) >= MAX_FAILED_REMOVALS]
 
-    def order(machine: MachineState) -> tuple[bool, bool, int, datetime, str]:
+    def order(machine: MachineState) -> tuple[bool, bool, bool, int, datetime, str]:
         node = plane.nodes.get(machine.node_name)
         ready, cordoned = (node.is_ready, node.unschedulable) if node else (False, False)
-        return ready, not cordoned, len(failed[machine.instance_id]), machine.created, machine.instance_id
+        unsafe, failures = plane.node_data(machine).unsafe_to_evict, len(failed[machine.instance_id])
+        return ready, not cordoned, unsafe, failures, machine.created, machine.instance_id
 
+    # While volumes cannot be read, the rollout waits and keeps its surge machines.
+    held = tuple(one for one in due if plane.node_data(one).volumes and plane.why_held(one, planned=True))
+    skipped = {*plane.memory.paused_machines, *(machine.instance_id for machine in held)}
     replaceable = tuple(
         machine
         for machine in sorted(due, key=order)
-        if len(failed[machine.instance_id]) < MAX_FAILED_REMOVALS and not plane.is_paused(machine.instance_id)
+        if len(failed[machine.instance_id]) < MAX_FAILED_REMOVALS and machine.instance_id not in skipped
     )
     failure = str(why_no_spec_tag(pool) or _why_launches_fail(attempts) or _why_machines_fail(attempts))
-    if blocked and not replaceable and not failure:
+    failure = failure or why_stalled(plane, pool)
+    unmovable = sum(attempt.known_cause.workloads for attempt in blocked)
+    if blocked and (not replaceable or unmovable >= MAX_UNMOVABLE) and not failure:
         failure = f"{blocked[0].subject} could not be removed in {MAX_FAILED_REMOVALS} tries"
         failure += f": {blocked[0].detail}" if blocked[0].detail else ""
-    return Rollout(tuple(due), replaceable, lacks_last, failure, _has_last_launch_failed(attempts))
+    return Rollout(tuple(due), replaceable, lacks_last, failure, _has_last_launch_failed(attempts), held)
+
+
+def why_stalled(plane: ControlPlane, pool: NodePoolState) -> str:
+    """Return which evicted pod was not Ready in time; empty if none, or if a user has asked for a retry."""
+    stall, since = _read_memory(plane, pool).stall, _retried_at(plane, pool)
+    return stall.message if stall is not None and (since is None or stall.at > since) else ""
 
 
 def why_no_spec_tag(pool: NodePoolState) -> SpecProblem | None:
@@ -154,11 +172,16 @@ def _lacks_last_machine(plane: ControlPlane, pool: NodePoolState) -> bool:
     )
 
 
-def _list_attempts(plane: ControlPlane, pool: NodePoolState) -> list[Attempt]:
-    """Return the pool's attempts since its spec or the cluster last changed: either is a request to retry."""
+def _retried_at(plane: ControlPlane, pool: NodePoolState) -> datetime | None:
+    """Return when the pool's spec or the cluster last changed: either is a request to retry."""
     change = plane.record.change if plane.record else None
     times = _read_memory(plane, pool).changed, change.started if change else None
-    since = max(filter(None, times), default=None)
+    return max(filter(None, times), default=None)
+
+
+def _list_attempts(plane: ControlPlane, pool: NodePoolState) -> list[Attempt]:
+    """Return the pool's attempts since the last request to retry."""
+    since = _retried_at(plane, pool)
     return [
         attempt
         for attempt in plane.memory.attempts
@@ -205,7 +228,12 @@ def _why_machines_fail(attempts: Sequence[Attempt]) -> str:
 def _is_failed_removal(attempt: Attempt) -> bool:
     """A refused cordon does not count: it drains nothing, and is retried within minutes."""
     refused = attempt.not_deletable and attempt.refusal is not None
-    return attempt.step is StepKind.SHRINK_POOL and attempt.outcome is Outcome.FAILED and not refused
+    return (
+        attempt.step is StepKind.SHRINK_POOL
+        and attempt.outcome is Outcome.FAILED
+        and not refused
+        and not attempt.known_cause.held
+    )
 
 
 def _read_memory(plane: ControlPlane, pool: NodePoolState) -> PoolMemory:

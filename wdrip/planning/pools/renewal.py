@@ -4,6 +4,7 @@ The pool grows by one machine. It is then above its size, and shrinks by the mac
 """
 
 from wdrip.models.reconcile.decision import Act, StepKind
+from wdrip.models.reconcile.memory import Outcome
 from wdrip.planning.pools import grow
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.system_events import find_due
@@ -15,11 +16,14 @@ def launch_replacement(context: PoolContext) -> Act | None:
     ready = {machine.instance_id: machine for machine in machines.ready if machine.is_confirmed}
     # An autoscaled pool that is above its written size would keep the additional machine.
     written = {state.desired for state in plane.observation.node_pools or () if state.name == pool.name}
-    if {len(ready), len(machines.all)} != written:
+    if {len(ready), len(machines.all) - len(machines.held)} != written:
         return None
+    launched_for = {one.replaces for one in plane.memory.attempts if one.outcome is Outcome.DONE}
     for event in find_due(plane.memory, ready, plane.config.maintenance_windows, plane.at):
-        # Its drain was blocked, and another machine went instead. That must not repeat all day.
-        if plane.memory.last(event.instance_id, StepKind.SHRINK_POOL) is not None:
+        # Skip a machine whose drain failed, or each pass would launch another replacement.
+        if plane.memory.last(event.instance_id, StepKind.SHRINK_POOL) or event.instance_id in launched_for:
+            continue
+        if plane.why_held(ready[event.instance_id]):
             continue
         act = grow.launch_replacements(
             context, [ready[event.instance_id]], f"{event.describe()}, so it is replaced"

@@ -2,24 +2,28 @@
 
 The pool grows by up to `maxSurge` machines. A pod on each must reach a Service. Then it shrinks by as many
 outdated machines, and by `maxUnavailable` more. A new machine that fails is removed like any failed one.
+Before the next batch, the evicted workloads must be as Ready as they were (`evicted.py`).
 """
 
 from collections.abc import Iterable, Mapping
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.change.rollout import RolloutStatus
-from wdrip.models.observation.cluster import MachineState
+from wdrip.models.observation.cluster import MachineState, NodePoolState
+from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Decision, Settled, StepKind, Wait
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pause import wait_for_annotation
 from wdrip.planning.pools import grow, shrink
-from wdrip.planning.pools.backoff import removal_backoff
+from wdrip.planning.pools.backoff import is_undeletable, removal_backoff
 from wdrip.planning.pools.context import PoolContext
+from wdrip.planning.pools.evicted import wait_for_workloads
 from wdrip.planning.pools.machines import classify_machines
-from wdrip.planning.pools.outdated import find_rollout
+from wdrip.planning.pools.outdated import Rollout, find_rollout, why_stalled
 from wdrip.planning.pools.size import effective_size
+from wdrip.planning.pools.surge import pair_replacements
 from wdrip.planning.topology import describe_machines
 
 
@@ -27,17 +31,24 @@ def pools_rollout(plane: ControlPlane, pools: Mapping[str, PoolObservation]) -> 
     """Return the state of the stage that replaces the worker nodes. pools: by name."""
     if not plane.nodes_readable or plane.observation.node_pools is None:
         return RolloutStatus(outdated=(), total=0, done=False)
-    outdated, total, done, failure = list[str](), 0, True, ""
+    outdated, total, done, failure, held = list[str](), 0, True, "", ""
     for pool in plane.observation.node_pools:
         rollout, facts = find_rollout(plane, pool), pools.get(pool.name, PoolObservation())
         failed = classify_machines(plane, pool.name).failed
-        removing = any(removal_backoff(plane, machine, facts) is None for machine in failed)
+        removing = any(
+            removal_backoff(plane, machine, facts) is None and not plane.why_held(machine)
+            for machine in failed
+        )
         outdated += [machine.instance_id for machine in rollout.due]
         total += 0 if pool.deleting else effective_size(plane, pool)
-        done = done and not rollout.due and not rollout.lacks_last
-        if rollout.failure and not removing and not failure:
-            failure = f"pool {pool.name}: {rollout.failure}"
-    return RolloutStatus(outdated=tuple(outdated), total=total, done=done, failure=failure)
+        done = (
+            done and not rollout.due and not rollout.lacks_last and not wait_for_workloads(plane, pool, facts)
+        )
+        if rollout.held and not rollout.replaceable:
+            held = held or plane.why_held(rollout.held[0])
+        if (why := _why_stopped(plane, pool, rollout, facts)) and not removing and not failure:
+            failure = f"pool {pool.name}: {why}"
+    return RolloutStatus(outdated=tuple(outdated), total=total, done=done, failure=failure, held=held)
 
 
 def check_new_machines(context: PoolContext) -> Act | None:
@@ -57,36 +68,68 @@ def check_new_machines(context: PoolContext) -> Act | None:
 
 def replace_next(context: PoolContext) -> Decision:
     """Launch or drain the next batch. The pool has at least its size, and no machine is joining."""
-    rollout, (surge, unavailable) = context.rollout, context.limits
-    name, due = context.pool.name, rollout.due
+    rollout, name, due = context.rollout, context.pool.name, context.rollout.due
     if not rollout.replaceable:
         return Settled()
-    if unhealthy := select_staying(context, context.machines.unhealthy):
+    healing = (one for one in context.machines.unhealthy if one.instance_id not in context.plane.memory.held)
+    if unhealthy := select_staying(context, healing):
         message = f"the rollout of pool {name} waits until {describe_machines(unhealthy)} is Ready"
         return Wait(message=message, reason_code=Reason.NOT_READY)
     if context.pool.spec.autoscaling is not None and context.scaling is None:
         message = f"the rollout of pool {name} waits until the autoscaler can decide on its size"
         return Wait(message=message, reason_code=Reason.WORKLOAD_UNREADABLE)
     reason = f"pool {name} replaces outdated machines, {len(due)} of {context.pool.desired} are left"
+    return _wait_for_volumes(context) or _plan_batch(context, reason)
+
+
+def _plan_batch(context: PoolContext, reason: str) -> Decision:
+    """Launch surge machines, or remove the machines that have one, and `maxUnavailable` more."""
+    plane, facts, (surge, unavailable) = context.plane, context.facts, context.limits
     if surge and not context.surplus:
-        return grow.launch_replacements(context, rollout.replaceable[:surge], reason)
-    decision = shrink.remove_some(context, rollout.replaceable, context.surplus + unavailable, reason)
+        wait = wait_for_workloads(plane, context.pool, facts)
+        return wait or grow.launch_replacements(context, context.rollout.replaceable[:surge], reason)
+    pairs = pair_replacements(context)
+    heirs = {old.instance_id: new.node_name for old, new in pairs}
+    others = [one for one in context.rollout.replaceable if one.instance_id not in heirs]
+    # No other machine takes the surge machine of one whose drain must be retried.
+    usable = sum(
+        not removal_backoff(plane, old, facts) or is_undeletable(plane, old, facts) for old, _ in pairs
+    )
+    decision = shrink.remove_some(
+        context, [*(old for old, _ in pairs), *others], usable + unavailable, reason
+    )
     if not isinstance(decision, Act):
         return decision
-    heirs = tuple(machine.node_name for machine in _list_newest(context, context.surplus))
-    update = {"heirs": heirs[: len(decision.target.instance_ids)], "rollout": True}
-    return decision.model_copy(update={"target": decision.target.model_copy(update=update)})
+    chosen = tuple(heirs[old] for old in decision.target.instance_ids if old in heirs)
+    decision = shrink.with_target(decision, heirs=chosen, rollout=True, ordered=plane.change_ignores_nodes)
+    return shrink.watch_workloads(context, decision)
+
+
+def _wait_for_volumes(context: PoolContext) -> Wait | None:
+    """Return a wait if it is unknown whether the next machine has local volumes."""
+    machine = context.rollout.replaceable[0]
+    if not context.plane.why_held(machine, planned=True):
+        return None
+    prefix = f"the rollout of pool {context.pool.name} waits until volumes can be read: "
+    message = describe_failure(prefix, context.plane.node_data(machine).unknown)
+    return Wait(message=message, reason_code=Reason.WORKLOAD_UNREADABLE)
+
+
+def _why_stopped(plane: ControlPlane, pool: NodePoolState, rollout: Rollout, facts: PoolObservation) -> str:
+    """Return why the rollout has stopped. After its last machine, that holds until the pods are Ready."""
+    return rollout.failure or (why_stalled(plane, pool) if facts.workload_wait else "")
 
 
 def report_rollout(context: PoolContext) -> Wait | None:
     """Return why machines that must be replaced stay, if the rollout is not active."""
     rollout, name = context.rollout, context.pool.name
-    if rollout.failure:
-        message = f"the rollout of pool {name} has stopped until its spec changes: {rollout.failure}"
+    if failure := _why_stopped(context.plane, context.pool, rollout, context.facts):
+        message = f"the rollout of pool {name} has stopped until its spec changes: {failure}"
         return Wait(message=message, reason_code=Reason.ROLLOUT_STOPPED)
-    if rollout.due and not rollout.replaceable:
-        return wait_for_annotation(f"the replacement of {describe_machines(rollout.due)} is held")
-    return None
+    paused = [machine for machine in rollout.due if context.plane.is_paused(machine.instance_id)]
+    if paused and not rollout.replaceable:
+        return wait_for_annotation(f"the replacement of {describe_machines(paused)} is held")
+    return wait_for_workloads(context.plane, context.pool, context.facts)
 
 
 def select_staying(context: PoolContext, machines: Iterable[MachineState]) -> list[MachineState]:

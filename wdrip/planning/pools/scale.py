@@ -24,10 +24,12 @@ from wdrip.planning.pause import wait_for_annotation
 from wdrip.planning.pools import grow, renewal, rollout, shrink
 from wdrip.planning.pools.backoff import join_backoff, write_backoff
 from wdrip.planning.pools.context import PoolContext
-from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.held import list_held
+from wdrip.planning.pools.machines import classify_machines, find_replacements
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.size import contested_until, effective_size
 from wdrip.planning.pools.spec import find_name_problems, find_spec_problems
+from wdrip.planning.pools.surge import remove_unused
 from wdrip.planning.pools.turns import choose_step
 from wdrip.planning.topology import describe_machines
 
@@ -54,6 +56,7 @@ def plan_pools(
         decisions.append(
             gate(guard_step(plane, plan_pool(plane, pool, facts, cluster_zones, scaling.get(pool.name))))
         )
+        decisions += map(gate, list_held(plane, pool))
     decisions.append(gate(_report_strays(plane)))
     acts = [decision for decision in decisions if isinstance(decision, Act)]
     return choose_step(plane, acts, grow.MAX_LAUNCHES) if acts else first_of(decisions)
@@ -92,6 +95,7 @@ def plan_pool(
             wait_for_uncertain(plane, machines.all),
             wait_if_protected(pool),
             rollout.report_rollout(context),
+            *list_held(plane, pool),
         )
         decision = next(filter(None, waits), decision)
     return decision
@@ -137,8 +141,8 @@ def _plan_size(context: PoolContext) -> tuple[int, Act | Wait | Settled]:
 def _plan_machines(context: PoolContext) -> Decision:
     """Return the next step towards the desired number of machines."""
     machines, desired = context.machines, context.pool.desired
-    if (replacement := shrink.remove_failed(context)) is not None:
-        return replacement
+    if removal := shrink.remove_failed(context) or shrink.remove_held(context) or remove_unused(context):
+        return removal
     if context.rollout.is_active and (decision := _plan_rollout(context)) is not None:
         return decision
     if len(machines.active) <= desired:
@@ -150,8 +154,12 @@ def _plan_machines(context: PoolContext) -> Decision:
 def _plan_rollout(context: PoolContext) -> Decision | None:
     """Return the rollout's next step; None if the pool must first shrink to a lower size."""
     machines, (surge, _) = context.machines, context.limits
+    if context.is_shrink_ordered:
+        return None
     if (check := rollout.check_new_machines(context)) is not None:
         return check
+    # After a failed launch, even a pool with `maxSurge: 0` has launched a surge machine.
+    surge = max(surge, len(find_replacements(context.plane, machines)))
     # A machine that was launched for an earlier spec replaces none: it may never have been checked.
     if context.surplus > min(surge, len(rollout.select_staying(context, machines.active))):
         return None
@@ -195,11 +203,11 @@ def _plan_uncordon(context: PoolContext) -> Decision:
     A cordon set by a user or by healing stays. Healing also retries an uncordon that failed.
     """
     plane, pool = context.plane, context.pool
-    if len(context.machines.active) > pool.desired:
+    if context.is_shrink_ordered:
         return Settled()
     outdated = {machine.instance_id for machine in context.rollout.replaceable if context.rollout.is_active}
     for machine in context.machines.ready:
-        if machine.instance_id in outdated:
+        if machine.instance_id in outdated or (context.surplus > 0 and not plane.why_held(machine)):
             continue
         if plane.nodes[machine.node_name].cordoned_by_wdrip and not plane.is_left_cordoned(
             machine.instance_id
@@ -211,7 +219,11 @@ def _plan_uncordon(context: PoolContext) -> Decision:
 
 def _report_unhealthy(context: PoolContext) -> Wait | Settled:
     plane = context.plane
-    unhealthy = [machine for machine in context.machines.unhealthy if machine.is_confirmed]
+    unhealthy = [
+        machine
+        for machine in context.machines.unhealthy
+        if machine.is_confirmed and machine.instance_id not in plane.memory.held
+    ]
     if not unhealthy:
         return Settled()
     if all(plane.is_paused(machine.instance_id) for machine in unhealthy):

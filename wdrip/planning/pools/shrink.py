@@ -22,7 +22,9 @@ from wdrip.planning.healing.symptoms import JOIN_DEADLINE
 from wdrip.planning.machine_guards import wait_for_uncertain
 from wdrip.planning.pools.backoff import is_undeletable, removal_backoff, write_backoff
 from wdrip.planning.pools.context import PoolContext
+from wdrip.planning.pools.evicted import wait_for_workloads
 from wdrip.planning.pools.grow import MAX_LAUNCHES
+from wdrip.planning.pools.held import report_held
 from wdrip.planning.pools.machines import classify_machines, has_failed_rollout
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.size import effective_size, is_being_removed
@@ -41,10 +43,43 @@ def plan_shrinking(context: PoolContext) -> Decision:
     begun = [machine for machine in machines.confirmed if is_being_removed(plane, machine)][
         : min(excess, MAX_REMOVALS)
     ]
-    if bounds is not None and begun and len(machines.confirmed) <= bounds.max:
+    watched = pool.evicted is not None and any(machine.node_name in pool.evicted.nodes for machine in begun)
+    if bounds is not None and begun and not watched and len(machines.confirmed) <= bounds.max:
         # The autoscaler chose these. Passing the size makes the step check their pods by its rules again.
         return _wait_for_workload(context, begun) or _remove(context, begun, reason, pool.desired)
-    return remove_some(context, _sort_for_removal(context), excess, reason)
+    candidates = _sort_for_removal(context)
+    if context.is_shrink_ordered:
+        return with_target(remove_some(context, candidates, excess, reason), ordered=True)
+    free = [machine for machine in candidates if not plane.why_held(machine)]
+    if not free:
+        return report_held(plane, candidates[0])
+    decision = remove_some(context, free, excess, reason)
+    return watch_workloads(context, decision) if context.memory.ordered_removals == 0 else decision
+
+
+def with_target(decision: Decision, **fields: object) -> Decision:
+    """Return the step with these fields of its target changed, and any other decision as it is."""
+    if not isinstance(decision, Act):
+        return decision
+    return decision.model_copy(update={"target": decision.target.model_copy(update=fields)})
+
+
+def watch_workloads(context: PoolContext, decision: Decision) -> Decision:
+    """Make a removal that no user has ordered depend on the workloads, see `Target.watched`."""
+    if not isinstance(decision, Act) or not context.pool.spec.drain.workload_timeout_seconds:
+        return decision
+    return wait_for_workloads(context.plane, context.pool, context.facts) or with_target(
+        decision, watched=True
+    )
+
+
+def remove_held(context: PoolContext) -> Decision | None:
+    """Remove the held machines of a pool that a user has scaled to zero."""
+    held = context.machines.held
+    if not held or context.memory.size_limit != 0 or context.machines.active:
+        return None
+    reason = f"pool {context.pool.name} scales down to 0"
+    return with_target(_remove_first(context, held, MAX_REMOVALS, reason), ordered=True)
 
 
 def remove_some(
@@ -62,7 +97,7 @@ def plan_deletion(context: PoolContext) -> Decision:
         reason = f"pool {name} is deleted and has no machines left"
         release = context.act(StepKind.RELEASE_POOL, Target(node_pool=name), reason)
         return write_backoff(context.plane, name, StepKind.RELEASE_POOL) or release
-    candidates = [*machines.failed, *_sort_for_removal(context)]
+    candidates = [*machines.failed, *_sort_for_removal(context), *machines.held]
     return _remove_first(context, candidates, MAX_REMOVALS, f"pool {name} is deleted")
 
 
@@ -70,7 +105,9 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
     """Remove failed machines before others are launched, so that a pool never costs more than it should."""
     plane, machines = context.plane, context.machines
     failed = [
-        machine for machine in machines.failed if removal_backoff(plane, machine, context.facts) is None
+        machine
+        for machine in machines.failed
+        if removal_backoff(plane, machine, context.facts) is None and not plane.why_held(machine)
     ]
     # A rollout's machines fail together, and those that they were to replace still run.
     had_node = [
@@ -78,7 +115,7 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
         for machine in failed
         if machine.instance_id in plane.memory.joined and not has_failed_rollout(plane, machine)
     ]
-    tripped = is_tripped(len(had_node), len(machines.all))
+    tripped = is_tripped(len(had_node), len(machines.all) - len(machines.held))
     if removable := [machine for machine in failed if not tripped or machine not in had_node][:MAX_LAUNCHES]:
         minutes = JOIN_DEADLINE.total_seconds() / 60
         problem = f"failed, or had no Node {minutes:g} minutes after the launch"
@@ -128,6 +165,8 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
     if state.spec.autoscaling is not None:
         # A size above max may stay in the spec: another writer resets it, or wdrip's write is refused.
         size = min(size, state.spec.autoscaling.max)
+    if state.deleting or not size:
+        failed += [machine.instance_id for machine in machines.held]
     rollout = find_rollout(plane, state)
     if rollout.is_active and active.intersection(planned) <= {machine.instance_id for machine in rollout.due}:
         size -= (state.spec.strategy or Strategy()).limits(size)[1]
@@ -141,7 +180,8 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
 
 def _sort_for_removal(context: PoolContext) -> list[MachineState]:
     """Unhealthy machines come first, then those that a rollout replaces, those due for the cloud's
-    maintenance, cordoned ones, empty ones, those without bare pods, the newest. Paused Nodes come last."""
+    maintenance, cordoned ones, empty ones, those without bare pods, the newest. Machines with local volumes
+    come after all of these, and paused Nodes last."""
     cordoned = {node.name for node in context.plane.observation.nodes or () if node.unschedulable}
     ready = frozenset(machine.instance_id for machine in context.machines.ready)
     near = find_near(context.plane.memory, ready, context.plane.at)
@@ -149,10 +189,12 @@ def _sort_for_removal(context: PoolContext) -> list[MachineState]:
     outdated = {machine.instance_id for machine in context.rollout.due if context.rollout.is_active}
     empty = NodeLoad(pods=0, bare=0)
 
-    def sort_key(machine: MachineState) -> tuple[bool, bool, bool, int, bool, bool, bool, float, str]:
+    def sort_key(machine: MachineState) -> tuple[float | str, ...]:
         load = context.facts.loads.get(machine.node_name, empty)
         return (
             context.plane.is_paused(machine.instance_id),
+            bool(context.plane.why_held(machine)),
+            bool(context.plane.node_data(machine).volumes),
             machine.instance_id in ready,
             machine.instance_id not in outdated,
             due.get(machine.instance_id, len(near)),

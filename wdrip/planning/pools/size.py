@@ -15,7 +15,7 @@ from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.reconcile.memory import Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.machines import classify_machines, find_replacements
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.system_events import find_near
 
@@ -32,7 +32,8 @@ def effective_size(plane: ControlPlane, pool: NodePoolState, removing: Collectio
     if known is not None and known.size is not None and find_rollout(plane, pool).is_active:
         # The number of machines says nothing while a rollout adds and removes them.
         return max(pool.desired, min(known.size, bounds.max))
-    machines = classify_machines(plane, pool.name).confirmed
+    classified = classify_machines(plane, pool.name)
+    machines = classified.confirmed
     staying = sum(
         not is_being_removed(plane, machine) and machine.instance_id not in removing for machine in machines
     )
@@ -41,7 +42,12 @@ def effective_size(plane: ControlPlane, pool: NodePoolState, removing: Collectio
     ):
         # The machine above the size replaces one that is due for the cloud's maintenance.
         return pool.desired
-    return max(pool.desired, min(staying, bounds.max))
+    # A surge machine becomes part of the size only if it could not be drained, and so is in use.
+    surge = sum(
+        plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL) is None
+        for machine in find_replacements(plane, classified).values()
+    )
+    return max(pool.desired, min(staying - surge, bounds.max))
 
 
 def with_effective_size(plane: ControlPlane, pool: NodePoolState) -> NodePoolState:

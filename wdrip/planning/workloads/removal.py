@@ -63,7 +63,8 @@ def assess_removal(
 ) -> RemovalCost:
     """Return what it would cost to remove these Nodes together.
 
-    coming: the replacements that do not exist yet, with the room that DaemonSets leave on them.
+    coming: the replacements that do not exist yet, with the room that DaemonSets leave on them. It is
+    fastest if they are in the order of `nodes`.
     """
     removed, on_node = frozenset(nodes), group_by_node(workload.pods)
     locations = VolumeLocations(workload.nodes, workload.volumes)
@@ -87,7 +88,8 @@ def assess_removal(
     last = {
         pod.workload: pod for pod in running if replicas[pod.workload] > 1 and not elsewhere[pod.workload]
     }
-    stranded = _find_stranded(moving, [*staying, *coming], on_node) if moving else ()
+    heirs = {name: new.name for name, new in zip(nodes, coming, strict=False)}
+    stranded = _find_stranded(moving, [*staying, *coming], on_node, heirs) if moving else ()
     return RemovalCost(volumes, tuple(evicted), tuple(stranded), tuple(last.values()))
 
 
@@ -116,7 +118,10 @@ def _list_users(volumes: Mapping[str, Sequence[LocalVolume]]) -> frozenset[str]:
 
 
 def _find_stranded(
-    pods: Sequence[PodState], nodes: Sequence[NodeCapacity], on_node: Mapping[str, Sequence[PodState]]
+    pods: Sequence[PodState],
+    nodes: Sequence[NodeCapacity],
+    on_node: Mapping[str, Sequence[PodState]],
+    heirs: Mapping[str, str],
 ) -> Iterator[StrandedPod]:
     layout = Layout(
         SimulatedNode.of(node, [pod for pod in on_node.get(node.name, ()) if not is_expendable(pod)])
@@ -126,7 +131,14 @@ def _find_stranded(
     constrained_first = sorted(
         pods, key=lambda pod: not (pod.volumes or pod.node_selector or pod.node_affinity or pod.rules)
     )
-    unplaced = [pod for pod in constrained_first if pod.pinned or layout.place(pod) is None]
+    # Trying a pod's own replacement first keeps the present packing, and saves a search of all Nodes.
+    targets = {target.node.name: [target] for target in layout.nodes}
+    others = [
+        pod
+        for pod in constrained_first
+        if pod.pinned or layout.place(pod, targets.get(heirs.get(pod.node, ""), [])) is None
+    ]
+    unplaced = [pod for pod in others if pod.pinned or layout.place(pod) is None]
     for pod in unplaced:
         if pod.pinned:
             yield StrandedPod(pod, "its template sets nodeName", pinned=True)

@@ -1,8 +1,12 @@
 """Converts wdrip's custom resources and their CRDs."""
 
-from wdrip.clients.kubernetes.objects.fields import Json, deleted_at, parse_time
+from pydantic import ValidationError
+
+from wdrip import names
+from wdrip.clients.kubernetes.objects.fields import Json, deleted_at, get_map, parse_time
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.observation.cluster import CrdState, MasterSetState, NodePoolState
+from wdrip.models.observation.workload import EvictedWorkloads
 
 
 def master_set_state(master_set: Json) -> MasterSetState:
@@ -22,7 +26,17 @@ def node_pool_state(pool: Json) -> NodePoolState:
         deleting="deletionTimestamp" in pool["metadata"] and not spec.deletion_protection,
         deleted=deleted_at(pool),
         spec=spec,
+        evicted=_parse_evicted(pool),
     )
+
+
+def _parse_evicted(pool: Json) -> EvictedWorkloads | None:
+    """Parse the pool's annotation. A damaged one counts as missing."""
+    text = get_map(pool, "metadata", "annotations").get(names.ANNOTATION_EVICTED)
+    try:
+        return EvictedWorkloads.model_validate_json(text) if text else None
+    except ValidationError:
+        return None
 
 
 def crd_state(name: str, crd: Json | None) -> CrdState:

@@ -19,6 +19,7 @@ from wdrip.clients.kubernetes.quantities import parse_amount
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.observation.workload import (
     ATTACHABLE_VOLUMES_PREFIX,
+    EXCLUDE_FROM_LOAD_BALANCERS,
     INSTANCE_TYPE,
     REGION,
     SCALE_DOWN_DISABLED,
@@ -83,6 +84,8 @@ def node_state(
         ),
         paused=_is_paused(node),
         delete_local_volumes=annotations.get(names.ANNOTATION_DELETE_LOCAL_VOLUMES, "").lower() == "true",
+        marked_outdated=names.TAINT_OUTDATED in annotations,
+        excluded_by_wdrip=labels.get(EXCLUDE_FROM_LOAD_BALANCERS) == FIELD_MANAGER,
         last_applied=annotations.get(names.ANNOTATION_LAST_APPLIED, ""),
     )
 

@@ -14,6 +14,7 @@ from wdrip.models.observation.workload import (
     INSTANCE_TYPE,
     ZONE,
     NodeCapacity,
+    NodeData,
     PoolObservation,
     ScalingDecision,
     Workload,
@@ -108,7 +109,11 @@ def _describe_pool(
     template: NodeCapacity,
 ) -> ScaledPool:
     machines = classify_machines(plane, pool.name)
-    healing = [machine for machine in machines.unhealthy if machine.zone_id not in plane.disrupted_zones]
+    healing = [
+        machine
+        for machine in machines.unhealthy
+        if machine.zone_id not in plane.disrupted_zones and machine.instance_id not in plane.memory.held
+    ]
     count = Counter(machine.zone_id for machine in machines.active)
     zones = zones_for(pool.spec, plane.config.iaas.all_zones)
     rollout = find_rollout(plane, pool)
@@ -140,7 +145,18 @@ def _describe_pool(
             machine.node_name: pause[1].detail or "its drain timed out"
             for machine in machines.active
             if (pause := backoff.removal_backoff(plane, machine, facts))
+        }
+        | {
+            machine.node_name: _describe_data(plane.node_data(machine))
+            for machine in machines.active
+            if plane.why_held(machine)
         },
+    )
+
+
+def _describe_data(data: NodeData) -> str:
+    return (
+        f"it has local data ({data.volumes[0].describe()})" if data.volumes else "its volumes cannot be read"
     )
 
 

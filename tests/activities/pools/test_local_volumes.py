@@ -1,0 +1,195 @@
+"""wdrip destroys a local volume only with a user's consent, or on a user's order."""
+
+import pytest
+
+from tests.activities.pools.hosting import EDIT, LOCAL
+from wdrip.errors import PermanentError
+from wdrip.models.api.conditions import Reason
+from wdrip.models.observation.workload import HOSTNAME, ZONE
+from wdrip.models.reconcile.decision import Settled, StepKind
+from wdrip.planning.pools.machines import MAX_HELD
+
+CSI = {"csi": {"driver": "local.example.com"}}
+HOST_PATH = {"hostPath": {"path": "/data"}}
+
+
+def forbid():
+    raise PermanentError("cannot list the volumes: Forbidden")
+
+
+@pytest.mark.parametrize(
+    ("source", "key"),
+    [
+        (LOCAL, HOSTNAME),
+        (CSI, "topology.topolvm.io/node"),
+        (CSI, "openebs.io/nodename"),
+        (CSI, "shard"),
+        (HOST_PATH, ""),
+    ],
+)
+def test_rollout_holds_the_machine_with_data_until_a_user_consents(cluster, source, key):
+    database, _ = cluster.start(2)
+    cluster.add_database(database, source, key)
+    cluster.apply(2, **EDIT)
+    wait = cluster.run(3)
+    assert (cluster.nodes() & set(cluster.old), len(cluster.machines()), cluster.evictions()) == (
+        {database},
+        2,
+        [],
+    )
+    assert wait.reason_code == Reason.MACHINE_HELD
+    assert "claim default/data-db of pod db-0" in cluster.status().message
+    assert f"kubectl annotate node {database} wdrip/delete-local-volumes=true" in wait.message
+    cluster.consent(database)
+    assert cluster.run(3) == Settled()
+    assert database not in cluster.nodes()
+    assert "pv-data-db (claim default/data-db)" in cluster.details()
+
+
+def test_pool_can_consent_for_all_its_machines(cluster):
+    for number, node in enumerate(cluster.start(2)):
+        cluster.add_database(node, name=f"db{number}")
+    cluster.apply(2, drain={"deleteLocalVolumes": True}, **EDIT)
+    assert (cluster.run(3), cluster.nodes() & set(cluster.old)) == (Settled(), set())
+
+
+def test_second_replica_keeps_its_volume_until_the_first_is_ready_again(cluster):
+    old = cluster.start(3)
+    cluster.deploy("db", old, starts_on=lambda node: node in old)
+    for number, pod in enumerate(cluster.pods_of("db")):
+        pod["spec"]["volumes"] = cluster.add_volume(f"data-{number}", pod["spec"]["nodeName"])
+    cluster.apply(3, drain={"deleteLocalVolumes": True}, **EDIT)
+    assert cluster.run(15).reason_code == Reason.ROLLOUT_STOPPED
+    assert cluster.nodes() & set(old) == set(old[1:])
+
+
+@pytest.mark.parametrize("ignores_nodes", [False, True])
+def test_upgrade_waits_for_consent_unless_its_check_of_nodes_was_ignored(cluster, ignores_nodes):
+    database, _ = cluster.start(2)
+    cluster.add_database(database)
+    cluster.upgrade(ignores_nodes=ignores_nodes)
+    cluster.run(3)
+    stage = cluster.stage()
+    assert stage.done == ignores_nodes == (database not in cluster.nodes()) == ("data-db" not in stage.held)
+
+
+def test_volume_that_is_bound_during_the_drain_saves_the_machine(cluster, monkeypatch):
+    [node], evict = cluster.start(1), cluster.api.evict
+    cluster.deploy("job", [node], restartPolicy="Never")
+    monkeypatch.setattr(cluster.api, "evict", lambda *pod: cluster.add_volume("late", node) and evict(*pod))
+    cluster.apply(1, **EDIT)
+    assert cluster.run(4).reason_code == Reason.MACHINE_HELD
+    assert (cluster.nodes(), cluster.cordoned()) == ({node}, set())
+
+
+def test_nothing_is_destroyed_while_volumes_cannot_be_read(cluster, monkeypatch):
+    old = cluster.start(2)
+    monkeypatch.setattr(cluster.api, "list_volumes", forbid)
+    cluster.apply(2, **EDIT)
+    assert cluster.run(2).reason_code == Reason.WORKLOAD_UNREADABLE
+    cluster.set_ready(old[0], "False")
+    cluster.run(12)
+    assert (cluster.count(StepKind.REPLACE_SYSTEM_DISK), len(cluster.memory.held)) == (0, 1)
+    assert cluster.nodes() > set(old)
+
+
+@pytest.fixture
+def held(cluster):
+    """The Node of a database whose kubelet neither a restart nor a reboot has mended."""
+    database = cluster.start(2)[0]
+    cluster.add_database(database)
+    cluster.set_ready(database, "False")
+    assert cluster.run(12).reason_code == Reason.MACHINE_HELD
+    return database
+
+
+def test_broken_machine_is_restarted_rebooted_and_then_replaced_beside(cluster, held):
+    cluster.run(70)
+    assert [act.step for act in cluster.steps] == ["RestartServices", "Drain", "Reboot", "GrowPools"]
+    status = cluster.status()
+    assert (status.replicas, status.ready_replicas, cluster.evictions()) == (3, 2, [])
+    assert "billed" in status.message
+
+
+@pytest.mark.parametrize("release", ["consent", "delete node", "delete pool", "scale to zero"])
+def test_held_machine_goes_when_a_user_says_so_and_the_history_names_the_volume(cluster, held, release):
+    {
+        "consent": lambda: cluster.consent(held),
+        "delete node": lambda: cluster.api.delete_node(held),
+        "delete pool": lambda: cluster.api.pools["p"]["metadata"].update(
+            deletionTimestamp=cluster.now.isoformat()
+        ),
+        "scale to zero": lambda: cluster.apply(0),
+    }[release]()
+    cluster.run(3)
+    assert held.rpartition(".")[2] not in cluster.machines()
+    assert "pv-data-db" in cluster.details()
+
+
+def test_repaired_machine_stays_and_one_without_data_goes(cluster, held):
+    cluster.set_ready(held, "True")
+    assert (cluster.run(3), cluster.nodes(), cluster.cordoned()) == (Settled(), set(cluster.old), set())
+
+
+def test_surplus_beside_a_repaired_machine_is_no_order_to_delete_data(cluster, held):
+    for number, node in enumerate(cluster.nodes() - {held}):
+        cluster.add_database(node, name=f"other{number}")
+    cluster.set_ready(held, "True")
+    assert (cluster.run(3).reason_code, len(cluster.machines())) == (Reason.MACHINE_HELD, 3)
+
+
+def test_held_machine_stops_neither_healing_nor_a_rollout(cluster, held):
+    cluster.set_ready(cluster.old[1], "False")
+    cluster.run(12)
+    assert cluster.count(StepKind.REPLACE_SYSTEM_DISK) == 1
+    cluster.apply(2, **EDIT)
+    cluster.run(3)
+    assert (cluster.status().up_to_date_replicas, held in cluster.nodes()) == (2, True)
+
+
+def test_only_a_few_held_machines_of_a_pool_get_a_replacement(cluster):
+    size = MAX_HELD + 1
+    for number, node in enumerate(cluster.start(size)):
+        cluster.add_database(node, name=f"db{number}")
+        cluster.set_ready(node, "False")
+        cluster.run(10)
+    assert (len(cluster.memory.held), len(cluster.machines())) == (size, size + MAX_HELD)
+
+
+def test_lower_size_removes_machines_without_data_first_and_asks_nothing(cluster):
+    empty, *others = cluster.start(3)
+    cluster.deploy("web", [empty])
+    for number, node in enumerate(others):
+        cluster.add_volume(f"data-{number}", node)
+    cluster.apply(2)
+    assert (cluster.run(2), cluster.nodes()) == (Settled(), set(others))
+    cluster.apply(1)
+    assert (cluster.run(2), len(cluster.nodes())) == (Settled(), 1)
+    assert "deleted local volumes" in cluster.details()
+
+
+def test_autoscaler_keeps_an_empty_machine_that_has_a_volume(cluster):
+    node = cluster.start(2, autoscaling={"min": 0, "max": 2})[0]
+    cluster.add_volume("unused", node)
+    cluster.run(20)
+    assert (cluster.nodes(), cluster.number(), cluster.count(StepKind.SHRINK_POOL)) == ({node}, 1, 1)
+    assert "default/unused" in cluster.status().autoscaling_reason
+
+
+@pytest.mark.parametrize("kind", ["zonal", "ephemeral", "released"])
+def test_volume_without_local_data_holds_no_machine(cluster, kind):
+    [node] = cluster.start(1)
+    cluster.add_volume("data", node, CSI, ZONE if kind == "zonal" else HOSTNAME)
+    if kind == "ephemeral":
+        cluster.api.claims[0]["metadata"]["ownerReferences"] = [{"kind": "Pod", "controller": True}]
+    if kind == "released":
+        cluster.api.volumes[0]["status"]["phase"] = "Released"
+    cluster.apply(1, **EDIT)
+    assert (cluster.run(2), node in cluster.nodes()) == (Settled(), False)
+
+
+def test_idle_cluster_reads_neither_volumes_nor_pods(cluster, monkeypatch):
+    cluster.add_database(cluster.start(2)[0])
+    monkeypatch.setattr(cluster.api, "list_volumes", lambda: pytest.fail("it lists the volumes"))
+    cluster.api.pods_read.clear()
+    assert (cluster.run(2), cluster.api.pods_read) == (Settled(), [])

@@ -1,0 +1,87 @@
+"""Which machine each surge machine replaces, and what happens to it if that machine stays."""
+
+from wdrip.models.change.change import ChangePhase
+from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.decision import Decision, StepKind, Target
+from wdrip.planning.pools import shrink
+from wdrip.planning.pools.context import PoolContext
+from wdrip.planning.pools.held import report_held
+from wdrip.planning.pools.machines import find_replacements
+from wdrip.planning.system_events import find_near
+from wdrip.planning.topology import describe_machines
+
+
+def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineState]]:
+    """Return the outdated machines that have a Ready surge machine, each with that machine.
+
+    A surge machine whose launch was interrupted has no record. It replaces the next machine of its zone.
+    """
+    due = {machine.instance_id for machine in context.rollout.due}
+    waiting = {machine.instance_id: machine for machine in context.rollout.replaceable}
+    new = {one.instance_id: one for one in context.machines.ready if one.instance_id not in due}
+    pairs = [
+        (waiting.pop(old), new.pop(machine.instance_id))
+        for old, machine in find_replacements(context.plane, context.machines).items()
+        if old in waiting and machine.instance_id in new
+    ]
+    for machine in sorted(new.values(), key=lambda one: (one.created, one.instance_id), reverse=True):
+        if len(pairs) >= context.surplus or not waiting:
+            break
+        same_zone = [old for old, other in waiting.items() if other.zone_id == machine.zone_id]
+        pairs.append((waiting.pop(next(iter(same_zone or waiting))), machine))
+    return pairs[: max(context.surplus, 0)]
+
+
+def remove_unused(context: PoolContext) -> Decision | None:
+    """Uncordon a machine that stays after all, and then remove the machine that was to replace it."""
+    plane, pool = context.plane, context.pool
+    unused = _find_unused(context) if context.surplus > 0 and not context.memory.ordered_removals else {}
+    unused = {old: new for old, new in unused.items() if not plane.is_paused(new.instance_id)}
+    for machine in context.machines.ready:
+        old = machine.instance_id
+        if old in unused and plane.nodes[machine.node_name].cordoned_by_wdrip and not plane.is_paused(old):
+            target = Target(instance_id=old, node_name=machine.node_name, node_pool=pool.name)
+            return context.act(StepKind.UNCORDON, target, f"{machine.node_name} is not replaced after all")
+    if free := [machine for machine in unused.values() if not plane.why_held(machine)]:
+        reason = f"pool {pool.name} no longer needs the surge machine {describe_machines(free)}"
+        return shrink.watch_workloads(context, shrink.remove_some(context, free, context.surplus, reason))
+    # If the rollout goes on, a surge machine that has got data replaces another machine.
+    return (
+        report_held(plane, next(iter(unused.values()))) if unused and not context.rollout.is_active else None
+    )
+
+
+def _find_unused(context: PoolContext) -> dict[str, MachineState]:
+    """Return the surge machines that will replace nothing, by the instance id of the machine that stays."""
+    plane, rollout, stall = context.plane, context.rollout, context.memory.stall
+    launched = find_replacements(plane, context.machines) or _guess_replacements(context)
+    due = {machine.instance_id for machine in rollout.due}
+    going = {machine.instance_id for machine in rollout.replaceable if rollout.is_active}
+    maintained = {event.instance_id for event in find_near(plane.memory, launched, plane.at)}
+    held = {machine.instance_id for machine in context.machines.active if plane.why_held(machine)}
+
+    def is_used(old: str, new: MachineState) -> bool:
+        if old in going:
+            return new.instance_id not in due
+        has_stalled = stall is not None and stall.at > new.created
+        return (
+            old in maintained - held and not has_stalled and not plane.memory.last(old, StepKind.SHRINK_POOL)
+        )
+
+    return {old: new for old, new in launched.items() if not is_used(old, new)}
+
+
+def _guess_replacements(context: PoolContext) -> dict[str, MachineState]:
+    """Pair the newest machines with the cordoned or oldest ones, if a stop left an unrecorded surge."""
+    plane = context.plane
+    change = plane.record.change if plane.record else None
+    ready = sorted(context.machines.ready, key=lambda machine: (machine.created, machine.instance_id))
+    new = ready[-context.surplus :]
+    if context.rollout.failure:
+        new = [machine for machine in new if machine not in context.rollout.due]
+    elif change and change.phase in (ChangePhase.STOPPING, ChangePhase.STOPPED):
+        new = [machine for machine in new if change.started <= machine.created <= (change.ended or plane.at)]
+    else:
+        return {}
+    old = sorted(ready[: -context.surplus], key=lambda one: not plane.nodes[one.node_name].cordoned_by_wdrip)
+    return {machine.instance_id: surge for machine, surge in zip(old, new, strict=False)}

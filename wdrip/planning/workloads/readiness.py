@@ -1,0 +1,114 @@
+"""Which pods a planned drain may evict, and whether the evicted workloads are Ready again."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from wdrip.models.observation.workload import NodeCapacity, PodState, UnreadyWorkload, Workload
+from wdrip.planning.workloads.removal import (
+    RemovalCost,
+    assess_removal,
+    count_ready,
+    count_replicas,
+    is_serving,
+)
+from wdrip.planning.workloads.scheduling import CORDON, is_expendable, needs_eviction, tolerates
+
+_MAX_REASON_LENGTH = 110
+"""A longer reason would push the pod's name out of a stored text."""
+
+
+@dataclass(frozen=True)
+class EvictionPlan:
+    """What one step may evict from some Nodes."""
+
+    blocker: str = ""
+    """Why nothing may be evicted; empty if the drain can begin."""
+    keep: frozenset[str] = frozenset()
+    """`namespace/name` of the pods that stay until the evicted ones are Ready again."""
+    ready: Mapping[str, int] = field(default_factory=dict)
+    after_deletion: bool = False
+    """For both, see `EvictedWorkloads`."""
+
+
+def plan_evictions(
+    workload: Workload,
+    nodes: Collection[str],
+    coming: Sequence[NodeCapacity] = (),
+    *,
+    ordered: bool = False,
+    resumed: bool = False,
+) -> EvictionPlan:
+    """Plan a drain that takes no workload down. The caller has checked that local volumes may be deleted.
+
+    coming: see `assess_removal`. ordered: a user has accepted the loss of the pods that are tied to these
+    Nodes. resumed: an earlier step has begun the drain.
+    """
+    cost = assess_removal(workload, nodes, coming)
+    ready_nodes, replicas = (
+        {node.name for node in workload.nodes if node.ready},
+        count_replicas(workload.pods),
+    )
+    with_volumes = cost.pods_with_volumes
+    # The other replicas of a database must not go before this one has its data again.
+    lost = {pod.full_name for pod in cost.evicted if replicas[pod.workload] <= 1} & with_volumes
+    if ordered:
+        lost = {*with_volumes, *(found.pod.full_name for found in cost.stranded if found.pinned)}
+    if stranded := [found for found in cost.stranded if found.pod.full_name not in lost]:
+        return EvictionPlan(stranded[0].describe())
+    watched = [
+        pod
+        for pod in cost.evicted
+        if pod.workload
+        and is_serving(pod, ready_nodes)
+        and not is_expendable(pod)
+        and pod.full_name not in lost
+    ]
+    counts = count_ready((pod for pod in workload.pods if pod.full_name not in lost), ready_nodes)
+    ready = {pod.workload: counts[pod.workload] for pod in watched}
+    after_deletion = bool(coming) or any(pod.full_name in with_volumes for pod in watched)
+    last = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in lost}
+    if not last:
+        return EvictionPlan(ready=ready, after_deletion=after_deletion)
+    siblings = [pod for pod in watched if pod.workload in last and pod is not last[pod.workload]]
+    first = _select_movable(siblings, assess_removal(workload, nodes) if coming else cost, resumed=resumed)
+    for name, pod in last.items():
+        if all(sibling.workload != name for sibling in first):
+            return EvictionPlan(f"pod {pod.full_name} would be the last Ready replica of {_describe(name)}")
+    # Pods that need the machine to go first could not become Ready while it stays.
+    keep = {pod.full_name for pod in (cost.evicted if after_deletion else (*last.values(), *siblings))}
+    return EvictionPlan(keep=frozenset(keep - {pod.full_name for pod in first}), ready=ready)
+
+
+def _select_movable(pods: Sequence[PodState], cost: RemovalCost, *, resumed: bool) -> list[PodState]:
+    """Return the pods that can run on the Nodes that exist. One that ignores the cordon gets a single try."""
+    tied = {*cost.pods_with_volumes, *(found.pod.full_name for found in cost.stranded)}
+    return [
+        pod
+        for pod in pods
+        if pod.full_name not in tied
+        and not (resumed and any(tolerates(one, CORDON) for one in pod.tolerations))
+    ]
+
+
+def find_unready(
+    name: str, expected: int, pods: Sequence[PodState], ready_nodes: Collection[str]
+) -> UnreadyWorkload | None:
+    """Return why the workload has fewer Ready pods than expected; None if it has enough."""
+    own = [pod for pod in pods if pod.workload == name and needs_eviction(pod)]
+    ready = count_ready(own, ready_nodes)[name]
+    if ready >= expected:
+        return None
+    state = f"{_describe(name)} has {ready} of {expected} Ready pods"
+    if waiting := [pod for pod in own if not pod.deleting and not is_serving(pod, ready_nodes)]:
+        pod = max(waiting, key=lambda pod: (pod.created, pod.name))
+        reason = (pod.not_ready or "its Node is not Ready")[:_MAX_REASON_LENGTH]
+        return UnreadyWorkload(message=f"{state}; pod {pod.name}: {reason}", pod_created=pod.created)
+    if ending := [pod.name for pod in own if pod.deleting]:
+        return UnreadyWorkload(message=f"{state}; pod {ending[0]} is still terminating", terminating=True)
+    return UnreadyWorkload(message=f"{state}, and has not created another; see its Events")
+
+
+def _describe(workload: str) -> str:
+    namespace, _, rest = workload.partition("/")
+    kind, _, name = rest.partition("/")
+    return f"{kind} {namespace}/{name}"

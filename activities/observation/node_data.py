@@ -70,15 +70,15 @@ def _read_groups(
     rolling = {
         pool.name for pool in plane.observation.node_pools or () if find_rollout(plane, pool).is_active
     }
-    data: dict[str, NodeData] = {}
+    data, mounted = dict[str, NodeData](), plane.memory.mounted_claims
     for group in groups if located else (group for group in groups if group[0].node_pool in rolling):
         free = 0
         for name in (machine.node_name for machine in group):
             if free >= MAX_LAUNCHES or len(data) >= MAX_POD_LISTS or monotonic() > deadline:
                 break
             if name not in data:
-                data[name] = locations.find_data(name, list(map(pod_state, api.list_pods(name, cached=True))))
+                pods = list(map(pod_state, api.list_pods(name, cached=True)))
+                data[name] = locations.find_data(name, pods, mounted.get(name, ()))
             free += not (data[name].volumes or data[name].unsafe_to_evict)
-    return {
-        machine.node_name: locations.find_data(machine.node_name) for group in groups for machine in group
-    } | data
+    unread = {machine.node_name for group in groups for machine in group} - data.keys()
+    return data | {name: locations.find_data(name, (), mounted.get(name, ())) for name in sorted(unread)}

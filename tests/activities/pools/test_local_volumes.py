@@ -126,6 +126,17 @@ def test_held_machine_goes_when_a_user_says_so_and_the_history_names_the_volume(
     assert "pv-data-db" in cluster.details()
 
 
+def test_host_path_volume_holds_a_broken_machine_after_its_pod_has_left(cluster):
+    node = cluster.start(2)[0]
+    cluster.add_database(node, HOST_PATH, "")
+    cluster.set_ready(node, "False")
+    cluster.run(1)
+    cluster.api.pods, cluster.api.replicas["db"] = [], 0
+    assert cluster.run(12).reason_code == Reason.MACHINE_HELD
+    cluster.api.volumes = []
+    assert (cluster.run(3), node in cluster.nodes()) == (Settled(), False)
+
+
 def test_repaired_machine_stays_and_one_without_data_goes(cluster, held):
     cluster.set_ready(held, "True")
     assert (cluster.run(3), cluster.nodes(), cluster.cordoned()) == (Settled(), set(cluster.old), set())

@@ -199,6 +199,8 @@ class LocalVolume(_Model):
     claim: str
     pods: tuple[str, ...] = ()
     """`namespace/name` of the pods that use it on that Node."""
+    by_mount: bool = False
+    """True if only a pod's mount has shown that it is there, as for a hostPath without node affinity."""
 
     def describe(self) -> str:
         """Return its claim and pod, e.g. `claim shop/data-db-0 of pod db-0`."""

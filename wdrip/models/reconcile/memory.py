@@ -271,6 +271,10 @@ class Memory(WorkflowState):
     """Instance ids of the machines whose Nodes were last seen with `names.ANNOTATION_PAUSED`."""
     held: tuple[str, ...] = Field((), exclude_if=lambda held: not held)
     """Instance ids of the broken worker nodes that stay because of their local volumes, oldest hold first."""
+    mounted_claims: dict[str, tuple[str, ...]] = Field(
+        default_factory=dict, exclude_if=lambda claims: not claims
+    )
+    """By Node name, the claims of its `LocalVolume.by_mount` volumes. The data stays when the pod goes."""
     resumed: dict[str, AwareDatetime] = Field(default_factory=dict)
     """When pauses ended within the last hour, by instance id; the cluster's has the empty key."""
     system_events: SystemEvents | None = Field(None, exclude_if=lambda events: events is None)

@@ -19,6 +19,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import last_comparison, update_comparisons
 from wdrip.planning.healing import leases
 from wdrip.planning.topology import (
+    instance_of,
     is_node_healthy,
     members_without_machine,
     nodes_by_name,
@@ -90,6 +91,7 @@ def refresh_memory(
         update={
             "machines": machines,
             "joined": joined,
+            "mounted_claims": _update_mounted_claims(memory, observation, machines),
             "system_events": observation.system_events or memory.system_events,
             "first_seen": first_seen,
             "unelected": leases.find_unelected(memory, first_seen, observation),
@@ -129,6 +131,18 @@ def _update_first_seen(
         *_gone_symptoms(memory, observation, machines, joined),
     ]
     return with_times([*seen, *digest] if seen or _has_machine_without_node(observation) else seen)
+
+
+def _update_mounted_claims(
+    memory: Memory, observation: ClusterObservation, machines: Mapping[str, KnownMachine]
+) -> dict[str, tuple[str, ...]]:
+    observed = {
+        node: tuple(volume.claim for volume in data.volumes if volume.by_mount)
+        for node, data in observation.node_data.items()
+        if not data.unknown
+    }
+    claims = memory.mounted_claims | observed
+    return {node: found for node, found in claims.items() if found and instance_of(node) in machines}
 
 
 def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:
@@ -180,7 +194,13 @@ def retain_workers(memory: Memory) -> Memory:
     joined = tuple(id_ for id_ in memory.joined if id_ in workers)
     # Nothing else says what machines without a spec tag were made from.
     pools = {name: PoolMemory(first_spec=pool.first_spec) for name, pool in (memory.pools or {}).items()}
-    return Memory(machines=workers, joined=joined, pools=pools or None, held=memory.held)
+    return Memory(
+        machines=workers,
+        joined=joined,
+        pools=pools or None,
+        held=memory.held,
+        mounted_claims=memory.mounted_claims,
+    )
 
 
 def was_removed_by_wdrip(memory: Memory, instance_id: str) -> bool:

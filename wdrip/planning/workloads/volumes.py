@@ -42,17 +42,28 @@ class VolumeLocations:
         for volume in volumes:
             self._add(volume)
 
-    def find_data(self, node: str, pods: Sequence[PodState] = ()) -> NodeData:
-        """Return what ties workloads to the Node, which may be deleted already. pods: those on the Node."""
-        users: dict[str, list[str]] = {}
+    def find_data(
+        self, node: str, pods: Sequence[PodState] = (), mounted_before: Iterable[str] = ()
+    ) -> NodeData:
+        """Return what ties workloads to the Node, which may be deleted already.
+
+        pods: those on the Node. mounted_before: see `Memory.mounted_claims`.
+        """
+        users: dict[str, list[str]] = {claim: [] for claim in mounted_before}
         for pod in pods:
             for claim in pod.claims:
                 users.setdefault(f"{pod.namespace}/{claim}", []).append(pod.full_name)
         mounted = (self._follows_pod[claim] for claim in users if claim in self._follows_pod)
-        claims = {volume.name: volume.claim for volume in (*self._on_node.get(node, ()), *mounted)}
+        located = {volume.name: volume.claim for volume in self._on_node.get(node, ())}
+        claims = located | {volume.name: volume.claim for volume in mounted}
         return NodeData(
             volumes=tuple(
-                LocalVolume(name=name, claim=claim, pods=tuple(sorted(users.get(claim, ()))))
+                LocalVolume(
+                    name=name,
+                    claim=claim,
+                    pods=tuple(sorted(users.get(claim, ()))),
+                    by_mount=name not in located,
+                )
                 for name, claim in sorted(claims.items())
             ),
             zonal=node in self._zonal,

@@ -8,11 +8,13 @@ from wdrip import names
 from wdrip.clients.keys.index import read_index
 from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
+from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.provider import WdripConfig
 from wdrip.models.keys import KeyIndex
+from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.rollout.features import StoredCluster
 
@@ -61,14 +63,17 @@ def _read_cluster(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredClu
     except WdripError as error:
         return str(error)
     objects = objects if objects and objects.cluster_uid == record.uid else None
-    return StoredCluster(record, objects, keys, _has_paused_nodes(bucket, record))
+    if (memory := _read_memory(bucket, record)) is None:
+        return StoredCluster(record, objects, keys, has_paused_nodes=None, has_held_machines=None)
+    held = any(action.reason == Reason.MACHINE_HELD for action in memory.actions_needed)
+    return StoredCluster(record, objects, keys, bool(memory.paused_machines), held)
 
 
-def _has_paused_nodes(bucket: Bucket, record: ClusterRecord) -> bool | None:
+def _read_memory(bucket: Bucket, record: ClusterRecord) -> Memory | None:
     key = names.memory_key(record.name)
     try:
         content = bucket.get(key)
         stored = None if content is None else read_stored(StoredMemory, content, key)
     except WdripError:
         return None
-    return stored is not None and stored.cluster_uid == record.uid and bool(stored.memory.paused_machines)
+    return stored.memory if stored is not None and stored.cluster_uid == record.uid else Memory()

@@ -42,6 +42,7 @@ def test_cluster_that_is_held_still_does_not_go_to_a_version_that_would_ignore_t
     for held, named in (
         (replace(plain, record=paused), "a pause"),
         (replace(plain, has_paused_nodes=True), "wdrip/paused"),
+        (replace(plain, has_held_machines=True), "local volumes"),
         (replace(plain, record=plain.record.model_copy(update={"config": config})), "maintenanceWindows"),
     ):
         assert named in find_obstacle(held, present=SUPPORTED, target=())

@@ -22,7 +22,8 @@ class StoredCluster:
     keys: KeyIndex | None = None
     """The bucket's key index; None if it has none."""
     has_paused_nodes: bool | None = False
-    """As of the last pass; None if its memory cannot be read."""
+    has_held_machines: bool | None = False
+    """Both as of the last pass; None if its memory cannot be read."""
 
 
 @dataclass(frozen=True)
@@ -116,6 +117,9 @@ FEATURES: Mapping[str, Feature] = {
     "pause": Feature("a pause", lambda cluster: cluster.record.pause is not None),
     "paused-nodes": Feature(
         "a Node with the annotation wdrip/paused", lambda cluster: cluster.has_paused_nodes
+    ),
+    "held-machines": Feature(
+        "a machine that is held for its local volumes", lambda cluster: cluster.has_held_machines
     ),
     "maintenance-windows": Feature(
         "maintenanceWindows", lambda cluster: bool(cluster.record.config.maintenance_windows)

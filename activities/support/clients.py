@@ -83,7 +83,10 @@ class ConfiguredClients:
     def _load(self) -> WdripConfig:
         """Return the last valid configuration: a typo must not stop the healing of every cluster."""
         try:
-            self._valid, self._logged = WdripConfig.load(self._environment), ""
+            config = WdripConfig.load(self._environment)
+            if self._valid is not None:
+                config.require_as_usable_as(self._valid)
+            self._valid, self._logged = config, ""
         except InvalidInput as error:
             if self._valid is None:
                 raise

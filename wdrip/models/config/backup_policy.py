@@ -3,12 +3,21 @@
 from datetime import timedelta
 from typing import Annotated, Self
 
-from pydantic import Field, Strict, StrictInt, field_validator, model_validator
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    Strict,
+    StrictInt,
+    field_validator,
+    model_validator,
+)
 
-from wdrip.models.base.cron import Cron
+from wdrip.models.base.cron import Cron, normalize_cron
 from wdrip.models.base.files.markers import Ascii
 from wdrip.models.base.parsing import StoredDocument, field_error
 from wdrip.models.base.patterns import BUCKET, anchor
+from wdrip.models.base.times import duration_to_seconds
 from wdrip.models.config import spellings
 
 
@@ -40,7 +49,7 @@ class CopyTarget(StoredDocument):
     _validate_bucket = field_validator("bucket", mode="before")(spellings.validate_bucket)
 
 
-_Seconds = Annotated[StrictInt, Field(le=366 * 86_400)]
+_Seconds = Annotated[StrictInt, Field(le=366 * 86_400), BeforeValidator(duration_to_seconds)]
 """More than a year between backups is as good as none."""
 
 
@@ -50,7 +59,7 @@ class BackupPolicy(StoredDocument):
     interval_seconds: _Seconds = Field(
         600, alias="intervalSeconds", description="Seconds between two backups, at least 60."
     )
-    cron: str | None = Field(
+    cron: Annotated[str, AfterValidator(normalize_cron)] | None = Field(
         None, description="Five cron fields in UTC, instead of the interval, e.g. `0 */2 * * *`."
     )
     keep: StrictInt = Field(

@@ -4,11 +4,12 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Annotated, Self
 
-from pydantic import AfterValidator, Field, SecretStr, Strict, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, Strict, model_validator
 
 from wdrip.errors import InvalidInput
 from wdrip.models.base.files.markers import Ascii, Verbatim
 from wdrip.models.base.parsing import Document, field_error
+from wdrip.models.base.times import duration_to_seconds
 from wdrip.models.config import spellings
 
 ENV_TOKEN = "ALIBABA_CLOUD_SECURITY_TOKEN"  # noqa: S105 - a variable's name
@@ -60,7 +61,7 @@ class _Session(Document):
     session_name: _SessionName = Field(
         default="wdrip", alias="sessionName", description="The caller's name in ActionTrail."
     )
-    session_seconds: Annotated[int, Strict()] = Field(
+    session_seconds: Annotated[int, Strict(), BeforeValidator(duration_to_seconds)] = Field(
         default=3600,
         ge=900,
         le=43200,

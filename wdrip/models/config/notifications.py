@@ -6,12 +6,13 @@ from fnmatch import fnmatchcase
 from typing import Annotated, Literal, Self
 from urllib.parse import urlsplit
 
-from pydantic import AfterValidator, Field, SecretStr, Strict, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, Strict, model_validator
 
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.files.characters import Cause
 from wdrip.models.base.files.markers import Suspicious
 from wdrip.models.base.parsing import Document, field_error
+from wdrip.models.base.times import duration_to_seconds
 from wdrip.models.config import spellings
 
 ENV_WEB_UI = "WDRIP_WEB_UI"
@@ -151,7 +152,7 @@ class Heartbeat(Document):
     url: Annotated[SecretStr, AfterValidator(_validate_http_url), spellings.URL] = Field(
         description="Every worker requests it with GET for as long as it gets its tasks from Temporal."
     )
-    every_seconds: Annotated[int, Strict()] = Field(
+    every_seconds: Annotated[int, Strict(), BeforeValidator(duration_to_seconds)] = Field(
         default=60, ge=5, le=3600, alias="everySeconds", description="The time between two requests."
     )
 

@@ -19,12 +19,21 @@ _SENT_BY_MODE = {
 }
 """The values that go into a request or its signature. A profile keeps those of its earlier modes too."""
 
+_MISTAKES: dict[tuple[str, ...], Cause] = {
+    ("//", "/*", "#"): ("has a comment", "remove it"),
+    ("\\",): ("has a single backslash", "write `\\\\`, or `/` in a path"),
+    ("'",): ("has a single quote", "use double quotes"),
+    ("```",): ("has the code fence of a Markdown page", "remove the lines with three backticks"),
+}
+"""By the text at which the JSON parser stops."""
+
 
 def read_profile(path: str, name: str) -> dict[str, Any]:
     """Return the values of a profile, without the empty ones that the CLI writes. Raises InvalidInput."""
     profiles = _read_profiles(path, name)
     if name not in profiles:
-        problem = f"there is no profile {name} in {path} (it has: {', '.join(profiles) or 'none'})"
+        known = ", ".join(key if key.isprintable() and key == key.strip() else repr(key) for key in profiles)
+        problem = f"there is no profile {name} in {path} (it has: {known or 'none'})"
         raise InvalidInput(FIELD, problem, f"create it with {_configure(name)}")
     profile = {key: value for key, value in profiles[name][-1].items() if value}
     if "mode" not in profile:
@@ -84,12 +93,9 @@ def _explain(text: str, position: int) -> tuple[int, Cause]:
     before, rest = text[:split].rstrip(), text[split:].lstrip(" \t\r\n")
     if before.endswith(",") and rest.startswith(("}", "]")):
         return len(before), ("has a comma after the last entry", "remove it")
-    if rest.startswith(("//", "/*", "#")):
-        return position, ("has a comment", "remove it")
-    if rest.startswith("\\"):
-        return position, ("has a single backslash", "write `\\\\`, or `/` in a path")
-    if rest.startswith("'"):
-        return position, ("has a single quote", "use double quotes")
+    for starts, cause in _MISTAKES.items():
+        if rest.startswith(starts):
+            return position, cause
     other = ("cannot be parsed", "check its quotes, commas and brackets, and those of the line above")
     return position, hide_secret(find_lookalike(rest[:1]) or other)
 

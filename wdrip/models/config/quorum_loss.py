@@ -2,15 +2,18 @@
 
 from typing import Annotated, Self
 
-from pydantic import Field, StrictInt, model_validator
+from pydantic import BeforeValidator, Field, StrictInt, model_validator
 
 from wdrip.models.base.parsing import StoredDocument, field_error
+from wdrip.models.base.times import duration_to_seconds
 
 
 class QuorumLossPolicy(StoredDocument):
     """What wdrip does when a cluster has permanently lost its quorum."""
 
-    act_after_seconds: Annotated[StrictInt, Field(le=366 * 86_400)] | None = Field(
+    act_after_seconds: (
+        Annotated[StrictInt, Field(le=366 * 86_400), BeforeValidator(duration_to_seconds)] | None
+    ) = Field(
         None,
         alias="actAfterSeconds",
         description="Recover without approval once the quorum has been lost for this many seconds, at least "

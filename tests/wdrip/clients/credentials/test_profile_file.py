@@ -37,6 +37,8 @@ def load(home, content):
         (profiles({}).replace('"Zq9x"', "'Zq9x'"), "line 7 has a single quote"),
         (profiles({}).replace("Zq9x", r"a\Zq9x"), "line 7 has a single backslash"),
         ('{"profiles": null}', "no profile ops .*aliyun configure"),
+        (f"```json\n{profiles({})}\n```", "line 1 has the code fence"),
+        (profiles({"name": "ops "}), "it has: 'ops '"),
         ("", "no profile ops .*aliyun configure"),
     ],
     ids=lambda _: "",

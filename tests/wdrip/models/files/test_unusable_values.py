@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from activities.support.clients import ConfiguredClients
 from tests.wdrip.models.files.samples import edited, load_access, refusal
 from tests.world.examples import ACCESS
 from wdrip.clients.keys.worker_check import KeyWatch
@@ -55,3 +56,14 @@ def test_worker_does_not_start_with_nothing_but_placeholders(tmp_path):
     config = load_access(tmp_path, edited(ACCESS, "LTAIexample", "${KEY_ID}"))
     with pytest.raises(InvalidInput, match="accessKeyId: has the unexpanded variable"):
         asyncio.run(KeyWatch(config.environment, "worker").require())
+
+
+def test_worker_keeps_its_configuration_only_if_an_edit_breaks_what_worked(tmp_path):
+    clients = ConfiguredClients(load_access(tmp_path, ACCESS).environment)
+    before = clients.provider("alibaba.dev")
+    load_access(tmp_path, edited(ACCESS, "LTAIexample", "${KEY_ID}"))
+    assert clients.provider("alibaba.dev") == before
+
+    for key in ("LTAIsecond", "LTAIthird"):
+        load_access(tmp_path, edited(ACCESS, "LTAIexample", key) + edited(OTHER, "LTAIexample", "${KEY_ID}"))
+        assert clients.provider("alibaba.dev").access_key_id == key

@@ -148,6 +148,23 @@ def test_bytes_and_sets_are_read_as_python_writes_them():
     assert config.sans == ["api"]
 
 
+def test_keys_take_the_durations_times_and_schedules_that_flags_take():
+    config = cluster(
+        CLUSTER + "backup: {cron: 0 2 * * SAT, drillEverySeconds: 1h30m}\n"
+        "quorumLoss: {actAfterSeconds: 10m}\ncertificatesAfter: 2026-12-21+08:00"
+    )
+    assert (config.backup.cron, config.backup.drill_every_seconds) == ("0 2 * * 6", 5400)
+    assert config.quorum_loss.act_after_seconds == 600
+    assert config.certificates_after == datetime(2026, 12, 20, 16, tzinfo=UTC)
+    text = (
+        ACCESS + "      credentials: {assumeRole: {roleArn: 'acs:ram::1:role/a', sessionSeconds: 2h}}\n"
+        "notifications: {heartbeat: {url: 'https://a.example', everySeconds: 2m}}"
+    )
+    assert access(text).providers[0].provider.value.credentials.assume_role.session_seconds == 7200
+    assert access(text).notifications.heartbeat.every_seconds == 120
+    assert "is too large; write 3600 or less" in refusal(access, edited(text, "2m", "2h"))
+
+
 def test_name_in_sans_may_be_a_wildcard():
     assert cluster(edited(CLUSTER, "192.168.0.1", '"*.k8s.example.com"')).sans == ["*.k8s.example.com"]
     assert "is not a DNS name" in refusal(cluster, edited(CLUSTER, "192.168.0.1", "k8s.*.example.com"))

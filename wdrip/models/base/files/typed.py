@@ -4,12 +4,11 @@ import math
 import re
 from collections.abc import Collection
 from dataclasses import dataclass, field, replace
-from datetime import UTC, date, datetime
+from datetime import date, datetime
 from pathlib import PurePath
 from types import NoneType
 from typing import Any
 
-import yaml
 from pydantic import AwareDatetime, SecretStr
 from pydantic_core import PydanticCustomError
 
@@ -18,6 +17,7 @@ from wdrip.models.base.files.kubectl import decode_binary
 from wdrip.models.base.files.markers import Ascii, OverriddenBy, Spelling, Suspicious, UniqueBy, Verbatim
 from wdrip.models.base.files.shapes import Shape
 from wdrip.models.base.files.tree import LIST, MAPPING, SCALAR, TAG_PREFIX, Node, NodeError
+from wdrip.models.base.times import parse_time
 
 Location = tuple[int | str, ...]
 
@@ -32,8 +32,8 @@ _WITH_BASE = re.compile(r"[-+]?0(?:x[0-9a-fA-F]{1,30}|b[01]{1,64})")
 _FLOAT = re.compile(r"[-+]?(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+(?=[eE]))(?:[eE][-+][0-9]+)?")
 """`1e9` is not one: it is a quantity in Kubernetes, which is text."""
 
-_UNIX_TIME = re.compile(r"0|(?!20)[1-9][0-9]{9}(?:[0-9]{3}|\.[0-9]+)?")
-"""Seconds or milliseconds since 1970. Other digits are more likely a date without hyphens."""
+_DISTANT_UNIX_TIME = re.compile(r"0|(?!20)[2-9][0-9]{9}")
+"""Unix times that `parse_time` rejects, but that earlier versions read correctly from a file."""
 
 _VALUE_TAGS = frozenset(f"{TAG_PREFIX}{name}" for name in ("int", "float", "bool"))
 _TAGS = _VALUE_TAGS | {
@@ -245,18 +245,13 @@ def _read_unquoted(text: str, shape: Shape) -> str | bool | int | float:
 
 
 def _read_time(text: str) -> datetime | str:
-    if _UNIX_TIME.fullmatch(text):
+    if _DISTANT_UNIX_TIME.fullmatch(text):
         return text
     try:
-        if yaml.SafeLoader.timestamp_regexp.fullmatch(text):
-            time = yaml.SafeLoader("").construct_yaml_timestamp(yaml.ScalarNode("", text))
-        else:
-            time = datetime.fromisoformat(text.upper())
-        if isinstance(time, datetime) and time.tzinfo is not None:
-            time.astimezone(UTC)
+        if (time := parse_time(text)).tzinfo is not None:
             return time
-        problem = "lacks the time of day or the time zone"
-    except (ValueError, OverflowError):
+        problem = "lacks the time zone"
+    except ValueError:
         problem = "is not a valid date and time"
     context = {"problem": problem, "remedy": "write one such as 2026-12-21T08:00:00Z"}
     raise PydanticCustomError("time", "{problem}; {remedy}", context)

@@ -13,6 +13,7 @@ from urllib.parse import parse_qsl
 from tests.world.adversarial.neighbours.cluster import SharedCluster
 from tests.world.adversarial.neighbours.objects import Json, lease, merge, static_pod, timestamp
 from tests.world.adversarial.neighbours.refusals import StatusError, Write
+from tests.world.adversarial.neighbours.rules import SharedJudge
 from tests.world.adversarial.sources import Source
 from wdrip.models.api.resources import (
     API_VERSION,
@@ -27,10 +28,8 @@ _PATH = re.compile(
 )
 _CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
 _DEFINITIONS = (master_set_crd()["metadata"], node_pool_crd()["metadata"])
-_EMPTY = (
-    *("poddisruptionbudgets", "persistentvolumeclaims", "persistentvolumes"),
-    *("storageclasses", "csinodes", "services"),
-)
+_EMPTY = ("storageclasses", "csinodes")
+_SERVICE = {"metadata": {"name": "web", "namespace": "default"}, "spec": {"type": "LoadBalancer"}}
 
 
 @dataclass(frozen=True)
@@ -52,9 +51,8 @@ class ApiServer:
 
     configuration = SimpleNamespace(host="")
 
-    def __init__(self, cluster: SharedCluster, before_harm: Callable[[str, str], None]) -> None:
-        """before_harm: called with a verb and a Node's name before that Node is drained or deleted."""
-        self._cluster, self._before_harm = cluster, before_harm
+    def __init__(self, cluster: SharedCluster, judge: SharedJudge, after_write: Callable[[], None]) -> None:
+        self._cluster, self._judge, self._after_write = cluster, judge, after_write
         self._created = cluster.now() - timedelta(days=1)
 
     def call_api(
@@ -98,6 +96,7 @@ class ApiServer:
             return {"status": {"allowed": True}}
         self._write(request)
         cluster.run_controllers()
+        self._after_write()
         return {}
 
     # --- reading ----------------------------------------------------------------------------------
@@ -153,10 +152,29 @@ class ApiServer:
                 return cluster.events.values()
             case "daemonsets", _:
                 return [{"metadata": {"name": "kube-proxy"}}]
-            case "replicasets", "default":
-                return [owner.json for owner in cluster.deployments.values()]
-            case "deployments", _:
+            case "deployments", "kube-system":
                 return [{"metadata": {"name": "coredns"}}]
+        return self._users_objects(request)
+
+    def _users_objects(self, request: Request) -> Iterable[Json]:
+        cluster, workloads = self._cluster, self._cluster.workloads.values()
+        match request.resource:
+            case "deployments":
+                return [workload.json for workload in workloads if not workload.storage]
+            case "statefulsets":
+                return [workload.json for workload in workloads if workload.storage]
+            case "poddisruptionbudgets":
+                return [
+                    workload.budget_json(max(0, cluster.spare_replicas(workload)))
+                    for workload in workloads
+                    if workload.max_unavailable is not None
+                ]
+            case "persistentvolumes":
+                return [volume.json for volume in cluster.volumes.values()]
+            case "persistentvolumeclaims":
+                return [volume.claim_json for volume in cluster.volumes.values()]
+            case "services":
+                return [_SERVICE]
         assert request.resource in _EMPTY, f"not simulated: {request}"
         return []
 
@@ -192,10 +210,14 @@ class ApiServer:
                 self._patch_node(request)
             case "DELETE", "nodes", "":
                 self._admit(Write.DELETE_NODE, request, cluster.nodes)
-                self._before_harm("deletes the Node of", request.name)
+                self._judge.allow("deletes the Node of", request.name)
                 cluster.delete_node(request.name)
             case "POST", "pods", "eviction":
                 self._evict(request)
+            case "DELETE", "pods", "":
+                self._delete_pod(request)
+            case "POST", "pods", "" if "dryRun" in request.query:
+                pass
             case "POST", "events", "":
                 self._create(Write.CREATE_EVENT, request, cluster.events)
             case "PATCH", "mastersets", "status":
@@ -236,8 +258,8 @@ class ApiServer:
         assert _foreign(taints) == _foreign(before), "it changes other people's taints"
         node.avoided = next((taint for taint in taints if _is_own(taint)), None)
         if cordoned and not node.unschedulable:
-            self._before_harm("drains", node.name)
-            node.cordoned_by = request.query["fieldManager"]
+            self._judge.allow("drains", node.name)
+            node.cordoned_by, node.cordoned_at = request.query["fieldManager"], self._cluster.now()
         node.labels, node.annotations, node.unschedulable = (
             metadata["labels"],
             metadata["annotations"],
@@ -248,10 +270,18 @@ class ApiServer:
         # The Eviction is admitted before its pod is looked up.
         self._cluster.admit(Write.EVICT, request.name)
         pod = self._cluster.pods.get(request.name)
+        if pod is not None and self._cluster.is_protected(pod):
+            message = "Cannot evict pod as it would violate the pod's disruption budget."
+            raise StatusError(429, "TooManyRequests", message)
+        self._delete_pod(request)
+
+    def _delete_pod(self, request: Request) -> None:
+        pod = self._cluster.pods.get(request.name)
         if pod is None:
             raise _not_found(request)
-        if "dryRun" not in request.query:
-            pod.deleted = pod.deleted or self._cluster.now()
+        if "dryRun" not in request.query and not pod.deleted:
+            self._judge.allow_eviction(pod)
+            pod.deleted = self._cluster.now()
 
 
 def _is_own(taint: Json) -> bool:

@@ -16,17 +16,18 @@ from activities.observation import cluster as observe
 from activities.store.secrets import read_encrypted_bundle
 from activities.support.load_balancer import BACKENDS_PARAMETER
 from tests.world.adversarial.neighbours.api import ApiServer
-from tests.world.adversarial.neighbours.cluster import TYPE, Registration, SharedCluster
-from tests.world.adversarial.neighbours.objects import CPU
+from tests.world.adversarial.neighbours.cluster import CPUS, TYPE, Registration, SharedCluster
 from tests.world.adversarial.neighbours.refusals import UNINITIALIZED, Write
+from tests.world.adversarial.neighbours.rules import SharedJudge
+from tests.world.adversarial.neighbours.timeline import Timeline
 from tests.world.adversarial.sources import HostileBucket
 from tests.world.machines import ZONES, Host
 from wdrip import names
-from wdrip.clients.ecs import CommandResult, Instance, InstanceType, Zone
+from wdrip.clients.ecs import CommandResult, Image, Instance, InstanceType, Zone
 from wdrip.clients.errors import OutOfStockError
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.ros import Stack
-from wdrip.errors import TemporaryError
+from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.nodes.exit_codes import ExitCode
@@ -58,6 +59,11 @@ class Scripts:
                 return self._join(host, _registration(_parameter(script, "KUBEADM_YAML")))
             case "configure-pod-network":
                 return self._await_pod_cidr(host, int(_parameter(script, "SECONDS")))
+            case "check-pod":
+                self._sleep(10)
+                return (
+                    (0, "") if host.kubelet_works else (ExitCode.NOT_IN_TIME, "ERROR: the pod did not start")
+                )
             case "find-unelected":
                 return 0, ""
             case "restart-controllers":
@@ -154,10 +160,11 @@ class Ecs:
         self,
         cluster: SharedCluster,
         record: ClusterRecord,
-        scripts: Scripts,
-        harm: Callable[[str, str], None],
+        timeline: Timeline,
+        judge: SharedJudge,
     ) -> None:
-        self._cluster, self._scripts, self._before_harm = cluster, scripts, harm
+        self._cluster, self._timeline, self._judge = cluster, timeline, judge
+        self._scripts = Scripts(cluster, timeline.sleep)
         self._tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
         self._names: dict[str, str] = {}
         self._results: list[CommandResult] = []
@@ -175,13 +182,14 @@ class Ecs:
 
     def _instance(self, machine: MachineState) -> Instance:
         tags = {**self._tags, names.TAG_ROLE: machine.role, names.TAG_NODE_POOL: machine.node_pool}
+        tags |= {names.TAG_SPEC: machine.spec} if machine.spec else {}
         return Instance(
             instance_id=machine.instance_id,
             name=self._names.get(machine.instance_id, ""),
             status=machine.status,
             private_ip=machine.private_ip,
             zone_id=machine.zone_id,
-            type_id=TYPE,
+            type_id=self._cluster.types.get(machine.instance_id, TYPE),
             image_id="image",
             vpc_id="simulated",
             tags=tags if machine.is_confirmed else {},
@@ -189,27 +197,63 @@ class Ecs:
         )
 
     def zones(self) -> list[Zone]:
-        return [Zone(zone, frozenset({TYPE}), frozenset({"cloud_essd"})) for zone in ZONES]
+        return [Zone(zone, frozenset(CPUS), frozenset({"cloud_essd"})) for zone in ZONES]
 
     def instance_types(self) -> list[InstanceType]:
-        return [self.instance_type(TYPE)]
+        return list(map(self.instance_type, CPUS))
 
     def instance_type(self, type_id: str) -> InstanceType:
-        return InstanceType(type_id, CPU, 8.0, "X86")
+        return InstanceType(type_id, CPUS[type_id], 8.0, "X86")
 
     def run_instance(
-        self, *, name: str, zone_id: str, tags: Mapping[str, str], client_token: str, **_: Any
+        self, *, name: str, type_id: str, zone_id: str, tags: Mapping[str, str], client_token: str, **_: Any
     ) -> str:
-        if not self._cluster.in_stock:
+        if not self._cluster.in_stock or zone_id in self._cluster.sold_out:
             raise OutOfStockError("OperationDenied.NoStock: the type is sold out")
         host = self._cluster.add_host(client_token, zone_id, tags[names.TAG_ROLE], tags[names.TAG_NODE_POOL])
         self._names[host.id] = name
+        self._cluster.types[host.id], host.spec = type_id, tags.get(names.TAG_SPEC, "")
+        self._judge.look()
+        self._timeline.count_write()
         return host.id
 
     def delete_instance(self, instance_id: str) -> None:
         if host := self._cluster.hosts.get(instance_id):
-            self._before_harm("deletes", host.node_name)
+            self._judge.allow("deletes", host.node_name)
             self._cluster.delete_host(instance_id)
+            self._timeline.count_write()
+
+    def tag_instances(self, instance_ids: Sequence[str], tags: Mapping[str, str]) -> None:
+        assert tags.keys() == {names.TAG_SPEC}, f"not simulated: the tags {tags}"
+        for host in map(self._host, instance_ids):
+            host.spec = tags[names.TAG_SPEC]
+
+    def image(self, image_id: str) -> Image:
+        return Image(image_id, image_id, "Available", 20)
+
+    def system_disk_gigabytes(self, _instance_id: str) -> int:
+        return 40
+
+    def stop_instance(self, instance_id: str, **_: Any) -> None:
+        host = self._host(instance_id)
+        self._judge.allow("stops", host.node_name)
+        host.status = "Stopped"
+        self._timeline.count_write()
+
+    def start_instance(self, instance_id: str) -> None:
+        self._host(instance_id).status = "Running"
+
+    def replace_system_disk(self, instance_id: str, *_: Any) -> None:
+        host = self._host(instance_id)
+        self._judge.allow("wipes", host.node_name)
+        self._cluster.wipe(host)
+        self._timeline.count_write()
+        self._timeline.sleep(60)
+
+    def _host(self, instance_id: str) -> Host:
+        if instance_id not in self._cluster.hosts:
+            raise PermanentError(f"InvalidInstanceId.NotFound: {instance_id}")
+        return self._cluster.hosts[instance_id]
 
     def system_events(self, instance_ids: Sequence[str]) -> list:
         return []
@@ -242,13 +286,12 @@ class SimulatedClients:
         cluster: SharedCluster,
         record: ClusterRecord,
         bucket: HostileBucket,
-        sleep: Callable[[float], None],
-        before_harm: Callable[[str, str], None],
+        timeline: Timeline,
+        judge: SharedJudge,
     ) -> None:
-        """before_harm: called with a verb and a Node's name before that machine or Node is harmed."""
-        self._cluster, self._bucket, self._sleep = cluster, bucket, sleep
-        self._ecs = Ecs(cluster, record, Scripts(cluster, sleep), before_harm)
-        self._server = ApiServer(cluster, before_harm)
+        self._cluster, self._bucket, self._sleep = cluster, bucket, timeline.sleep
+        self._ecs = Ecs(cluster, record, timeline, judge)
+        self._server = ApiServer(cluster, judge, timeline.count_write)
 
     def install(self, patch: pytest.MonkeyPatch) -> None:
         """Stand in for what has no bearing on the API: software, keys, and etcd's own reports."""

@@ -1,12 +1,13 @@
 """A cluster with workloads, admission and Kubernetes' own controllers."""
 
 import copy
-from collections import Counter
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from itertools import count
 
-from tests.world.adversarial.neighbours.objects import CPU, ApiNode, Deployment, Json, Pod, merge, timestamp
+from tests.world.adversarial.neighbours.controllers import PodControllers
+from tests.world.adversarial.neighbours.objects import ApiNode, Json, merge, timestamp
+from tests.world.adversarial.neighbours.pods import CSI_NODE, MASTER, Storage, Workload
 from tests.world.adversarial.neighbours.refusals import (
     CILIUM,
     Failure,
@@ -15,7 +16,6 @@ from tests.world.adversarial.neighbours.refusals import (
     StatusError,
     Write,
 )
-from tests.world.adversarial.sources import HostileCluster
 from tests.world.machines import NEWEST, Host
 from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
@@ -23,13 +23,14 @@ from wdrip.models.api.resources import API_VERSION
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import HOSTNAME, INSTANCE_TYPE, ZONE
 from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.step_kind import StepKind
 
 TYPE = "ecs.c6.xlarge"
+CPUS = {TYPE: 4, "ecs.g6.large": 2}
+"""Of each instance type that the cloud sells."""
 
 NODE_GRACE = timedelta(seconds=40)
 """`--node-monitor-grace-period` of the controller manager."""
-TOLERATION = timedelta(seconds=300)
-"""How long a pod stays on a Node that is not Ready, by default."""
 
 _ANY_SPEC = NodePoolSpec.read({"infra": {"desiredCapacity": 0}})
 _CONFIG_MAPS = {
@@ -51,10 +52,9 @@ class Registration:
 
 
 @dataclass
-class SharedCluster(HostileCluster):
+class SharedCluster(PodControllers):
     """`pools` has what users want of each pool; the API server has `pool_objects`."""
 
-    nodes: dict[str, ApiNode] = field(default_factory=dict)  # type: ignore[assignment]
     pool_objects: dict[str, Json] = field(default_factory=dict)
     manifests: dict[str, Json] = field(default_factory=dict)
     """The spec of each pool as users wrote it."""
@@ -62,8 +62,6 @@ class SharedCluster(HostileCluster):
     config_maps: dict[str, Json] = field(default_factory=dict)
     """Of kube-system."""
     events: dict[str, Json] = field(default_factory=dict)
-    deployments: dict[str, Deployment] = field(default_factory=dict)
-    pods: dict[str, Pod] = field(default_factory=dict)
     refusers: dict[Write, Refuser] = field(default_factory=dict)
     failing_lists: dict[str, Failure] = field(default_factory=dict)
     """By resource, such as `events`."""
@@ -75,13 +73,16 @@ class SharedCluster(HostileCluster):
     registering: set[str] = field(default_factory=set)
     """Machines whose kubelet has started and has no Node yet. It tries for ever, but only once per start."""
     bought: list[Host] = field(default_factory=list)
+    types: dict[str, str] = field(default_factory=dict)
+    """The instance types of the machines that pools have bought, by instance id."""
+    sold_out: set[str] = field(default_factory=set)
+    """The zones in which pools get no machine."""
     volumes_torn_off: list[str] = field(default_factory=list)
     """Those that were still attached when wdrip deleted their machine."""
     controllers_renewed: datetime | None = None
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._pod_numbers = count(1)
         self._versions = count(1)
         for name in _CONFIG_MAPS:
             self.upload_config(name)
@@ -92,13 +93,13 @@ class SharedCluster(HostileCluster):
         self.config_maps[name] = {"metadata": metadata, "data": dict(_CONFIG_MAPS[name])}
 
     def finish_setup(self) -> None:
-        """Make the machines that were started so far complete Nodes, with the Deployments' pods on them."""
+        """Make the machines that were started so far complete Nodes, with the workloads' pods on them."""
         for host in self.hosts.values():
             pool = {names.TAG_NODE_POOL: host.node_pool} if host.node_pool else {}
             self.registrations[host.id] = Registration({**pool, ZONE: host.zone, INSTANCE_TYPE: TYPE})
             host.blank = False
             node = self.nodes[host.node_name] = self._new_node(host, host.created)
-            node.has_pod_cidr = True
+            node.has_pod_cidr = node.original = True
             node.report(Health.HEALTHY, host.created)
         self.bought.clear()
         self.run_controllers()
@@ -186,13 +187,13 @@ class SharedCluster(HostileCluster):
         spec = self.manifests[pool]
         if not self.is_autoscaled(pool):
             return _size(spec) or 0
-        own = [deployment for deployment in self.deployments.values() if deployment.pool == pool]
-        filled = sum(-(-deployment.replicas // (CPU * 1000 // deployment.millicores)) for deployment in own)
+        own = [workload for workload in self.workloads.values() if workload.pool == pool]
+        filled = sum(-(-workload.replicas // (CPUS[TYPE] * 1000 // workload.millicores)) for workload in own)
         return int(max(spec["autoscaling"]["min"], min(spec["autoscaling"]["max"], filled)))
 
-    def deploy(self, deployment: Deployment) -> None:
-        """`kubectl apply` of a Deployment."""
-        self.deployments[deployment.name] = deployment
+    def deploy(self, workload: Workload) -> None:
+        """`kubectl apply` of a workload."""
+        self.workloads[workload.name] = workload
         self._record_requests()
 
     # --- machines ---------------------------------------------------------------------------------
@@ -213,6 +214,15 @@ class SharedCluster(HostileCluster):
             self.volumes_torn_off += self.nodes[host.node_name].volumes
         super().delete_host(instance_id)
 
+    def wipe(self, host: Host) -> None:
+        """Give the machine a new system disk."""
+        host.cure(StepKind.REPLACE_SYSTEM_DISK)
+        host.blank = host.controllers = True
+        if member := self.member_of(host):
+            member.data = False
+        if node := self.nodes.get(host.node_name):
+            node.original = False
+
     def add_node(self, instance_id: str, ready: bool = False) -> None:
         """The machine's kubelet starts."""
         self.registering.add(instance_id)
@@ -230,8 +240,10 @@ class SharedCluster(HostileCluster):
     def _new_node(self, host: Host, at: datetime) -> ApiNode:
         registration = self.registrations[host.id]
         labels = {HOSTNAME: host.node_name, "kubernetes.io/os": "linux", **registration.labels}
+        labels |= {CSI_NODE: host.node_name, **({} if host.node_pool else {MASTER: ""})}
+        cpu = CPUS[self.types.get(host.id, TYPE)]
         taints = [*registration.taints, *([CILIUM.json] if CILIUM in self.stuck_taints else [])]
-        return ApiNode(name=host.node_name, created=at, changed=at, labels=labels, taints=taints)
+        return ApiNode(name=host.node_name, created=at, cpu=cpu, changed=at, labels=labels, taints=taints)
 
     # --- Kubernetes -------------------------------------------------------------------------------
 
@@ -247,9 +259,10 @@ class SharedCluster(HostileCluster):
         if leader := self.leading_master():
             self.controllers_renewed = self.now() + leader.ahead
             self._control_nodes(kubelets)
-            self._control_pods()
+            self._control_pods(can_taint=Write.UPDATE_NODE not in self.refusers)
             self._schedule()
         self._report_nodes(kubelets)
+        self._run_pods(kubelets)
 
     def _run_kubelets(self, kubelets: dict[str, Host]) -> None:
         for name, host in kubelets.items():
@@ -282,41 +295,8 @@ class SharedCluster(HostileCluster):
                 node.taints = [taint for taint in node.taints if taint["key"] in stuck]
             node.volumes = {key: used for key, used in node.volumes.items() if now - used < self.detach_takes}
         for pod in self.pods.values():
-            if pod.owner.has_volumes and pod.node in self.nodes:
-                self.nodes[pod.node].volumes[pod.volume] = now
-
-    def _control_pods(self) -> None:
-        now = self.now()
-        for pod in list(self.pods.values()):
-            node = self.nodes.get(pod.node)
-            if node is None and (pod.node or pod.deleted):
-                del self.pods[pod.name]
-            elif node and not node.ready and now - (node.changed or now) >= TOLERATION:
-                # It takes a taint to evict the pod.
-                pod.deleted = pod.deleted or (None if Write.UPDATE_NODE in self.refusers else now)
-        for deployment in self.deployments.values():
-            own = [pod for pod in self.pods.values() if pod.owner.name == deployment.name and not pod.deleted]
-            for pod in sorted(own, key=lambda pod: not pod.node)[deployment.replicas :]:
-                pod.deleted = now
-            for _ in range(deployment.replicas - len(own)):
-                name = f"{deployment.name}-{next(self._pod_numbers)}"
-                self.pods[name] = Pod(name, deployment, now)
-
-    def _schedule(self) -> None:
-        used = Counter[str]()
-        for pod in self.pods.values():
-            used[pod.node] += pod.owner.millicores
-        for pod in self.pending_pods():
-            fitting = [
-                name
-                for name, node in self.nodes.items()
-                if node.is_open
-                and node.labels.get(names.TAG_NODE_POOL) == pod.owner.pool
-                and used[name] + pod.owner.millicores <= CPU * 1000
-            ]
-            pod.node = min(fitting, key=used.__getitem__, default="")
-            pod.unschedulable_since = None if pod.node else pod.unschedulable_since or self.now()
-            used[pod.node] += pod.owner.millicores
+            if pod.owner.storage is Storage.ZONAL and pod.node in self.nodes:
+                self.nodes[pod.node].volumes[pod.disk] = now
 
     def seen(self) -> dict[str, str]:
         """See `SimulatedCluster`."""
@@ -325,14 +305,6 @@ class SharedCluster(HostileCluster):
             for name, pool in self.pool_objects.items()
         }
         return super().seen() | pools | {f"pods/{pod.name}": "Pending" for pod in self.pending_pods()}
-
-    def pending_pods(self) -> list[Pod]:
-        """Those without a Node."""
-        return [pod for pod in self.pods.values() if not pod.node and not pod.deleted]
-
-    def pods_on(self, node_name: str) -> list[Pod]:
-        """Those that run there."""
-        return [pod for pod in self.pods.values() if pod.node == node_name and not pod.deleted]
 
 
 def _size(spec: Json) -> int | None:

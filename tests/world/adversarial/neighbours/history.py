@@ -11,9 +11,10 @@ import pytest
 from tests.world.adversarial.history import POOL, Event, Machine, Stage
 from tests.world.adversarial.neighbours.cluster import SharedCluster
 from tests.world.adversarial.neighbours.loop import SharedLoop
-from tests.world.adversarial.neighbours.objects import Deployment, Json
+from tests.world.adversarial.neighbours.objects import Json
+from tests.world.adversarial.neighbours.pods import Workload
 from tests.world.adversarial.neighbours.refusals import FINALIZER, Failure, Refuser, StartupTaint, Write
-from tests.world.adversarial.neighbours.rules import SLOW_WORK_BOUND
+from tests.world.adversarial.neighbours.rules import SLOW_WORK_BOUND, SharedJudge
 from tests.world.machines import Host
 from wdrip.models.reconcile.decision import Wait
 
@@ -117,7 +118,7 @@ class Jobs(Event):
 
     def happen(self, stage: Stage) -> None:
         cluster = cast(SharedCluster, stage.cluster)
-        cluster.deploy(replace(cluster.deployments["jobs"], replicas=self.replicas))
+        cluster.deploy(replace(cluster.workloads["jobs"], replicas=self.replicas))
 
 
 def autoscaled(desired: int | None, least: int, most: int = 10) -> Json:
@@ -145,15 +146,15 @@ class SharedStage(Stage):
 
     def _start_loop(self) -> SharedLoop:
         cluster = self.cluster
-        cluster.deploy(Deployment("web", POOL, self.workers, millicores=100))
+        cluster.deploy(Workload("web", POOL, self.workers, millicores=100))
         if self.manifest is not None:
             least = self.manifest["autoscaling"]["min"]
             cluster.start_workers(AUTOSCALED, least)
             del cluster.pool_objects[AUTOSCALED]
             cluster.apply_manifest(AUTOSCALED, self.manifest)
-            cluster.deploy(Deployment("jobs", AUTOSCALED, least, millicores=3000, safe_to_evict=False))
+            cluster.deploy(Workload("jobs", AUTOSCALED, least, millicores=3000, safe_to_evict=False))
         cluster.finish_setup()
-        return SharedLoop(cluster, self._record(), self.pass_time)
+        return SharedLoop(SharedJudge(cluster), self._record(), self.pass_time)
 
     def __enter__(self) -> Self:
         self._patch = pytest.MonkeyPatch()

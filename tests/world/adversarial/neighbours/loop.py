@@ -13,23 +13,22 @@ from activities.support.clients import Clients
 from activities.tasks import StepResult, StepTask
 from tests.world.adversarial.loop import Loop
 from tests.world.adversarial.neighbours.cloud import SimulatedClients
-from tests.world.adversarial.neighbours.cluster import SharedCluster
 from tests.world.adversarial.neighbours.rules import SharedJudge
-from tests.world.adversarial.neighbours.timeline import Timeline
+from tests.world.adversarial.neighbours.timeline import Timeline, WorkerKilled
 from wdrip.errors import StalledError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.memory import Attempt, Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster import steps
-from workflows.common.run_activity import RETRY
+from workflows.common.run_activity import HEARTBEAT_TIMEOUT, RETRY
 
 SIMULATED = frozenset(
     StepKind(name)
     for name in (
         *("LaunchMaster", "SetBackends", "TagMachines", "BackUp"),
         *("JoinEtcd", "PromoteMember", "MoveLeader", "RemoveMember", "Defragment"),
-        *("StartMachine", "RestartServices", "RenewCertificates", "Reboot", "ReplaceSystemDisk"),
+        *("StartMachine", "RestartServices", "RenewCertificates", "Reboot"),
     )
 )
 """Steps that need no API server. `Effects` carries them out; all others run the product's activities."""
@@ -42,13 +41,12 @@ class SharedLoop(Loop):
 
     judge: SharedJudge
 
-    def __init__(
-        self, cluster: SharedCluster, record: ClusterRecord, pass_time: Callable[[float], None]
-    ) -> None:
+    def __init__(self, judge: SharedJudge, record: ClusterRecord, pass_time: Callable[[float], None]) -> None:
+        cluster = judge.cluster
         super().__init__(cluster, record, pass_time)
-        self.judge = SharedJudge(cluster)
+        self.judge = judge
         self._timeline = Timeline(cluster.now, pass_time)
-        self._clients = SimulatedClients(cluster, record, self.bucket, self._timeline.sleep, self.judge.allow)
+        self._clients = SimulatedClients(cluster, record, self.bucket, self._timeline, judge)
         self._access = CloudAccess(cast(Clients, self._clients))
         self._watched = cluster.now()
 
@@ -56,6 +54,10 @@ class SharedLoop(Loop):
         """Connect the product's activities to the simulated time and machines."""
         self._timeline.install(patch)
         self._clients.install(patch)
+
+    def kill_worker(self, writes: int) -> None:
+        """Let the worker die after that many more writes of its steps, before it reads the reply."""
+        self._timeline.writes_left = writes
 
     @property
     def memory(self) -> Memory:
@@ -99,6 +101,12 @@ class SharedLoop(Loop):
         while not self._timeline.cancelled:
             try:
                 return method(owner(self._clients), task)
+            except WorkerKilled:
+                self.judge.log.append("         the worker is killed")
+                self._timeline.writes_left = None
+                self.replace_worker(timedelta())
+                self._pass_time((HEARTBEAT_TIMEOUT + RETRY.initial_interval).total_seconds())
+                self._timeline.retry()
             except TemporaryError as error:
                 self._timeline.pause(error.retry_after or RETRY.initial_interval.total_seconds())
                 if self._cluster.now() >= deadline:

@@ -5,13 +5,11 @@ from datetime import datetime
 from typing import Any
 
 from tests.world.machines import Node
-from wdrip import names
 from wdrip.models.reconcile.members import Health
 
 Json = dict[str, Any]
 
-CPU = 4
-"""Of every machine."""
+DEVICE = "example.com/device"
 
 _READY = {
     Health.HEALTHY: ("True", "KubeletReady", "kubelet is posting ready status"),
@@ -48,9 +46,14 @@ class ApiNode(Node):
 
     name: str
     created: datetime
+    cpu: int
+    original: bool = False
+    """True if its machine still has the system disk that it began the history with; see `Need`."""
     condition: Health = Health.UNHEALTHY
     """Its Ready condition."""
     labels: dict[str, str] = field(default_factory=dict)
+    user_labels: set[str] = field(default_factory=set)
+    """The keys of the labels that kubectl wrote."""
     annotations: dict[str, str] = field(default_factory=dict)
     taints: list[Json] = field(default_factory=list)
     """Without those that follow from its condition and its cordon."""
@@ -60,6 +63,7 @@ class ApiNode(Node):
     deleted: datetime | None = None
     cordoned_by: str = ""
     """The field manager."""
+    cordoned_at: datetime | None = None
     has_pod_cidr: bool = False
     volumes: dict[str, datetime] = field(default_factory=dict)
     """The attached ones, and when a pod last used each."""
@@ -96,96 +100,31 @@ class ApiNode(Node):
             spec["unschedulable"] = True
             taints.append({"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"})
             owned = {"f:spec": {"f:unschedulable": {}}}
-            metadata["managedFields"] = [{"manager": self.cordoned_by, "fieldsV1": owned}]
+            metadata["managedFields"] = [
+                {
+                    "manager": self.cordoned_by,
+                    "time": timestamp(self.cordoned_at or self.created),
+                    "fieldsV1": owned,
+                }
+            ]
+        if self.user_labels:
+            owned = {"f:metadata": {"f:labels": {f"f:{key}": {} for key in self.user_labels}}}
+            metadata.setdefault("managedFields", []).append({"manager": "kubectl-label", "fieldsV1": owned})
         if self.finalizers:
             metadata["finalizers"] = list(self.finalizers)
         if self.deleted:
             metadata["deletionTimestamp"] = timestamp(self.deleted)
+        devices = {DEVICE: "100"} if self.original else {}
         attached = [{"name": name, "devicePath": ""} for name in self.volumes]
         return {
             "metadata": metadata,
             "spec": spec | ({"taints": taints} if taints else {}),
             "status": {
                 "conditions": [ready | {"lastTransitionTime": since}],
-                "allocatable": {"cpu": str(CPU), "memory": "7800Mi", "pods": "110"},
+                "allocatable": {"cpu": str(self.cpu), "memory": "7800Mi", "pods": "110", **devices},
                 **({"volumesAttached": attached} if attached else {}),
             },
         }
-
-
-@dataclass
-class Deployment:
-    """Pods that must run in one pool."""
-
-    name: str
-    pool: str
-    replicas: int
-    millicores: int
-    safe_to_evict: bool = True
-    has_volumes: bool = False
-    """Each pod has a cloud disk of its own."""
-
-    @property
-    def json(self) -> Json:
-        """As the API server returns it."""
-        return {"metadata": {"name": self.name, "namespace": "default"}, "spec": {"replicas": self.replicas}}
-
-
-@dataclass
-class Pod:
-    """A pod of a Deployment."""
-
-    name: str
-    owner: Deployment
-    created: datetime
-    node: str = ""
-    unschedulable_since: datetime | None = None
-    deleted: datetime | None = None
-
-    @property
-    def volume(self) -> str:
-        """As `status.volumesAttached` of its Node names it."""
-        return f"kubernetes.io/csi/diskplugin.csi.alibabacloud.com^d-{self.name}"
-
-    @property
-    def json(self) -> Json:
-        """As the API server returns it."""
-        owner = self.owner
-        metadata: Json = {
-            "name": self.name,
-            "namespace": "default",
-            "uid": f"uid-{self.name}",
-            "creationTimestamp": timestamp(self.created),
-            "labels": {"app": owner.name},
-            "ownerReferences": [
-                {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": owner.name, "controller": True}
-            ],
-        }
-        spec: Json = {
-            "nodeSelector": {names.TAG_NODE_POOL: owner.pool},
-            "containers": [{"name": "main", "resources": {"requests": {"cpu": f"{owner.millicores}m"}}}],
-        }
-        status: Json = {"phase": "Running" if self.node else "Pending"}
-        if not owner.safe_to_evict:
-            metadata["annotations"] = {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
-        if self.deleted:
-            metadata["deletionTimestamp"] = timestamp(self.deleted)
-        if owner.has_volumes:
-            spec["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": self.name}}]
-        if self.node:
-            spec["nodeName"] = self.node
-            status["conditions"] = [{"type": "Ready", "status": "True"}]
-        elif self.unschedulable_since:
-            status["conditions"] = [
-                {
-                    "type": "PodScheduled",
-                    "status": "False",
-                    "reason": "Unschedulable",
-                    "message": "0/1 nodes are available: 1 Insufficient cpu.",
-                    "lastTransitionTime": timestamp(self.unschedulable_since),
-                }
-            ]
-        return {"metadata": metadata, "spec": spec, "status": status}
 
 
 def static_pod(component: str, node: str, created: datetime, *, ready: bool) -> Json:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from tests.world.adversarial.neighbours.cluster import SharedCluster
+from tests.world.adversarial.neighbours.pods import Pod
 from tests.world.adversarial.neighbours.refusals import Write
 from tests.world.adversarial.rules import Judge
 from tests.world.machines import Host
@@ -122,12 +123,17 @@ class SharedJudge(Judge):
         host = self.cluster._host_named(node_name)
         if host is None:
             return
+        self._require_quorum_without(self._step, quorate=self.cluster.is_quorate())
         self._require(not self._is_to_stay(host), f"{harm} {host.id}, in which nothing is wrong", self._step)
         pool = self.cluster.pools.get(host.node_pool)
         if pool and self.cluster.is_autoscaled(pool.name) and not pool.deleting and self._was_sound(host):
             pinned = [pod.name for pod in self.cluster.pods_on(node_name) if not pod.owner.safe_to_evict]
             forced = len(self._group(pool.name)) > self.cluster.manifests[pool.name]["autoscaling"]["max"]
             self._require(forced or not pinned, f"{harm} {host.id}, which runs {pinned}", self._step)
+
+    def allow_eviction(self, pod: Pod) -> None:
+        """Raise RuleBroken unless the running step may evict or delete the pod."""
+        assert self._step, f"a pass evicts {pod.name}"
 
     def log_failures(self, attempts: tuple[Attempt, ...] | None) -> None:
         """Note why a real step has failed. None: it was preempted."""

@@ -29,7 +29,7 @@ from tests.world.adversarial.neighbours.history import (
     TaintStays,
     autoscaled,
 )
-from tests.world.adversarial.neighbours.objects import Deployment
+from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.neighbours.refusals import (
     CILIUM,
     FINALIZER,
@@ -124,7 +124,7 @@ def test_missing_controllers_are_reported_and_a_worker_that_nobody_marks_is_heal
 @pytest.mark.parametrize("resource", ["events", "pods", "persistentvolumeclaims", "persistentvolumes"])
 def test_a_failing_list_is_shown_and_delays_only_what_needs_it(start, resource, failure) -> None:
     stage = start(1, 3, manifest=autoscaled(0, 0))
-    stage.cluster.deploy(Deployment("database", POOL, 1, millicores=100, has_volumes=True))
+    stage.cluster.deploy(Workload("database", POOL, 1, millicores=100, storage=Storage.ZONAL))
     stage.happen([ListFails(0, resource, failure), Workers(0, 4), Breaks(0, 1, StepKind.RESTART_SERVICES)])
     stage.run(20 * MINUTE)
 
@@ -195,7 +195,7 @@ def test_a_startup_taint_that_stays_is_named_and_buys_one_machine(start, taint) 
 def test_a_machine_is_deleted_after_a_bounded_wait_for_its_volumes(start, detach, waits) -> None:
     stage = start(1, 2)
     stage.cluster.detach_takes = detach
-    stage.cluster.deploy(Deployment("database", POOL, 2, millicores=1000, has_volumes=True))
+    stage.cluster.deploy(Workload("database", POOL, 2, millicores=1000, storage=Storage.ZONAL))
     stage.run(MINUTE)
     assert all(stage.cluster.nodes[host.node_name].volumes for host in stage.cluster.workers(POOL))
 

@@ -27,6 +27,10 @@ MAX_PAUSE = 60.0
 _INFO = ActivityEnvironment().info
 
 
+class WorkerKilled(BaseException):
+    """Ends an activity as the death of its process does: no handler of the product sees it."""
+
+
 class _Part(Thread):
     """One of the parallel calls of a step."""
 
@@ -61,6 +65,8 @@ class Timeline:
         self.now, self._pass_time = now, pass_time
         self.info = _INFO
         self.cancelled = False
+        self.writes_left: int | None = None
+        """The worker dies once its steps have made that many more writes. 0 while it is dead."""
         self._preempts: Callable[[], bool] | None = None
         """Set while a step runs; called whenever time has passed."""
 
@@ -92,6 +98,17 @@ class Timeline:
         finally:
             self._preempts, self.cancelled = None, False
 
+    def count_write(self) -> None:
+        """Note that a write has had its effect. Raises WorkerKilled if it is the worker's last one."""
+        if self.writes_left and self._preempts is not None:
+            self.writes_left -= 1
+            self.require_alive()
+
+    def require_alive(self) -> None:
+        """Raise WorkerKilled if the worker has died, perhaps in another part of the step."""
+        if self.writes_left == 0:
+            raise WorkerKilled
+
     def retry(self) -> None:
         """Temporal starts the step's next attempt."""
         self.info = dataclasses.replace(self.info, attempt=self.info.attempt + 1, started_time=self.now())
@@ -109,6 +126,7 @@ class Timeline:
         until, thread = self.now() + timedelta(seconds=seconds), current_thread()
         if isinstance(thread, _Part):
             thread.pause(until)
+            self.require_alive()
             return
         # What the watch observes is not part of the step.
         preempts, self._preempts = self._preempts, None
@@ -129,7 +147,7 @@ class Timeline:
         parts = [_Part(call, self.now()) for call in calls]
         while parts := [part for part in parts if not part.finished]:
             part = min(parts, key=lambda part: part.due)
-            if part.due > self.now():
+            if part.due > self.now() and self.writes_left != 0:
                 self.sleep((part.due - self.now()).total_seconds())
             part.resume()
 
@@ -153,12 +171,13 @@ class _Executor:
 
     def submit(self, call: Callable[..., Any], *given: Any) -> Future[Any]:
         future = Future[Any]()
-        self._calls.append(partial(_resolve, future, partial(call, *given)))
+        self._calls.append(partial(_resolve, self._timeline, future, partial(call, *given)))
         return future
 
 
-def _resolve(future: Future[Any], call: Callable[[], Any]) -> None:
+def _resolve(timeline: Timeline, future: Future[Any], call: Callable[[], Any]) -> None:
     try:
+        timeline.require_alive()
         future.set_result(call())
     except BaseException as error:  # noqa: BLE001 - raised again by whoever asks for the result
         future.set_exception(error)

@@ -32,13 +32,16 @@ class ChangePlanning(ActivityGroup):
         clients, request = self._clients, task.request
         record = read_record(clients, task.cluster, fresh=True)
         require_well_formed(request)
-        machines = machines_in_service(clients.ecs(record.provider), record)
+        memory = read_memory(clients, task.cluster).memory
+        in_service = machines_in_service(clients.ecs(record.provider), record)
+        machines = [machine for machine in in_service if machine.instance_id not in memory.held]
         if request.back or request.finalize:
             plan = plan_way_back(clients, record, request)
         else:
             plan = _plan_forward(clients, record, request, machines)
-        members = read_memory(clients, task.cluster).memory.last_members
-        plan = with_machines(plan, record, machines, members, read_stored_objects(clients, record))
+        plan = with_machines(
+            plan, record, machines, memory.last_members, read_stored_objects(clients, record)
+        )
         return with_premises(plan, record)
 
 

@@ -1,7 +1,7 @@
 """Applies and awaits the add-ons at the end of a create, and checks them after a recovery."""
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -156,13 +156,19 @@ class AddonWatch:
     """Polls the add-ons until they have run without a restart for long enough."""
 
     def __init__(
-        self, api: ClusterApi, check_services: Callable[[], str], required: Mapping[str, str] | None = None
+        self,
+        api: ClusterApi,
+        check_services: Callable[[], str],
+        required: Mapping[str, str] | None = None,
+        ignored_nodes: Collection[str] = (),
     ) -> None:
         """check_services: called when all else is healthy. required: kind by name of the add-ons that must
-        exist; only these and CoreDNS are checked. None checks all that exist."""
+        exist; only these and CoreDNS are checked. None checks all that exist. ignored_nodes: the Nodes
+        whose pods need not run."""
         self._api = api
         self._check_services = check_services
         self._required = required
+        self._ignored_nodes = ignored_nodes
         self._runs: frozenset[str] | None = None
         self._since = 0.0
         self.problems: tuple[AddonProblem, ...] = ()
@@ -197,7 +203,8 @@ class AddonWatch:
         pods = [addon_pod(pod) for pod in api.list_system_pods()]
         nodes = api.nodes()
         ready = {node.name for node in nodes if node.is_ready}
-        addons, pods = planning.exclude_nodes(addons, pods, {node.name for node in nodes if node.deleted})
+        excluded = {*self._ignored_nodes, *(node.name for node in nodes if node.deleted)}
+        addons, pods = planning.exclude_nodes(addons, pods, excluded)
         return _Observation(
             planning.find_problems(addons, pods, ready, self._required),
             planning.list_container_runs(addons, pods),

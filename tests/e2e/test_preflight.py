@@ -81,6 +81,10 @@ def schedule_and_start(plane, pod, node):
     binding = {"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod}, "target": {"name": node}}
     path = f"/api/v1/namespaces/default/pods/{pod}/binding"
     plane.kubectl("create", "--raw", path, "-f", "-", stdin=json.dumps(binding))
+    start(plane, pod)
+
+
+def start(plane, pod):
     status = {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}}
     plane.kubectl("patch", "pod", pod, "--subresource=status", "-p", json.dumps(status))
 
@@ -110,8 +114,11 @@ def test_findings_follow_from_real_objects_and_metrics(recovery, tmp_path):  # n
         plane.kubectl("apply", "-f", "-", stdin=objects)
         await_that(lambda: len(plane.get("pods", "-l", "app in (web,pinned)")["items"]) == 2)
         schedule_and_start(plane, plane.get("pods", "-l", "app=web")["items"][0]["metadata"]["name"], worker)
+        start(plane, plane.get("pods", "-l", "app=pinned")["items"][0]["metadata"]["name"])
         await_that(lambda: plane.get("pdb", "web")["status"]["currentHealthy"] == 1)
         cluster.cloud.machines.outputs["read-api-metrics"] = read_metrics(plane)
+        status = json.dumps({"status": cluster.nodes[worker]["status"]})
+        plane.kubectl("patch", "node", worker, "--subresource=status", "-p", status)
         findings = cluster.upgrade()
 
     for check, severity, text in (

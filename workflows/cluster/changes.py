@@ -16,6 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.api.conditions import Reason
     from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
     from wdrip.models.change.change import Change, ChangePhase, ChangeStage
+    from wdrip.models.change.findings import PreflightCheck
     from wdrip.models.change.template import Template
     from wdrip.models.cluster.changes import apply_step, begin_change
     from wdrip.models.cluster.record import ClusterRecord
@@ -98,7 +99,7 @@ async def apply(cluster: ManagedCluster, request: ChangeRequest) -> Accepted:
         raise invalid_request("premises", f"{cluster.name} changed during the planning", "repeat the command")
     if approved.is_empty:
         return cluster.accepted("apply", "nothing differs")
-    _carry_out(cluster, approved, request.requested_by)
+    _carry_out(cluster, approved, request)
     return await _confirm(cluster, "apply")
 
 
@@ -134,6 +135,8 @@ def start_change(
     stages: Sequence[ChangeStage],
     by: str = "",
     template: Template | None = None,
+    *,
+    ignores_nodes: bool = False,
 ) -> None:
     """Begin a change. One that is running ends. template: see `begin_change`."""
     end_change(cluster, f"replaced by another change: {summary}")
@@ -143,6 +146,7 @@ def start_change(
         requested_by=by,
         started=workflow.now(),
         stages=[*stages],
+        ignores_nodes=ignores_nodes,
     )
     store(cluster, begin_change(cluster.record, change, template))
 
@@ -199,7 +203,8 @@ def _ask_to_stop(cluster: ManagedCluster, why: str) -> None:
         cluster.wakeup.wake()
 
 
-def _carry_out(cluster: ManagedCluster, approved: ChangePlan, by: str) -> None:
+def _carry_out(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRequest) -> None:
+    by, ignores_nodes = request.requested_by, PreflightCheck.NODES in request.ignored_checks
     cluster.log_operation("apply", approved.summary, describe_requester(by), workflow.now(), by=by)
     record = cluster.record
     if approved.config is not None:
@@ -207,7 +212,9 @@ def _carry_out(cluster: ManagedCluster, approved: ChangePlan, by: str) -> None:
         cluster.state.reconcile.backups_seen = None
     store(cluster, record.model_copy(update={"way_back": None}) if approved.finalize else record)
     if approved.stages:
-        start_change(cluster, approved.summary, approved.stages, by, approved.template)
+        start_change(
+            cluster, approved.summary, approved.stages, by, approved.template, ignores_nodes=ignores_nodes
+        )
     cluster.state.begin(RECONCILE)
     cluster.state.progress.condition = Reason.NOT_SEEN_YET
     cluster.wakeup.wake()

@@ -6,13 +6,14 @@ from time import monotonic
 from temporalio import activity
 
 from activities.api.session import cluster_api
-from activities.change.actions.machines import distribute_images, run_on_machines
+from activities.change.actions.machines import distribute_images, read_held_machines, run_on_machines
 from activities.create.addons import AddonWatch, check_services, describe_addon_problem, render_addon
 from activities.machine import bootstrap
 from activities.support.clients import Clients
 from activities.support.waiting import Pending, wait_for
 from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
-from wdrip.clients.kubernetes.objects.addons import addon_pod
+from wdrip.clients.kubernetes.objects.addons import addon_pod, daemon_set_addon
+from wdrip.clients.kubernetes.objects.fields import Json, get_map
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi, describe_object, is_ours
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
@@ -20,13 +21,16 @@ from wdrip.models.config.optional_addon import NETWORK_POLICY, OptionalAddon
 from wdrip.models.package import PackageEntry
 from wdrip.nodes.change_operations import lift_network_policies
 from wdrip.planning.change.addons import (
+    TEMPLATE_GENERATION,
     describe_rollout,
     list_changed_images,
     list_switched_addons,
+    plan_rollout_around,
     with_images_of,
 )
 from wdrip.planning.change.former import list_known_packages
 from wdrip.planning.create.addons import DNS, PROXY
+from wdrip.planning.topology import instance_of
 
 STALL_SECONDS = 180
 """How long an add-on may take to replace its next pod, and to become healthy after the last."""
@@ -68,6 +72,9 @@ def _update_image(
         except PermanentError as error:
             raise PermanentError(f"{problem}; {name} still has its new image, because {error}") from error
         _set_image(api, record, name, record.worker_software)
+        if name == PROXY and _list_held_nodes(clients, record, api):
+            # The controller would leave the new pods running, see `plan_rollout_around`.
+            _await_rollout(clients, record, api, _KINDS[name], name)
         problem = f"{name} has its previous image again: {problem}"
     if problem:
         raise PermanentError(problem)
@@ -113,15 +120,18 @@ def _delete_orphaned_pods(api: ClusterApi, name: str) -> None:
 
 def _await_rollout(clients: Clients, record: ClusterRecord, api: ClusterApi, kind: str, name: str) -> str:
     """Wait until all pods are new and healthy, and Services work. Return the problem if that stalls."""
-    watch = AddonWatch(api, partial(check_services, clients, record), {name: kind})
+    held = _list_held_nodes(clients, record, api)
+    watch = AddonWatch(api, partial(check_services, clients, record), {name: kind}, held)
     since: dict[int, float] = {}
 
     def find_problem() -> str | Pending:
         found = api.system_object(f"{kind.lower()}s", name)
         rollout = describe_rollout(found) if found else None
-        if rollout is None:
+        if found is None or rollout is None:
             return ""
         updated, missing = rollout
+        if missing and held and kind == "DaemonSet" and daemon_set_addon(found).observed:
+            updated, missing = _replace_next_pod(api, found, held)
         now = monotonic()
         stalled = now - since.setdefault(updated, now) > STALL_SECONDS
         if missing and not stalled:
@@ -134,6 +144,21 @@ def _await_rollout(clients: Clients, record: ClusterRecord, api: ClusterApi, kin
         return Pending(seen=seen) if seen else ""
 
     return wait_for(f"{kind} {name} to be updated", find_problem, _REMEDY)
+
+
+def _list_held_nodes(clients: Clients, record: ClusterRecord, api: ClusterApi) -> set[str]:
+    held = read_held_machines(clients, record)
+    nodes = (node["metadata"]["name"] for node in api.list_node_summaries())
+    return {name for name in nodes if instance_of(name) in held}
+
+
+def _replace_next_pod(api: ClusterApi, daemon_set: Json, held: set[str]) -> tuple[int, str]:
+    """Carry out `plan_rollout_around`. Return how many pods are new, and what is missing."""
+    generation = get_map(daemon_set, "metadata", "annotations").get(TEMPLATE_GENERATION, "")
+    pods = [addon_pod(pod) for pod in api.list_system_pods()]
+    updated, missing, pod = plan_rollout_around(held, daemon_set_addon(daemon_set), generation, pods)
+    refusal = api.evict(SYSTEM, pod) if pod else ""
+    return updated, refusal or missing
 
 
 def _install(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: OptionalAddon) -> None:
@@ -163,10 +188,11 @@ def _remove(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: Opt
             notes.append(f"{describe_object(manifest)} was not deleted, because wdrip did not create it")
     if addon != NETWORK_POLICY or notes:
         return notes
+    held = _list_held_nodes(clients, record, api)
 
     def pods_are_gone() -> bool | Pending:
-        labels = [pod["metadata"].get("labels") or {} for pod in api.list_system_pods()]
-        left = sum(found.get("k8s-app") == addon.name for found in labels)
+        pods = map(addon_pod, api.list_system_pods())
+        left = sum(pod.labels.get("k8s-app") == addon.name and pod.node not in held for pod in pods)
         return Pending(seen=f"{left} are left") if left else True
 
     wait_for(f"the pods of {addon.name} to end", pods_are_gone, _REMEDY)

@@ -5,7 +5,8 @@ from functools import partial
 
 from activities.api.session import cluster_api
 from activities.machine import bootstrap
-from activities.machine.lookup import find_machine, machines_in_service
+from activities.machine.lookup import cluster_tags, find_machine, machines_in_service
+from activities.store.memory import read_memory
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from activities.support.waiting import pause
@@ -68,22 +69,32 @@ def configure_machines(clients: Clients, record: ClusterRecord) -> list[str]:
     return notes
 
 
+def read_held_machines(clients: Clients, record: ClusterRecord) -> set[str]:
+    """Return the ids of the broken worker nodes and the retired machines, which stay for their local data."""
+    tags = {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED}
+    retired = clients.ecs(record.provider).instances(tags=tags)
+    return {*read_memory(clients, record.key).memory.held, *(machine.instance_id for machine in retired)}
+
+
 def run_on_machines(
     clients: Clients, record: ClusterRecord, what: str, call: Callable[[NodeTask], object]
 ) -> list[str]:
     """Call `call` for every machine that has joined; the others get `what` when they join.
 
-    Returns a note on Nodes that are not the cluster's machines. Raises PermanentError that names the machines
-    on which it failed, after it has run on all others.
+    Returns notes on Nodes that are not the cluster's machines, and on held machines on which it failed.
+    Raises PermanentError that names the other machines on which it failed, after it has run on all.
     """
     ecs = clients.ecs(record.provider)
     with cluster_api(clients, record) as api:
         nodes = {node["metadata"]["name"] for node in api.list_node_summaries()}
     machines = [machine for machine in machines_in_service(ecs, record) if machine.record.node_name in nodes]
+    held = read_memory(clients, record.key).memory.held
 
     def run_on(machine: MachineState) -> str:
         problem = f"it is {machine.status}"
-        for _ in range(TRIES if machine.status == "Running" else 0):
+        # A held machine is tried too, because a user may still repair it.
+        tries = 1 if machine.instance_id in held else TRIES
+        for _ in range(tries if machine.status == "Running" else 0):
             pause(0)
             try:
                 call(NodeTask(record=record, machine=machine.record))
@@ -98,8 +109,12 @@ def run_on_machines(
         return f"{machine.instance_id}: {problem}" if find_machine(ecs, record, machine.instance_id) else ""
 
     calls = [partial(run_on, machine) for machine in machines]
-    if problems := list(filter(None, run_parallel(calls, PARALLEL_MACHINES))):
+    results = zip(machines, run_parallel(calls, PARALLEL_MACHINES), strict=True)
+    failed = {machine.instance_id: problem for machine, problem in results if problem}
+    if problems := [problem for instance_id, problem in failed.items() if instance_id not in held]:
         listed = abbreviate_list(problems)
         raise PermanentError(f"{len(problems)} of {len(machines)} machines did not get {what}: {listed}")
-    others = abbreviate_list(sorted(nodes - {machine.record.node_name for machine in machines}))
-    return [f"Nodes without a machine of wdrip's did not get {what}: {others}"] if others else []
+    notes = [f"held machines did not get {what}: {abbreviate_list(sorted(failed))}"] if failed else []
+    if others := abbreviate_list(sorted(nodes - {machine.record.node_name for machine in machines})):
+        notes.append(f"Nodes without a machine of wdrip's did not get {what}: {others}")
+    return notes

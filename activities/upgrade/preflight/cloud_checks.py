@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator
 
 from activities.create import checklist
 from activities.create.checks import require_arguments
-from activities.observation.pools import list_suitable_types
 from activities.store.packages import has_package, read_package_index, read_pinned_hashes
 from activities.support.clients import Clients
 from activities.upgrade.preflight.reads import Reads
@@ -91,7 +90,7 @@ def check_master_stock(reads: Reads) -> Iterator[Problem]:
 def check_pool_stock(reads: Reads) -> Iterator[Problem]:
     for pool in reads.replaced_pools():
         try:
-            list_suitable_types(reads.ecs, reads.scope.target, pool)
+            reads.new_instance_type(pool.name)
         except InvalidInput as error:
             yield Problem(f"NodePool {pool.name}: {error.field}: {error.problem}", error.remedy)
 
@@ -101,7 +100,7 @@ def check_quota(reads: Reads) -> Iterable[Problem]:
     limits = reads.clients.account(reads.record.provider).limits()
     if limits.max_vcpus is None or limits.used_vcpus is None:
         raise checklist.NotCheckedError("ECS does not report the quota of vCPUs")
-    vcpus = {kind.type_id: kind.cpu for kind in reads.ecs.instance_types()}
+    vcpus = {kind.type_id: kind.cpu for kind in reads.instance_types().values()}
     needs = {}
     if reads.scope.replaces_masters:
         new = vcpus.get(reads.scope.target.iaas.instance, checklist.MIN_MASTER_VCPUS)

@@ -9,13 +9,12 @@ from activities.store.packages import read_manifest
 from activities.support import clock
 from activities.upgrade.preflight import objects
 from activities.upgrade.preflight.reads import API_SERVICES, NAMESPACES, Reads
-from wdrip.clients.kubernetes.objects.fields import get_list, get_map, parse_requirements
+from wdrip.clients.kubernetes.objects.fields import get_list, get_map
 from wdrip.clients.kubernetes.objects.pods import budget_state
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change.findings import Severity
-from wdrip.models.observation.workload import Selector
-from wdrip.planning.upgrade.preflight import apis, arguments, health, nodes, webhooks
+from wdrip.planning.upgrade.preflight import apis, arguments, health, nodes, webhooks, workloads
 from wdrip.planning.upgrade.preflight.arguments import Argument
 from wdrip.planning.upgrade.preflight.report import Problem
 
@@ -186,9 +185,9 @@ def check_budgets(reads: Reads) -> Iterable[Problem]:
     return nodes.check_budgets(reads.nodes(), (state for state, _ in reads.pods()), budgets, whole)
 
 
-def check_pods(reads: Reads) -> Iterable[Problem]:
-    bound = {state.full_name for state, pod in reads.pods() if objects.was_created_bound(pod)}
-    return nodes.check_pods(reads.nodes(), (state for state, _ in reads.pods()), bound)
+def check_pods(reads: Reads) -> Iterator[Problem]:
+    yield from workloads.check_stranded_pods(reads.nodes(), reads.removal_cost())
+    yield from workloads.check_evicted_pods(reads.removal_cost())
 
 
 def check_daemon_sets(reads: Reads) -> Iterable[Problem]:
@@ -196,15 +195,7 @@ def check_daemon_sets(reads: Reads) -> Iterable[Problem]:
 
 
 def check_volumes(reads: Reads) -> Iterable[Problem]:
-    volumes = {
-        volume["metadata"]["name"]: [
-            Selector(requirements=parse_requirements(term.get("matchExpressions")))
-            for term in get_list(get_map(volume, "spec", "nodeAffinity", "required"), "nodeSelectorTerms")
-        ]
-        for volume in reads.api().list_volumes()
-        if volume["spec"].get("claimRef")
-    }
-    return nodes.check_volumes(reads.nodes(), volumes)
+    return workloads.check_volumes(reads.nodes(), reads.removal_cost())
 
 
 def check_taints(reads: Reads) -> Iterable[Problem]:

@@ -77,12 +77,6 @@ def template_pod(daemon_set: Json) -> PodState:
     return pod_state({"metadata": daemon_set["metadata"], "spec": daemon_set["spec"]["template"]["spec"]})
 
 
-def was_created_bound(pod: Json) -> bool:
-    """True if the pod's creator has set `nodeName`. The scheduler's binding is not in managedFields."""
-    entries = get_list(pod["metadata"], "managedFields")
-    return any("f:nodeName" in get_map(entry, "fieldsV1", "f:spec") for entry in entries)
-
-
 def guarding_webhooks(kind: str, configuration: Json) -> Iterator[GuardingWebhook]:
     for webhook, found in zip(
         list_webhooks(kind, [configuration]), get_list(configuration, "webhooks"), strict=True

@@ -2,35 +2,45 @@
 
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial, wraps
 from threading import Lock
 from typing import Any, TypeVar, cast
 
 from activities.api.session import cluster_api
+from activities.change.actions.machines import read_held_machines
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import query_machine
 from activities.observation.join_check import KUBEADM_CONFIG
+from activities.observation.pools import list_suitable_types
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from activities.upgrade.preflight import objects
 from wdrip import names
-from wdrip.clients.ecs import EcsClient
+from wdrip.clients.ecs import EcsClient, InstanceType
 from wdrip.clients.kubernetes.any_objects import ObjectsApi
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.clients.kubernetes.objects.fields import Json, get_list, get_map
 from wdrip.clients.kubernetes.objects.nodes import node_capacity, node_state
 from wdrip.clients.kubernetes.objects.pods import pod_state
+from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
+from wdrip.errors import WdripError
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.observation.workload import PodState
+from wdrip.models.observation.workload import Amounts, PodState
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.nodes.launcher import render
+from wdrip.planning.pools.autoscaler.gpus import GPU
 from wdrip.planning.pools.node_labels import find_user_labels
+from wdrip.planning.topology import instance_of
 from wdrip.planning.upgrade.preflight.apis import ServerMetrics
 from wdrip.planning.upgrade.preflight.arguments import Argument
 from wdrip.planning.upgrade.preflight.nodes import NodeFacts
 from wdrip.planning.upgrade.preflight.scope import Scope
+from wdrip.planning.upgrade.preflight.workloads import assess_change
+from wdrip.planning.workloads.removal import RemovalCost
+from wdrip.planning.workloads.scheduling import CPU, MEMORY
+from wdrip.planning.workloads.volumes import has_consent
 
 NAMESPACES = ApiResource(version="v1", kind="Namespace", plural="namespaces", namespaced=False)
 API_SERVICES = ApiResource(
@@ -112,18 +122,23 @@ class Reads(ExitStack):
     def nodes(self) -> list[NodeFacts]:
         machines = {machine.node_name: machine for machine in self.machines()}
         specs = {pool.name: pool.spec for pool in self.replaced_pools()}
+        held = read_held_machines(self.clients, self.record)
 
         def convert(node: Json) -> NodeFacts:
             machine = machines.get(node["metadata"]["name"])
             role, pool = (machine.role, machine.node_pool) if machine else ("", "")
+            state = node_state(node)
+            is_held = instance_of(state.name) in held
             return NodeFacts(
                 node_capacity(node, pool),
                 get_map(node, "status", "nodeInfo").get("kubeletVersion", ""),
                 role,
-                machine is not None and self.scope.replaces(machine, specs.get(pool)),
+                machine is not None and not is_held and self.scope.replaces(machine, specs.get(pool)),
                 specs.get(pool),
                 frozenset(find_user_labels(node)),
-                node_state(node).paused,
+                state.paused,
+                has_consent(state, specs.get(pool)),
+                is_held,
             )
 
         return [convert(node) for node in self.api().list_nodes()]
@@ -132,10 +147,47 @@ class Reads(ExitStack):
         return {node.name for node in self.nodes() if node.replaced}
 
     @_once
+    def _all_pods(self) -> list[tuple[PodState, Json]]:
+        return [(pod_state(pod), pod) for pod in self.api().list_pods()]
+
     def pods(self) -> list[tuple[PodState, Json]]:
         """Return the pods on the Nodes that are replaced."""
-        found, replaced = self.api().list_pods(), self.replaced_nodes()
-        return [(pod_state(pod), pod) for pod in found if pod["spec"].get("nodeName") in replaced]
+        found, replaced = self._all_pods(), self.replaced_nodes()
+        return [(state, pod) for state, pod in found if state.node in replaced]
+
+    @_once
+    def removal_cost(self) -> RemovalCost:
+        """Return what the workloads lose with the Nodes that are replaced."""
+        volumes = self.api().list_volumes()
+        claims = self.api().list_claims() if volumes else []
+        pods = with_volumes([state for state, _ in self._all_pods()], claims, volumes, ())
+        return assess_change(self.nodes(), pods, volume_states(volumes, claims), self._estimate_growth())
+
+    @_once
+    def new_instance_type(self, name: str) -> str:
+        """Return the type of the next machines of a replaced pool. Raises InvalidInput if none suits."""
+        pool = next(pool for pool in self.replaced_pools() if pool.name == name)
+        return list_suitable_types(self.ecs, self.scope.target, pool)[0].type_id
+
+    @_once
+    def instance_types(self) -> dict[str, InstanceType]:
+        return {kind.type_id: kind for kind in self.ecs.instance_types()}
+
+    def _estimate_growth(self) -> dict[str, Amounts]:
+        """Return how much more the replacement of each Node has, as far as ECS can tell."""
+        growth, replaced = dict[str, Amounts](), self.replaced_nodes()
+        for machine in (machine for machine in self.machines() if machine.node_name in replaced):
+            # The check `capacity` reports these failures. They must not hide a local volume.
+            with suppress(WdripError, KeyError):
+                types, pool = self.instance_types(), machine.node_pool
+                old = types[machine.instance_type]
+                new = types[self.new_instance_type(pool) if pool else self.scope.target.iaas.instance]
+                growth[machine.node_name] = {
+                    CPU: (new.cpu - old.cpu) * 1000,
+                    MEMORY: int((new.memory - old.memory) * 2**30),
+                    GPU: new.gpus - old.gpus,
+                }
+        return growth
 
     @_once
     def document(self, config_map: str, key: str) -> Json:

@@ -122,6 +122,7 @@ class PreflightCluster:
     def add_node(self, name, version="v1.36.8"):
         status = {
             "conditions": [{"type": "Ready", "status": "True"}],
+            "allocatable": {"cpu": "4", "memory": "7Gi", "pods": "110"},
             "nodeInfo": {"kubeletVersion": version},
         }
         node = {
@@ -139,8 +140,14 @@ class PreflightCluster:
         return pod
 
     def add_local_volume(self, name, node):
-        term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}
-        spec = {"claimRef": {"name": "data"}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}
+        self.add_volume(name, {"local": {"path": "/data"}}, "kubernetes.io/hostname", node)
+
+    def add_volume(self, name, source, label="", value=""):
+        """Add a volume of the claim `data-NAME`, with a node affinity if there is a label."""
+        spec = {"claimRef": {"namespace": "default", "name": f"data-{name}"}, **source}
+        if label:
+            term = {"matchExpressions": [{"key": label, "operator": "In", "values": [value]}]}
+            spec["nodeAffinity"] = {"required": {"nodeSelectorTerms": [term]}}
         self.server.add("/api/v1/persistentvolumes", {"metadata": {"name": name}, "spec": spec})
 
     def add_static_pod(self, node, name):

@@ -370,6 +370,16 @@ def test_budget_that_allows_nothing_refuses_only_a_change_that_drains_its_pods(c
     assert_finds(cluster.upgrade(), ("budgets", "Warning"))
 
 
+def test_budget_of_an_operator_can_be_ignored_by_name(cluster):
+    for name in ("storage", "web"):
+        cluster.add_pod(f"{name}-1", cluster.workers[0], {"app": name})
+        cluster.server.add("/apis/policy/v1/poddisruptionbudgets", budget_item(name, 0, app=name))
+    cluster.pool["spec"]["drain"] = {"ignoreBudgets": ["default/storage"]}
+    assert_finds(
+        cluster.upgrade(), ("budgets", "Error", "operator", "default/web to spec.drain.ignoreBudgets")
+    )
+
+
 def test_budget_with_unhealthy_pods_is_a_warning_and_two_budgets_an_error(cluster):
     cluster.add_pod("web-1", cluster.workers[0], {"app": "web"})
     add_budget(cluster, "web", healthy=0)

@@ -44,7 +44,7 @@ def test_way_back_is_refused_for_local_data_on_a_node_that_it_replaces(cluster, 
     cluster.add_local_volume("stays", old)
     assert back().findings == []
     cluster.add_local_volume("lost", new)
-    assert_finds(back().findings, ("nodes", "Error", "PersistentVolume lost can"))
+    assert_finds(back().findings, ("nodes", "Error", "PersistentVolume lost (claim"))
     assert back(ignored_checks=["nodes"]).blocking == []
 
 

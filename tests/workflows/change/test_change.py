@@ -59,6 +59,14 @@ async def test_new_argument_replaces_the_master_and_excludes_a_second_change(sta
     await until_progress(stage, lambda progress: progress.settled is not None)
 
 
+@pytest.mark.parametrize(("check", "ordered"), [("nodes", True), ("budgets", False)])
+async def test_only_ignoring_the_check_nodes_orders_the_loss_of_local_volumes(stage: Stage, check, ordered):
+    await running(stage)
+    await stage.pause()
+    await apply(stage, **UPGRADE, rehearse=False, ignored_checks=[check])
+    assert record_of(stage).change.ignores_nodes is ordered
+
+
 async def test_backup_policy_applies_before_the_stages_of_its_change(stage: Stage):
     await running(stage)
     stage.world.fail("run_stage", Fault.HANGS)

@@ -35,7 +35,8 @@ async def test_masters_are_healed_with_the_new_package_if_the_last_old_one_dies_
     await stage.until_seen("two old masters gone", lambda: len(old & set(cluster.hosts)) == 1)
     await stage.pause()
     await until_condition(stage, Reason.PAUSED)
-    await apply(stage, back=True)
+    await apply(stage, back=True, ignored_checks=["nodes"])
+    assert record_of(stage).change.ignores_nodes
     (last,) = old & set(cluster.hosts)
     assert record_of(stage).software == OLD
     del world.machines[last]

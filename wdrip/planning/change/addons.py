@@ -1,14 +1,21 @@
 """Decides what a change does to the add-ons."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, OptionalAddon, enabled_addons
+from wdrip.models.observation.addon import Addon, AddonPod
 from wdrip.models.package import PackageEntry
 from wdrip.planning.change.former import list_former_records, list_known_packages
 from wdrip.planning.change.images import addon_tags
-from wdrip.planning.create.addons import DNS, PROXY
+from wdrip.planning.create.addons import DNS, PROXY, exclude_nodes
+from wdrip.planning.workloads.scheduling import selects
+
+TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
+"""The annotation in which the API server counts the changes of a DaemonSet's pod template."""
+_POD_GENERATION = "pod-template-generation"
+"""The label in which a DaemonSet's pod has that count."""
 
 
 def list_switched_addons(record: ClusterRecord) -> tuple[list[OptionalAddon], list[OptionalAddon]]:
@@ -65,3 +72,20 @@ def describe_rollout(workload: Mapping[str, Any]) -> tuple[int, str] | None:
     if desired == 0:
         return None
     return updated, "" if updated >= desired else f"{updated} of {desired} pods are new"
+
+
+def plan_rollout_around(
+    held: Collection[str], daemon_set: Addon, generation: str, pods: Sequence[AddonPod]
+) -> tuple[int, str, str]:
+    """Return the two results of `describe_rollout` without the held Nodes, and a pod to evict now, if any.
+
+    The pod of a held Node never becomes Ready, so it uses up `maxUnavailable`, and the DaemonSet's controller
+    replaces no other pod. wdrip then replaces them one at a time. generation: see TEMPLATE_GENERATION.
+    """
+    (daemon_set,), pods = exclude_nodes([daemon_set], pods, held)
+    own = [pod for pod in pods if selects(daemon_set.selector, pod.labels) and not pod.deleting]
+    old = sorted(pod.name for pod in own if pod.labels.get(_POD_GENERATION) != generation)
+    updated, wanted = len(own) - len(old), daemon_set.wanted
+    all_ready = sum(pod.ready for pod in own) >= wanted
+    missing = f"{updated} of {wanted} pods are new" if updated < wanted else ""
+    return updated, missing, old[0] if old and all_ready else ""

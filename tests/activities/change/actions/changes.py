@@ -3,6 +3,7 @@
 from datetime import UTC, datetime
 from typing import Any
 
+from activities.store.memory import write_memory
 from tests.world.networks import config_with
 from tests.world.stocked import PACKAGE
 from wdrip.models.change.change import Change, ChangeStage, StageKind
@@ -10,6 +11,8 @@ from wdrip.models.change.template import Template
 from wdrip.models.cluster.changes import begin_change, finish_stage, record_for_action, stop_change
 from wdrip.models.cluster.record import ClusterRecord, Endpoints
 from wdrip.models.package import PackageEntry
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 AUDIT_POLICY = {"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [{"level": "Metadata"}]}
@@ -63,3 +66,9 @@ def given_up(record: ClusterRecord, template: Template) -> ClusterRecord:
     """The record for the WriteConfig after the masters' rollout has failed."""
     rolling = during(record, (StageKind.WRITE_CONFIG, template), (StageKind.ROLL_MASTERS, None))
     return stop_change(rolling, "the new master failed", NOW, record.template)
+
+
+def hold(clients: Any, record: ClusterRecord, *instance_ids: str) -> None:
+    """Store a memory in which these machines are held."""
+    stored = StoredMemory(cluster_uid=record.uid, version=1, at=NOW, memory=Memory(held=instance_ids))
+    write_memory(clients, record.key, stored)

@@ -1,5 +1,6 @@
 """An upgrade changes the images of kube-proxy and CoreDNS, and nothing else."""
 
+from contextlib import nullcontext
 from copy import deepcopy
 from itertools import count
 
@@ -8,7 +9,16 @@ import pytest
 from activities.change.actions import addons as module
 from activities.change.actions.addons import update_addons
 from activities.support import waiting
-from tests.activities.change.actions.changes import AFTER_STOP, NOW, OLD, REPOSITORY, UPGRADE, during, package
+from tests.activities.change.actions.changes import (
+    AFTER_STOP,
+    NOW,
+    OLD,
+    REPOSITORY,
+    UPGRADE,
+    during,
+    hold,
+    package,
+)
 from tests.world.addons import addon_item, addon_pod_item, crashing
 from wdrip.errors import PermanentError
 from wdrip.models.change.change import StageKind
@@ -65,6 +75,30 @@ def test_kube_proxy_of_a_deleted_node_does_not_hold_up_the_rollout(cluster, api)
     api.system_pods[-2]["metadata"]["deletionTimestamp"] = NOW.isoformat()
     update(cluster)
     assert [change[2] for change in api.changes if change[0] == "force delete"] == ["left"]
+
+
+@pytest.mark.parametrize("starts", [True, False])
+def test_kube_proxy_is_replaced_pod_by_pod_while_a_held_node_stalls_its_controller(
+    cluster, api, monkeypatch, starts
+):
+    hold(cluster.cloud, cluster.record, "i-3")
+    proxy, (*healthy, held) = api.system["daemonsets"]["kube-proxy"], api.node_items
+    proxy["metadata"]["annotations"] = {"deprecated.daemonset.template.generation": "2"}
+    proxy["status"] |= {"desiredNumberScheduled": 3, "updatedNumberScheduled": 0}
+    pods = {node: addon_pod_item(node, "kube-proxy", node, ready=node != held) for node in api.node_items}
+    api.system_pods[:1] = pods.values()
+    evicted = []
+
+    def replace(_namespace, name):
+        evicted.append(name)
+        pods[name] |= addon_pod_item(name, "kube-proxy", name, ready=starts)
+        pods[name]["metadata"]["labels"]["pod-template-generation"] = "2"
+        return ""
+
+    monkeypatch.setattr(api, "evict", replace)
+    with nullcontext() if starts else pytest.raises(PermanentError, match="previous image again"):
+        update(cluster)
+    assert evicted == (healthy if starts else healthy[:1])
 
 
 def test_nothing_changes_if_a_machine_cannot_get_the_images(cluster, api):

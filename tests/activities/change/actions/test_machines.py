@@ -12,6 +12,7 @@ from tests.activities.change.actions.changes import (
     OLDEST,
     UPGRADE,
     during,
+    hold,
     running,
     writing,
 )
@@ -58,6 +59,13 @@ def test_machines_without_the_images_are_named_and_the_others_get_them(cluster):
     with pytest.raises(PermanentError, match=r"^2 of 3 machines .*: i-2: .*it broke.*, i-3: it is Stopp"):
         load(cluster)
     assert ("i-1", "load-images") in cluster.operations()
+
+
+def test_held_machine_gets_the_images_if_it_can_and_fails_no_stage(cluster):
+    hold(cluster.cloud, cluster.record, "i-2", "i-3")
+    cluster.cloud.machines.broken.add("i-3")
+    assert load(cluster) == ["held machines did not get the add-on images: i-3"]
+    assert ("i-2", "load-images") in cluster.operations()
 
 
 def test_master_must_have_the_images_only_when_the_add_ons_are_updated(cluster):

@@ -22,6 +22,7 @@ _HEAL_FIRST = "wait until `wdrip status` shows that it is healed"
 
 def check_nodes_ready(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
     """Only an upgrade is refused: another change, such as a new instance type, may be what healing needs."""
+    nodes = [node for node in nodes if not node.held]
     for role in (names.ROLE_MASTER, names.ROLE_WORKER):
         if down := [node.name for node in nodes if node.role == role and not node.node.ready]:
             severity = error_if(bool(scope.packages) and role == names.ROLE_MASTER)
@@ -60,7 +61,7 @@ def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
     # A chain may begin with a step for etcd alone.
     first = min(present + 1, last)
     behind: dict[tuple[str, str, str], list[str]] = {}
-    for node in nodes:
+    for node in (node for node in nodes if not node.held):
         # A virtual kubelet may report anything.
         with suppress(ValueError):
             own = minor(node.kubelet)[1]
@@ -75,6 +76,9 @@ def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
             f"Node {abbreviate_list(found)} runs {version}, too old for Kubernetes {scope.version}: {limit}"
         )
         yield Problem(text, remedy)
-    if foreign := [node.name for node in nodes if not node.role]:
+    if held := [node.name for node in nodes if node.held]:
+        text = f"Node {abbreviate_list(held)} is held because of its local data, and is not upgraded"
+        yield Problem(text, "see `wdrip status`", Severity.WARNING)
+    if foreign := [node.name for node in nodes if not node.role and not node.held]:
         text = f"Node {abbreviate_list(foreign)} is not a machine of wdrip, and is not upgraded"
         yield Problem(text, "upgrade it yourself, and give it the new kube-proxy image", Severity.WARNING)

@@ -1,17 +1,16 @@
 """What depends on the Nodes that are replaced: budgets, and labels, taints and names that no spec gives."""
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from wdrip.models.api.node_pool import NodePoolSpec, Strategy
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change.findings import Severity
-from wdrip.models.observation.workload import HOSTNAME, BudgetState, NodeCapacity, PodState, Selector
+from wdrip.models.observation.workload import HOSTNAME, BudgetState, NodeCapacity, PodState
 from wdrip.planning.pools.drain import find_blocked_pods
 from wdrip.planning.upgrade.preflight.report import Problem, error_if
-from wdrip.planning.workloads.scheduling import matches_node, needs_eviction, selects
+from wdrip.planning.workloads.scheduling import matches_node
 
-_NEW_NAME = "replacement"
 _SYSTEM_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", "wdrip/")
 
 
@@ -30,6 +29,10 @@ class NodeFacts:
     manual_labels: frozenset[str] = field(default_factory=frozenset)
     """The keys that were set with kubectl. A controller sets its own labels on a new Node too."""
     paused: bool = False
+    has_consent: bool = False
+    """True if a user has allowed wdrip to delete its local volumes."""
+    held: bool = False
+    """True if its machine is broken, and stays because of its local volumes. No change replaces it."""
 
     @property
     def name(self) -> str:
@@ -54,10 +57,13 @@ class NodeFacts:
         """The Node that is in its place after the change."""
         if not self.replaced:
             return self.node
-        lost = self.lost_labels
+        name, lost = f"replacement-of-{self.name}", self.lost_labels
         labels = {key: value for key, value in self.node.labels.items() if key not in lost}
-        labels |= {**(self.spec.labels if self.spec else {}), HOSTNAME: _NEW_NAME}
-        return self.node.model_copy(update={"name": _NEW_NAME, "labels": labels})
+        labels |= {**(self.spec.labels if self.spec else {}), HOSTNAME: name}
+        taints = tuple(taint for taint in self.node.taints if not taint.key.startswith(_SYSTEM_TAINTS))
+        return NodeCapacity(
+            name=name, pool=self.node.pool, allocatable=self.node.allocatable, labels=labels, taints=taints
+        )
 
 
 def surges(spec: NodePoolSpec) -> bool:
@@ -75,7 +81,12 @@ def check_budgets(
     replaced = {node.name: node for node in nodes if node.replaced}
     blocked: dict[str, list[PodState]] = {}
     for pod in pods:
-        for found in find_blocked_pods([pod], budgets) if pod.node in replaced else ():
+        if pod.node not in replaced:
+            continue
+        spec = replaced[pod.node].spec
+        ignored = spec.drain.ignore_budgets if spec else []
+        enforced = [budget for budget in budgets if budget.full_name not in ignored]
+        for found in find_blocked_pods([pod], enforced):
             blocked.setdefault(found.budget, []).append(pod)
     single = {budget.full_name for budget in budgets}
     for name, held in sorted(blocked.items()):
@@ -89,36 +100,20 @@ def check_budgets(
             text = (
                 f"PodDisruptionBudget {name} allows no eviction of {names}, though all its pods are healthy"
             )
-            yield Problem(
-                text, "add a replica, or lower its minAvailable, or raise its maxUnavailable", error_if(stops)
-            )
+            yield Problem(text, _advise_on_budget(name, in_pools=all(specs)), error_if(stops))
         else:
             text = f"PodDisruptionBudget {name} allows no eviction of {names} while it has unhealthy pods"
             yield Problem(text, "make them healthy, or the drain waits for them", Severity.WARNING)
 
 
-def check_pods(
-    nodes: Sequence[NodeFacts], pods: Iterable[PodState], bound: Collection[str]
-) -> Iterator[Problem]:
-    """Find evicted pods that would not run again. bound: the pods that were created with a `nodeName`."""
-    replaced = {node.name: node for node in nodes if node.replaced}
-    afterwards = [node.afterwards for node in nodes]
-    stranded, bare = dict[str, list[str]](), list[str]()
-    for pod in pods:
-        node = replaced.get(pod.node)
-        if node is None or pod.deleting or not needs_eviction(pod):
-            continue
-        if not pod.owner:
-            bare.append(pod.full_name)
-        elif pod.full_name in bound:
-            stranded.setdefault("the name of its Node", []).append(pod.full_name)
-        elif matches_node(pod, node.node) and not any(matches_node(pod, other) for other in afterwards):
-            stranded.setdefault(_describe_loss(pod, node), []).append(pod.full_name)
-    for lost, names in sorted(stranded.items()):
-        yield _lost_selector(f"pod {abbreviate_list(names)}", lost)
-    if bare:
-        text = f"pod {abbreviate_list(bare)} has no controller, so nothing recreates it after a drain"
-        yield Problem(text, "run it from a Deployment or a Job", Severity.WARNING)
+def _advise_on_budget(name: str, *, in_pools: bool) -> str:
+    advice = (
+        "add a replica, or lower its minAvailable, or raise its maxUnavailable. If an operator manages it, "
+        "leave it as it is: some allow the eviction once the Node is cordoned and their data is safe, so "
+        "use --ignore-preflight budgets"
+    )
+    override = f". To delete its pods regardless, add {name} to spec.drain.ignoreBudgets of the NodePool"
+    return advice + override if in_pools else advice
 
 
 def check_daemon_sets(nodes: Sequence[NodeFacts], templates: Iterable[PodState]) -> Iterator[Problem]:
@@ -127,27 +122,7 @@ def check_daemon_sets(nodes: Sequence[NodeFacts], templates: Iterable[PodState])
     for pod in templates:
         left = (node for node, new in pairs if matches_node(pod, node.node) and not matches_node(pod, new))
         if node := next(left, None):
-            yield _lost_selector(f"DaemonSet {pod.full_name}", _describe_loss(pod, node))
-
-
-def check_volumes(nodes: Sequence[NodeFacts], volumes: Mapping[str, Sequence[Selector]]) -> Iterator[Problem]:
-    """Find data that only a replaced Node can reach. volumes: the node affinity of each bound volume."""
-    before, afterwards = [node.node for node in nodes], [node.afterwards for node in nodes]
-
-    def is_reachable(terms: Sequence[Selector], candidates: Sequence[NodeCapacity]) -> bool:
-        return any(selects(term, node.labels) for node in candidates for term in terms)
-
-    lost = [
-        name
-        for name, terms in volumes.items()
-        if is_reachable(terms, before) and not is_reachable(terms, afterwards)
-    ]
-    if lost:
-        yield Problem(
-            f"PersistentVolume {abbreviate_list(lost)} can only be used on a Node that is replaced, "
-            "and local data is deleted with its machine",
-            "move the data to a cloud disk first",
-        )
+            yield lost_selector(f"DaemonSet {pod.full_name}", describe_loss(pod, node))
 
 
 def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
@@ -163,12 +138,14 @@ def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
         yield Problem(text, "add it to spec.taints of a NodePool, if it must stay", Severity.WARNING)
 
 
-def _describe_loss(pod: PodState, node: NodeFacts) -> str:
+def describe_loss(pod: PodState, node: NodeFacts) -> str:
+    """Return what the pod selects that the Node's replacement lacks."""
     keys = {*pod.node_selector, *(item.key for term in pod.node_affinity for item in term.requirements)}
     labels = [key for key in node.lost_labels if key in keys]
     return f"the label {abbreviate_list(labels)}, which was set by hand" if labels else "the name of its Node"
 
 
-def _lost_selector(subject: str, lost: str) -> Problem:
+def lost_selector(subject: str, lost: str) -> Problem:
+    """Return the error for a pod or DaemonSet that no new Node matches."""
     remedy = "select a label from spec.labels of a NodePool, or node-role.kubernetes.io/control-plane"
     return Problem(f"{subject} selects {lost}; a new Node will not match", remedy)

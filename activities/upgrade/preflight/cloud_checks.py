@@ -59,7 +59,7 @@ def check_pool_images(reads: Reads) -> Iterator[Problem]:
     for pool in reads.replaced_pools():
         image = pool.spec.infra.image_id
         if reason := why_pool_image_fails(reads.scope.target, image):
-            yield Problem.parse(f"NodePool {pool.name}: {reason}")
+            yield Problem(f"NodePool {pool.name}: {reason.field}: {reason.problem}", reason.remedy)
         elif image and reads.ecs.image(image) is None:
             yield Problem(
                 f"NodePool {pool.name}: the image {image} no longer exists", "change spec.infra.imageId"
@@ -70,7 +70,7 @@ def check_pool_specs(reads: Reads) -> Iterator[Problem]:
     """A pool whose spec is refused launches no machine."""
     for pool in reads.replaced_pools():
         if reason := why_no_spec_tag(pool):
-            yield Problem.parse(f"NodePool {pool.name}: {reason}")
+            yield Problem(f"NodePool {pool.name}: {reason.field}: {reason.problem}", reason.remedy)
         for found in find_spec_problems(
             pool.spec, tuple(reads.scope.target.iaas.all_zones), reads.scope.version
         ):

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from activities.api.admission import find_blocking_rule
+from activities.api.admission import find_blockage
 from activities.machine.etcd_members import query_masters
 from activities.observation.join_check import KUBELET_CONFIG, describe_problems, find_join_problems
 from activities.store.packages import read_manifest
@@ -141,8 +141,8 @@ def check_crds(reads: Reads) -> Iterator[Problem]:
 
 
 def check_admission(reads: Reads) -> Iterator[Problem]:
-    if blocking := find_blocking_rule(reads.api()):
-        yield Problem.parse(blocking.message)
+    if blocking := find_blockage(reads.api()):
+        yield Problem(blocking.problem, blocking.remedy)
 
 
 def check_webhooks(reads: Reads) -> Iterator[Problem]:

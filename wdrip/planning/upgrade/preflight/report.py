@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Self
 
 from wdrip.models.base.text import truncate_bytes
 from wdrip.models.change.findings import PreflightCheck, PreflightFinding, Severity
@@ -19,12 +18,6 @@ class Problem:
     text: str
     remedy: str
     severity: Severity = Severity.ERROR
-
-    @classmethod
-    def parse(cls, message: str) -> Self:
-        """Make an error of a message in the form `problem; remedy`."""
-        text, _, remedy = message.partition("; ")
-        return cls(text, remedy)
 
 
 def error_if(certain: bool) -> Severity:

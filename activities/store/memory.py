@@ -6,7 +6,7 @@ from activities.store.records import DOCUMENTS
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.models.base.stored import is_json, read_stored
-from wdrip.models.cluster.record import ClusterKey
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 
@@ -37,6 +37,13 @@ def read_memory(clients: Clients, cluster: ClusterKey) -> LoadedMemory:
         return LoadedMemory(None, found.stored, found.fresh)
     document = read_stored(StoredMemory, found.content, key)
     return LoadedMemory(document if document.cluster_uid == cluster.uid else None, found.stored, found.fresh)
+
+
+def read_held_machines(clients: Clients, record: ClusterRecord) -> set[str]:
+    """Return `Memory.held` and the ids of the retired machines, which also stay only for their local data."""
+    tags = {names.TAG_CLUSTER_UID: record.uid, names.TAG_ROLE: names.ROLE_RETIRED}
+    retired = clients.ecs(record.provider).instances(tags=tags)
+    return {*read_memory(clients, record.key).memory.held, *(machine.instance_id for machine in retired)}
 
 
 def write_memory(clients: Clients, cluster: ClusterKey, memory: StoredMemory) -> None:

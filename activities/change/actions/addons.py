@@ -6,9 +6,10 @@ from time import monotonic
 from temporalio import activity
 
 from activities.api.session import cluster_api
-from activities.change.actions.machines import distribute_images, read_held_machines, run_on_machines
+from activities.change.actions.machines import distribute_images, run_on_machines
 from activities.create.addons import AddonWatch, check_services, describe_addon_problem, render_addon
 from activities.machine import bootstrap
+from activities.store.memory import read_held_machines
 from activities.support.clients import Clients
 from activities.support.waiting import Pending, wait_for
 from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi

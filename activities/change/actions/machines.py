@@ -5,7 +5,7 @@ from functools import partial
 
 from activities.api.session import cluster_api
 from activities.machine import bootstrap
-from activities.machine.lookup import cluster_tags, find_machine, machines_in_service
+from activities.machine.lookup import find_machine, machines_in_service
 from activities.store.memory import read_memory
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
@@ -67,13 +67,6 @@ def configure_machines(clients: Clients, record: ClusterRecord) -> list[str]:
     if listed := abbreviate_list(sorted(ignoring)):
         notes.append(f"machines of wdrip 0.3.0 ignore registry settings until replaced: {listed}")
     return notes
-
-
-def read_held_machines(clients: Clients, record: ClusterRecord) -> set[str]:
-    """Return the ids of the broken worker nodes and the retired machines, which stay for their local data."""
-    tags = {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED}
-    retired = clients.ecs(record.provider).instances(tags=tags)
-    return {*read_memory(clients, record.key).memory.held, *(machine.instance_id for machine in retired)}
 
 
 def run_on_machines(

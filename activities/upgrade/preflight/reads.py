@@ -8,11 +8,11 @@ from threading import Lock
 from typing import Any, TypeVar, cast
 
 from activities.api.session import cluster_api
-from activities.change.actions.machines import read_held_machines
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import query_machine
 from activities.observation.join_check import KUBEADM_CONFIG
 from activities.observation.pools import list_suitable_types
+from activities.store.memory import read_held_machines
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from activities.upgrade.preflight import objects

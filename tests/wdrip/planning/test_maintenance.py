@@ -5,6 +5,7 @@ from zoneinfo import ZoneInfo, available_timezones
 
 import pytest
 
+from tests.wdrip.models.files.samples import warnings_of
 from tests.wdrip.planning.test_certificates import certificates_expiring_in
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
@@ -93,6 +94,13 @@ def test_window_opens_once_for_its_duration_when_clocks_change(zone, schedule, s
 def test_window_is_stored_in_a_spelling_that_the_previous_version_reads(field, written, stored):
     window = read_document(MaintenanceWindow, {"schedule": "0 2 * * 6", field: written})
     assert window.model_dump()[field] == stored
+
+
+def test_zone_whose_sign_is_reversed_gets_a_warning():
+    text = "schedule: 0 2 * * 6\ntimeZone: "
+    (warning,) = warnings_of(MaintenanceWindow, text + "Etc/GMT+8")
+    assert "timeZone: is UTC-8" in str(warning)
+    assert not warnings_of(MaintenanceWindow, text + "Etc/GMT-8")
 
 
 def test_every_iana_name_is_accepted_and_keeps_its_offsets():

@@ -3,12 +3,13 @@
 import re
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
-from typing import Self
+from typing import Annotated, Self
 from zoneinfo import ZoneInfo
 
 from pydantic import Field, field_validator, model_validator
 
 from wdrip.models.base.cron import Cron, normalize_cron
+from wdrip.models.base.files.markers import Suspicious
 from wdrip.models.base.parsing import StoredDocument, field_error
 from wdrip.models.base.times import format_duration, parse_duration
 
@@ -41,6 +42,15 @@ _COMMON_YEARS = (2021, 2022, 2023, 2025, 2026, 2027, 2029)
 """Years without 29 February."""
 
 
+def find_reversed_offset(zone: str) -> tuple[str, str] | None:
+    """Return a problem and a remedy for a zone such as `Etc/GMT+8`, which looks like UTC+8 but is UTC-8."""
+    found = re.fullmatch(r"Etc/GMT\+([1-9][0-9]?)", zone.strip())
+    if found is None:
+        return None
+    problem = f"is UTC-{found[1]}, because the names in `Etc` have the opposite sign"
+    return problem, f"write a city such as Asia/Shanghai, or Etc/GMT-{found[1]} for UTC+{found[1]}"
+
+
 class MaintenanceWindow(StoredDocument):
     """A recurring time in which work that can wait may begin."""
 
@@ -48,7 +58,7 @@ class MaintenanceWindow(StoredDocument):
         description="When the window opens: five cron fields, e.g. `0 2 * * 6` for Saturdays at 02:00."
     )
     duration: str = Field("4h", description="How long it stays open, from `30m` to `7d`, e.g. `1h30m`.")
-    time_zone: str = Field(
+    time_zone: Annotated[str, Suspicious(find_reversed_offset)] = Field(
         "UTC", alias="timeZone", description="Time zone of the schedule, e.g. `Asia/Shanghai`."
     )
 
@@ -95,15 +105,6 @@ class MaintenanceWindow(StoredDocument):
         """Return when the window opened if it is open now, and otherwise when it opens next. In UTC."""
         earliest = (now.astimezone(UTC) - self.length).astimezone(ZoneInfo(self.time_zone))
         return Cron(self.schedule).first_after(earliest).astimezone(UTC)
-
-
-def find_reversed_offset(zone: str) -> tuple[str, str] | None:
-    """Return a problem and a remedy for a zone such as `Etc/GMT+8`, which looks like UTC+8 but is UTC-8."""
-    found = re.fullmatch(r"Etc/GMT\+([1-9][0-9]?)", zone.strip())
-    if found is None:
-        return None
-    problem = f"is UTC-{found[1]}, because the names in `Etc` have the opposite sign"
-    return problem, f"write a city such as Asia/Shanghai, or Etc/GMT-{found[1]} for UTC+{found[1]}"
 
 
 @lru_cache(maxsize=1024)

@@ -1,0 +1,45 @@
+"""A file that a release accepted is still accepted, and has the same values."""
+
+import json
+
+import pytest
+
+from tests.contract.accepted import FILES, read_values
+from tests.contract.releases import releases_with
+from wdrip.errors import InvalidInput
+
+RECORDED = {
+    (release.name.split("-")[1], file["name"]): file
+    for release in releases_with("accepted.jsonl")
+    for file in map(json.loads, (release / "accepted.jsonl").read_text().splitlines())
+}
+CORRECTED = {
+    ("0.3.0", "cluster: leading zero"): {".backup.keep": 10},
+    ("0.3.0", "manifest: y"): {"value": True},
+    ("0.3.0", "manifest: 08"): {"value": 8},
+    ("0.3.0", "manifest: 1e3"): {"value": 1000},
+}
+"""Today's values where a release misread the file. docs/compatibility.md lists each, and `BASE_60`."""
+BASE_60 = ("0.3.0", "cluster: base 60")
+
+
+@pytest.mark.parametrize("key", sorted(RECORDED.keys() - {BASE_60}), ids=" ".join)
+def test_accepted_file_keeps_its_values(key, tmp_path):
+    file = RECORDED[key]
+    expected = file["values"] | CORRECTED.get(key, {})
+    assert (expected != file["values"]) == (key in CORRECTED)
+    today = read_values(file["name"], file["text"], tmp_path)
+    assert {path: today.get(path) for path in expected} == expected
+
+
+def test_time_of_day_is_not_read_as_a_number_of_seconds(tmp_path):
+    file = RECORDED[BASE_60]
+    with pytest.raises(InvalidInput, match="intervalSeconds"):
+        read_values(file["name"], file["text"], tmp_path)
+
+
+def test_every_example_is_recorded_or_can_be_recorded_with_the_next_release(tmp_path):
+    """The recorder leaves out what is rejected, so a mistake in an example would go unnoticed."""
+    assert {"0.3.0", "0.4.0"} <= {version for version, _ in RECORDED}
+    for name in FILES.keys() - {name for _, name in RECORDED}:
+        assert read_values(name, FILES[name], tmp_path)

@@ -102,6 +102,8 @@ class Mailbox:
     port: int = 0
     refusal: bytes = b""
     """The answer to a message in place of 250."""
+    mechanisms: bytes = b"PLAIN"
+    login_answer: bytes = b"235 ok"
     commands: list[tuple[bool, bytes]] = field(default_factory=list)
     """Each with whether it came through TLS."""
     messages: list[bytes] = field(default_factory=list)
@@ -129,11 +131,16 @@ def running_mailbox(tls: ssl.SSLContext | None = None, *, implicit: bool = False
                         self.talk(tls.wrap_socket(connection, server_side=True))
                         return
                     if verb == b"EHLO":
-                        answer = b"250-test\r\n" + (b"250-STARTTLS\r\n" if tls else b"") + b"250 AUTH PLAIN"
+                        answer = (
+                            b"250-test\r\n"
+                            + (b"250-STARTTLS\r\n" if tls else b"")
+                            + b"250 AUTH "
+                            + mailbox.mechanisms
+                        )
                     elif verb == b"RCPT" and b"unknown@" in line:
                         answer = b"550 no such user"
                     elif verb == b"AUTH":
-                        answer = b"235 ok"
+                        answer = mailbox.login_answer
                     elif verb == b"DATA":
                         connection.sendall(b"354 go on\r\n")
                         mailbox.messages.append(b"".join(iter(lines.readline, b".\r\n")))

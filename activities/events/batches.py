@@ -5,13 +5,23 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from wdrip.clients.errors import ThrottledError
+from wdrip.clients.notifications.formats import RATE_LIMIT_CODES
 from wdrip.clients.notifications.send import send
 from wdrip.models.config.notifications import Language, Receiver
 from wdrip.planning.events.messages import Item, compose
 
 GAP_SECONDS = 6.0
-"""Between two messages of a worker to a chat or mailbox. DingTalk and WeCom accept 20 a minute, which two
-workers then share."""
+"""Between two messages of a worker to a chat or mailbox."""
+
+_ROBOT_GAP_SECONDS = 16.0
+"""DingTalk and WeCom take 20 messages a minute for a robot, and DingTalk then blocks it for ten minutes. At
+four a minute, five workers can share one."""
+
+_THROTTLED_GAP_SECONDS = 31.0
+_THROTTLED_FOR_SECONDS = 86_400.0
+"""A robot that reports its limit anyway gets two a minute for a day. With a longer gap, a message would not
+be sent within the deadline of `publish_events`."""
 
 _WEBHOOK_GAP_SECONDS = 1.0
 
@@ -30,6 +40,7 @@ class Batches:
         self._open: dict[str, _Batch] = {}
         self._next: dict[str, float] = {}
         """When each receiver may get its next message."""
+        self._throttled_until: dict[str, float] = {}
 
     async def send(self, receiver: Receiver, items: Sequence[Item], language: Language) -> None:
         """Send the items with those of other callers. Raises TemporaryError."""
@@ -46,8 +57,18 @@ class Batches:
             await asyncio.sleep(self._next.get(receiver.name, 0) - time.monotonic())
         finally:
             del self._open[receiver.name]
-        gap = (
+        self._next[receiver.name] = time.monotonic() + self._choose_gap(receiver)
+        try:
+            await send(receiver, compose(batch.items, language))
+        except ThrottledError:
+            self._throttled_until[receiver.name] = time.monotonic() + _THROTTLED_FOR_SECONDS
+            raise
+
+    def _choose_gap(self, receiver: Receiver) -> float:
+        if time.monotonic() < self._throttled_until.get(receiver.name, 0):
+            return _THROTTLED_GAP_SECONDS
+        if receiver.type in RATE_LIMIT_CODES:
+            return _ROBOT_GAP_SECONDS
+        return (
             min(self._gap_seconds, _WEBHOOK_GAP_SECONDS) if receiver.type == "webhook" else self._gap_seconds
         )
-        self._next[receiver.name] = time.monotonic() + gap
-        await send(receiver, compose(batch.items, language))

@@ -3,6 +3,9 @@
 import asyncio
 import threading
 from datetime import UTC, datetime
+from types import SimpleNamespace
+
+import pytest
 
 from activities.events import publish as publishing
 from activities.events.batches import Batches
@@ -69,3 +72,35 @@ def test_requests_and_problems_become_kubernetes_events_on_the_master_set() -> N
         ("Unhealthy", "Warning", "Unhealthy: down"),
     ]
     assert {item["involvedObject"]["uid"] for item in built} == {"uid-1"}
+
+
+@pytest.mark.parametrize(("kind", "code"), [("dingtalk", 130101), ("wecom", 45009)])
+async def test_five_workers_stay_within_a_robots_limit_and_ten_once_it_has_objected(
+    kind, code, monkeypatch
+) -> None:
+    clock, batches = SimpleNamespace(now=1.0, monotonic=lambda: clock.now), Batches()
+
+    async def sleep(seconds: float) -> None:
+        clock.now += max(seconds, 0)
+
+    monkeypatch.setattr("activities.events.batches.time", clock)
+    monkeypatch.setattr(
+        "activities.events.batches.asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": sleep})
+    )
+    with running_hook(answer=b'{"errcode":0}') as hook:
+        robot = settings(receiver(hook.url, kind))
+
+        async def count_a_minute() -> int:
+            times = []
+            while not times or times[-1] <= times[0] + 60:
+                assert not (await publish(task_of(), robot, batches, int)).errors
+                times.append(clock.now)
+            return len(times) - 1
+
+        assert 5 * await count_a_minute() == 20
+        hook.answer = b'{"errcode":%d}' % code
+        refused = await publish(task_of(), robot, batches, int)
+        assert (refused.deliveries[kind].sent, bool(refused.next_at)) == (0, True)
+        assert "20 messages a minute" in refused.errors[0]
+        hook.answer = b'{"errcode":0}'
+        assert 10 * await count_a_minute() == 20

@@ -186,3 +186,43 @@ async def test_a_refused_recipient_is_reported_and_does_not_stop_the_others(capl
         assert "all recipients" in await failure(receiver(url, "email", **MAIL | {"to": ["unknown@a.test"]}))
     assert len(mailbox.messages) == 1
     assert "refused the recipients to[1]" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("port_of", "remedy"),
+    [("smtps", "begin `url` with smtps://"), ("smtp+insecure", "ECS and many other networks block")],
+)
+async def test_silence_on_port_465_or_25_is_explained(port_of, remedy, monkeypatch) -> None:
+    monkeypatch.setattr(sending, "DEADLINE_SECONDS", 0.1)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        port = silent.getsockname()[1]
+        to = receiver(f"smtp://127.0.0.1:{port}", "email", **MAIL)
+        assert await failure(to) == "it did not answer within 0.1 s"
+        monkeypatch.setitem(sending._SMTP_PORTS, port_of, port)
+        assert remedy in await failure(to)
+
+
+async def test_tls_from_the_start_on_a_starttls_port_is_explained(certificate) -> None:
+    with running_mailbox(certificate[1]) as mailbox:
+        error = await failure(receiver(f"smtps://127.0.0.1:{mailbox.port}", "email", **MAIL))
+    assert error.endswith("begin `url` with smtp://")
+
+
+async def test_a_chinese_password_is_sent_as_utf_8_and_a_refusal_has_a_remedy(
+    certificate, monkeypatch
+) -> None:
+    monkeypatch.setenv("SSL_CERT_FILE", str(certificate[0]))
+    with running_mailbox(certificate[1]) as mailbox:
+        to = receiver(f"smtp://127.0.0.1:{mailbox.port}", "email", secret="芝麻开门42", **MAIL)
+        await send(to, MESSAGE)
+        assert (
+            True,
+            b"AUTH PLAIN " + base64.b64encode("\0wdrip@example.com\0芝麻开门42".encode()),
+        ) in mailbox.commands
+        mailbox.login_answer = "535 芝麻开门42 is wrong".encode()
+        for mailbox.mechanisms in (b"PLAIN", b"LOGIN"):
+            error = await failure(to)
+            assert "`secret` has characters outside ASCII" in error
+            assert "authorization code" in error
+            assert "芝麻" not in error
+    assert len(mailbox.messages) == 1

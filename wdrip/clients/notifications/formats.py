@@ -17,6 +17,9 @@ from wdrip.planning.events.messages import Item, Message
 
 _MAX_WECOM_BYTES = 2048
 
+RATE_LIMIT_CODES = {"dingtalk": ("130101", "410100"), "wecom": ("45009",)}
+"""The services that take 20 messages a minute for each robot, with their error codes for more."""
+
 
 @dataclass(frozen=True)
 class Request:
@@ -91,15 +94,24 @@ def is_accepted(service: str, body: bytes) -> bool:
     so does the login page of a proxy."""
     if service == "slack":
         return body.strip() == b"ok"
-    try:
-        answer = json.loads(body)
-    except ValueError:
-        answer = None
-    fields = answer if isinstance(answer, dict) else {}
+    fields = _parse_answer(body)
     if service == "webhook":
         return not fields.get("errcode") and not fields.get("error") and fields.get("ok") is not False
     code = fields.get("code", fields.get("StatusCode")) if service == "feishu" else fields.get("errcode")
     return code in (0, "0")
+
+
+def is_rate_limited(service: str, body: bytes) -> bool:
+    """True if DingTalk or WeCom answers that the robot has sent too many messages."""
+    return str(_parse_answer(body).get("errcode")) in RATE_LIMIT_CODES.get(service, ())
+
+
+def _parse_answer(body: bytes) -> dict[str, Any]:
+    try:
+        answer = json.loads(body)
+    except ValueError:
+        return {}
+    return answer if isinstance(answer, dict) else {}
 
 
 def _describe_item(item: Item) -> dict[str, object]:

@@ -1,6 +1,7 @@
 """Sends one message, within a deadline. No error of this module contains an address or a secret."""
 
 import asyncio
+import base64
 import logging
 import os
 import re
@@ -14,7 +15,8 @@ from email.utils import formatdate, make_msgid
 from urllib.parse import urlsplit
 
 from wdrip import __version__
-from wdrip.clients.notifications.formats import FORMATS, Request, is_accepted
+from wdrip.clients.errors import ThrottledError
+from wdrip.clients.notifications.formats import FORMATS, Request, is_accepted, is_rate_limited
 from wdrip.errors import TemporaryError
 from wdrip.models.config.notifications import Receiver
 from wdrip.planning.events.messages import Message
@@ -26,6 +28,9 @@ DEADLINE_SECONDS = 10.0
 _MAX_ANSWER_BYTES = 16_384
 _MAX_QUOTE = 160
 _SMTP_PORTS = {"smtp": 587, "smtps": 465, "smtp+insecure": 25}
+_NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
+"""What the versions of OpenSSL report when a server answers in plain text."""
+_ASCII_REMEDY = "use the mailbox's authorization code or an app password"
 
 _log = logging.getLogger(__name__)
 
@@ -40,6 +45,11 @@ async def send(receiver: Receiver, message: Message) -> None:
         await _send_email(receiver, url, secret, message)
         return
     status, body = await _request(url, FORMATS[receiver.type](message, secret, time.time()))
+    if is_rate_limited(receiver.type, body):
+        raise ThrottledError(
+            f"it answered {status}: {_quote(body, url, secret)}; a robot takes 20 messages a minute, so give "
+            "wdrip one of its own"
+        )
     if status // 100 != 2 or not is_accepted(receiver.type, body):
         raise TemporaryError(f"it answered {status}: {_quote(body, url, secret)}".removesuffix(": "))
 
@@ -92,11 +102,14 @@ async def _send_email(receiver: Receiver, url: str, secret: str, message: Messag
         raise TemporaryError("the server refused all recipients") from None
     except smtplib.SMTPResponseException as error:
         answer = error.smtp_error if isinstance(error.smtp_error, bytes) else error.smtp_error.encode()
-        raise TemporaryError(f"it answered {error.smtp_code}: {_quote(answer, url, secret)}") from None
+        problem = f"it answered {error.smtp_code}: {_quote(answer, url, secret)}"
+        if isinstance(error, smtplib.SMTPAuthenticationError) and not secret.isascii():
+            problem += f"; `secret` has characters outside ASCII: {_ASCII_REMEDY}"
+        raise TemporaryError(problem) from None
     except smtplib.SMTPNotSupportedError as error:
         raise TemporaryError(f"{error} Check the scheme and the port of `url`") from None
     except (OSError, ValueError) as error:
-        raise TemporaryError(_describe(error)) from None
+        raise TemporaryError(_describe_smtp_failure(error, url)) from None
 
 
 def _submit(receiver: Receiver, url: str, secret: str, message: Message) -> None:
@@ -116,7 +129,7 @@ def _submit(receiver: Receiver, url: str, secret: str, message: Message) -> None
         if address.scheme == "smtp":
             server.starttls(context=tls)
         if secret:
-            server.login(receiver.user or sender, secret)
+            _log_in(server, receiver.user or sender, secret)
         if refused := server.send_message(mail):
             # Not an error: a retry would repeat the message to all others.
             numbers = ", ".join(f"to[{receiver.to.index(mailbox)}]" for mailbox in refused)
@@ -124,6 +137,41 @@ def _submit(receiver: Receiver, url: str, secret: str, message: Message) -> None
         # The message is accepted, and must not be sent again because the goodbye failed.
         with suppress(OSError):
             server.quit()
+
+
+def _log_in(server: smtplib.SMTP, user: str, secret: str) -> None:
+    """Authenticate. smtplib sends only ASCII, although the mechanism PLAIN is defined for UTF-8."""
+    if (user + secret).isascii():
+        server.login(user, secret)
+        return
+    server.ehlo_or_helo_if_needed()
+    if "PLAIN" not in server.esmtp_features.get("auth", "").upper().split():
+        field, remedy = (
+            ("user", "use the mailbox's address") if secret.isascii() else ("secret", _ASCII_REMEDY)
+        )
+        raise TemporaryError(
+            f"`{field}` has characters outside ASCII, and the server lacks AUTH PLAIN for them; {remedy}"
+        )
+    credentials = base64.b64encode(f"\0{user}\0{secret}".encode()).decode()
+    code, answer = server.docmd("AUTH", f"PLAIN {credentials}")
+    if code != 235:
+        raise smtplib.SMTPAuthenticationError(code, answer)
+
+
+def _describe_smtp_failure(error: BaseException, url: str) -> str:
+    """Describe a failed connection to a mail server, with the remedy if its port is the likely cause."""
+    # smtplib reports a read that timed out as a closed connection.
+    error = error.__context__ if isinstance(error.__context__, TimeoutError) else error
+    problem, address = _describe(error), urlsplit(url)
+    port = address.port or _SMTP_PORTS[address.scheme]
+    is_silent = isinstance(error, TimeoutError | smtplib.SMTPServerDisconnected)
+    if is_silent and port == _SMTP_PORTS["smtps"] and address.scheme != "smtps":
+        return f"{problem}; port {port} expects TLS from the start, so begin `url` with smtps://"
+    if is_silent and port == _SMTP_PORTS["smtp+insecure"]:
+        return f"{problem}; ECS and many other networks block port {port}, so use smtps:// on port 465"
+    if getattr(error, "reason", "") in _NOT_TLS and address.scheme == "smtps":
+        return f"{problem}; the port does not expect TLS from the start, so begin `url` with smtp://"
+    return problem
 
 
 def _describe(error: BaseException) -> str:

@@ -41,18 +41,19 @@ def command(config_file: Path | None, policy: bool, output: str) -> int:
 
     if policy and output == "yaml":
         raise InvalidInput("--output", "RAM accepts a policy only as JSON", "leave it out")
-    cluster = read_cluster_file(config_file).config if config_file else None
-    return _print_policy(cluster) if policy else _check(cluster, output)
+    file = read_cluster_file(config_file) if config_file else None
+    cluster, warnings = (file.config, file.warnings) if file else (None, ())
+    return _print_policy(cluster) if policy else _check(cluster, warnings, output)
 
 
-def _check(cluster: "ClusterConfig | None", output: str) -> int:
+def _check(cluster: "ClusterConfig | None", warnings: tuple[str, ...], output: str) -> int:
     from starters.client.doctor.checks import run_checks
     from starters.client.doctor.report import Report, describe_error
     from starters.view.doctor import format_report
     from wdrip.models.config.provider import WdripConfig
 
     try:
-        report = run_checks(WdripConfig.load(os.environ, chosen_context()), cluster)
+        report = run_checks(WdripConfig.load(os.environ, chosen_context()), cluster, file_warnings=warnings)
     except InvalidInput as error:
         if error.field == "--context":
             raise
@@ -78,7 +79,7 @@ def _find_bucket_name() -> str:
 
     try:
         config = WdripConfig.load(os.environ, chosen_context())
-        buckets = {entry.name: entry.provider.value.bucket_name for entry in config.file.providers}
+        buckets = {entry.name: entry.provider.value.bucket_name for entry in reversed(config.file.providers)}
         return buckets.get(config.current_provider_key) or config.provider().bucket
     except InvalidInput as error:
         if error.field == "--context":

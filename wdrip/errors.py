@@ -14,6 +14,15 @@ class WdripError(Exception):
 class PermanentError(WdripError):
     """A retry cannot help. The message says what the user can do."""
 
+    remedy = ""
+
+    def __init__(self, *args: object, remedy: str = "") -> None:
+        """A `remedy` is appended to the message. Views can also show it apart from the `problem`."""
+        super().__init__(*args)
+        self.problem = super().__str__()
+        if remedy:
+            self.remedy, self.args = remedy, (f"{self.problem}; {remedy}",)
+
 
 class QuorumBackError(PermanentError):
     """etcd regained its quorum, the only reason for the recovery, before the recovery changed anything."""

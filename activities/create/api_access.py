@@ -1,5 +1,6 @@
 """Restricts who can reach a cluster's API server, and checks that this Temporal worker still can."""
 
+import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
@@ -9,13 +10,13 @@ from temporalio import activity
 from activities.api.session import cluster_api
 from activities.store.index import reject_former_owner
 from activities.support.group import ActivityGroup
-from activities.support.load_balancer import update_stack
+from activities.support.load_balancer import CONFIRM_PAUSES, update_stack
 from activities.support.waiting import Pending, deadline, pause, wait_for
 from wdrip import names
 from wdrip.clients import reachability
-from wdrip.clients.errors import EtcdCheckError
+from wdrip.clients.errors import EtcdCheckError, ForbiddenError
 from wdrip.clients.reachability import Reachability
-from wdrip.errors import PermanentError, TemporaryError
+from wdrip.errors import PermanentError, TemporaryError, UnreachableError
 from wdrip.infrastructure.template import stack_template
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.api_endpoint import AllowedSources
@@ -25,6 +26,9 @@ CONNECTIONS = 3
 PAUSE_SECONDS = 1.0
 LAST_TRY = timedelta(seconds=12)
 """No try starts this close to the deadline: one that gets no answer would outlast it, and hide the remedy."""
+
+_LISTENER = re.compile(r"ApiListener|AclIds|AclType")
+"""How ROS names the listener or its access control in a failure. It documents no code for that."""
 
 
 class AllowListChange(BaseModel):
@@ -76,7 +80,39 @@ class ApiAccess(ActivityGroup):
         info = activity.info()
         template = stack_template(record.config, changes_allow_list=True, first_zones=record.first_zones)
         attempt_id = f"allow-list/{info.workflow_run_id}/{info.activity_id}"
-        update_stack(self._clients.ros(record.provider), record, template, {}, attempt_id)
+        ros = self._clients.ros(record.provider)
+        try:
+            stack = update_stack(ros, record, template, {}, attempt_id)
+        except PermanentError as error:
+            if not _LISTENER.search(str(error)):
+                raise
+            # ROS may be unable to add or remove a listener's list in place. A replacement is allowed only
+            # now that the load balancer, on which the listener depends, has passed without one.
+            stack = update_stack(ros, record, template, {}, f"{attempt_id}/replace", may_replace=True)
+        try:
+            self._verify_allow_list(record, stack.outputs["LoadBalancerId"])
+        except (ForbiddenError, UnreachableError) as error:
+            activity.logger.warning("the allow-list of %s was not verified: %s", record.name, error)
+
+    def _verify_allow_list(self, record: ClusterRecord, balancer_id: str) -> None:
+        """Raise PermanentError unless the load balancer itself reports the record's list."""
+        slb, sources = self._clients.slb(record.provider), record.config.api_endpoint.allowed_sources
+        wanted = None if sources is None else {str(record.config.iaas.vpccidr), *sources}
+        for seconds in CONFIRM_PAUSES:
+            pause(seconds)
+            found = slb.allowed_sources(balancer_id, names.API_PORT)
+            if found == wanted:
+                return
+            if found and wanted and found > wanted:
+                # Users add an entry in the console to let in a worker whose address has changed.
+                others = ", ".join(sorted(found - wanted))
+                activity.logger.warning("the load balancer of %s also admits %s", record.name, others)
+                return
+        admitted = ", ".join(sorted(found)) if found else "every address"
+        raise PermanentError(
+            f"ROS reports success, but port {names.API_PORT} of {balancer_id} admits {admitted}",
+            remedy="check the listener's access control in the CLB console",
+        )
 
     def _connect(self, record: ClusterRecord) -> str:
         """Open a new session, because a list does not affect existing connections. Return the problem."""

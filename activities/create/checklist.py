@@ -135,6 +135,18 @@ def check_template(candidate: Candidate) -> Finding:
     return Finding("ROS accepts the cluster's template")
 
 
+def check_zone(candidate: Candidate) -> Finding:
+    iaas, clients, key = candidate.config.iaas, candidate.clients, candidate.provider.key
+    balancers = clients.slb(key).zones()
+    capacity.require_zone_has("classic load balancers", iaas.zoneid, balancers, balancers)
+    gateways = None if iaas.vpc else clients.vpc(key).nat_zones()
+    if gateways:
+        capacity.require_zone_has("enhanced NAT gateways", iaas.zoneid, gateways, gateways & balancers)
+    if not balancers or gateways == set():
+        raise NotCheckedError(f"{'VPC' if balancers else 'CLB'} does not report its zones")
+    return Finding(f"{iaas.zoneid} has load balancers{' and NAT gateways' if gateways else ''}")
+
+
 def check_stock(candidate: Candidate) -> Finding:
     iaas = candidate.config.iaas
     stock = candidate.clients.offers(candidate.provider.key).stock(iaas.instance)
@@ -184,6 +196,7 @@ CREATE_CHECKS = (
     Check("network", check_network),
     Check("stack", check_stack, needs="name", in_command=False),
     Check("template", check_template, in_command=False, optional=True),
+    Check("zone", check_zone, needs="machine", in_command=False, optional=True),
     Check("stock", check_stock, needs="machine", in_command=False, optional=True),
     Check("fit", check_fit, needs="machine", in_command=False, optional=True),
     Check("quota", check_quota, in_command=False, optional=True),

@@ -5,13 +5,14 @@ import hashlib
 from temporalio import activity
 
 from activities.support.group import ActivityGroup
+from activities.support.load_balancer import update_backends
 from activities.support.waiting import Pending, wait_for
 from activities.tasks import BackendsTask
 from wdrip import names
-from wdrip.clients.errors import AlreadyExistsError, NothingToChangeError
+from wdrip.clients.errors import AlreadyExistsError
 from wdrip.clients.ros import RosClient, Stack
 from wdrip.errors import PermanentError
-from wdrip.infrastructure.template import parse_stack_outputs, stack_parameters, stack_template
+from wdrip.infrastructure.template import parse_stack_outputs, stack_parameters, stack_tag, stack_template
 from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 
 _REMEDY = "check the stack's events in the ROS console, then create the cluster again"
@@ -31,7 +32,7 @@ class Infrastructure(ActivityGroup):
                 stack_template(record.config),
                 stack_parameters(record.name),
                 names.client_token(record.uid, "create-stack"),
-                {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid},
+                {names.TAG_CLUSTER: stack_tag(record.name), names.TAG_CLUSTER_UID: record.uid},
             )
         except AlreadyExistsError:
             # An earlier attempt may have created it, with a client token that has expired since.
@@ -51,20 +52,9 @@ class Infrastructure(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def set_backends(self, task: BackendsTask) -> None:
         """Put exactly these machines behind the load balancer, and wait until they are."""
-        ros = self._clients.ros(task.record.provider)
-        stack = ros.stack(task.stack_id)
-        if stack is None or not stack.in_progress:
-            wanted = ",".join(sorted(task.instance_ids))
-            try:
-                ros.update_parameters(
-                    task.stack_id,
-                    stack_template(task.record.config),
-                    stack_parameters(task.record.name, task.instance_ids),
-                    names.client_token(task.record.uid, f"backends/{_digest(wanted)}"),
-                )
-            except NothingToChangeError:
-                return
-        self._await(ros, task.stack_id)
+        record = task.record.model_copy(update={"stack_id": task.stack_id})
+        attempt_id = _digest(",".join(sorted(task.instance_ids)))
+        update_backends(self._clients.ros(record.provider), record, task.instance_ids, attempt_id)
 
     def _await(self, ros: RosClient, stack_id: str) -> Stack:
         def check_complete() -> Stack | Pending:

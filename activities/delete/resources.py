@@ -1,7 +1,7 @@
-"""Deletes a cluster's billed resources: its machines and its ROS stack."""
+"""Deletes a cluster's resources in the cloud: its machines, its sandboxes' security groups and its stack."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
 from temporalio import activity
@@ -14,6 +14,7 @@ from activities.support.group import ActivityGroup
 from activities.support.waiting import Pending, pause, wait_for
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
+from wdrip.clients.errors import ForbiddenError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 
@@ -41,7 +42,10 @@ class CloudResources(ActivityGroup):
     def delete_stack(self, record: ClusterRecord) -> None:
         """Delete the cluster's stack and wait until it is gone; a missing stack counts as deleted."""
         reject_former_owner(self._clients.bucket(record.provider), record)
-        ros = self._clients.ros(record.provider)
+        ros, ecs = self._clients.ros(record.provider), self._clients.ecs(record.provider)
+        tags = {names.TAG_CLUSTER_UID: record.uid}
+        # They refer to the stack's VPC and security group, which cannot be deleted before them.
+        delete_sandbox_groups(ecs, tags, RETRY_PAUSES)
         stack = find_own_stack(ros, record)
         if stack is None:
             return
@@ -58,6 +62,7 @@ class CloudResources(ActivityGroup):
                     reasons = "; ".join(dict.fromkeys(ros.failures(stack.stack_id))) or current.reason
                     raise PermanentError(f"stack {current.name}: {current.status}: {reasons}; {remedy}")
                 pause(seconds)
+                delete_sandbox_groups(ecs, tags)
                 ros.delete_stack(stack.stack_id)
             return Pending(seen=current.status)
 
@@ -66,9 +71,12 @@ class CloudResources(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def confirm_gone(self, record: ClusterRecord) -> None:
-        """Raise PermanentError if billed resources remain: machines by their tags, the stack by its name."""
-        found = list_instances(self._clients.ecs(record.provider), self._with_workers(record))
+        """Raise PermanentError if a machine, the security group of a sandbox or the stack remains."""
+        ecs = self._clients.ecs(record.provider)
+        found = list_instances(ecs, self._with_workers(record))
         remaining = [describe_instances(found)] if found else []
+        groups = _find_sandbox_groups(ecs, {names.TAG_CLUSTER_UID: record.uid})
+        remaining += [f"security group {group_id}" for group_id in groups]
         ros = self._clients.ros(record.provider)
         stack_id = ros.find_stack(names.stack_name(record.name))
         stack = ros.stack(stack_id) if stack_id else None
@@ -92,12 +100,46 @@ def delete_instances(ecs: EcsClient, what: str, find: Callable[[], list[Instance
     """Delete the instances that `find` returns, until it returns none. what: names them in messages."""
 
     def delete_remaining() -> bool | Pending:
-        remaining = find()
+        remaining, refusals = find(), []
         for instance in remaining:
-            ecs.delete_instance(instance.instance_id)
+            try:
+                ecs.delete_instance(instance.instance_id)
+            except PermanentError as error:
+                # One subscription or protected machine must not leave all others billed.
+                refusals.append(error)
+        if refusals:
+            raise refusals[0]
         return not remaining or Pending(seen=describe_instances(remaining))
 
     wait_for(f"{what} to be gone", delete_remaining, "delete them in the ECS console")
+
+
+def delete_sandbox_groups(ecs: EcsClient, tags: Mapping[str, str], pauses: Sequence[float] = ()) -> None:
+    """Delete the sandboxes' security groups that have these tags, with a further try after each pause.
+
+    A group that cannot be deleted is only logged, because it costs nothing. The next sandbox uses it again,
+    and `confirm_gone` reports it.
+    """
+    remaining_pauses = iter(pauses)
+    for group_id in _find_sandbox_groups(ecs, tags):
+        while True:
+            try:
+                ecs.security_groups.delete(group_id)
+                break
+            except (TemporaryError, PermanentError) as error:
+                if isinstance(error, PermanentError) or (seconds := next(remaining_pauses, None)) is None:
+                    activity.logger.warning("a sandbox's security group remains: %s", error)
+                    break
+                pause(seconds)
+
+
+def _find_sandbox_groups(ecs: EcsClient, tags: Mapping[str, str]) -> list[str]:
+    try:
+        found = ecs.security_groups.find(tags)
+    except ForbiddenError:
+        # Without this permission, a sandbox gets no group of its own.
+        return []
+    return [group_id for group_id, own in found.items() if names.TAG_SANDBOX in own]
 
 
 def describe_instances(instances: list[Instance]) -> str:

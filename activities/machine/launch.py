@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from activities.machine.lookup import cluster_tags
 from activities.support.clients import Clients
+from activities.support.waiting import Pending, wait_for
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.infrastructure.template import parse_stack_outputs
@@ -12,11 +13,23 @@ from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 
 
 def read_outputs(clients: Clients, record: ClusterRecord) -> InfrastructureOutputs:
-    """Return the outputs of the cluster's stack. Raises PermanentError if the stack is gone."""
-    stack = clients.ros(record.provider).stack(record.stack_id)
-    if stack is None or stack.deleted:
-        raise PermanentError(f"stack {record.stack_id} is gone, and with it the cluster's network")
-    return parse_stack_outputs(stack.stack_id, stack.outputs)
+    """Return the outputs of the cluster's stack, and wait for them if an update hides them.
+
+    Raises PermanentError if the stack is gone.
+    """
+
+    def read() -> InfrastructureOutputs | Pending:
+        stack = clients.ros(record.provider).stack(record.stack_id)
+        if stack is None or stack.deleted:
+            raise PermanentError(f"stack {record.stack_id} is gone, and with it the cluster's network")
+        if stack.outputs:
+            return parse_stack_outputs(stack.stack_id, stack.outputs)
+        if not stack.in_progress:
+            raise PermanentError(f"stack {stack.name} is {stack.status} and has no outputs", remedy=remedy)
+        return Pending(seen=stack.status)
+
+    remedy = "check the stack's events in the ROS console"
+    return wait_for(f"the outputs of stack {record.stack_id}", read, remedy)
 
 
 def run_master(

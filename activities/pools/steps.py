@@ -8,6 +8,7 @@ from temporalio import activity
 
 from activities.api.session import cluster_api
 from activities.healing.steps import MachineSteps
+from activities.machine.launch import read_outputs
 from activities.machine.lookup import await_running, find_machine, machines_in_service, require_machine
 from activities.machine.node_labels import record_registration
 from activities.machine.service_check import check_services
@@ -24,7 +25,6 @@ from wdrip import names
 from wdrip.clients.errors import QuotaExceededError
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError
-from wdrip.infrastructure.template import parse_stack_outputs
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.cluster.digests import tag_with_new_disk
 from wdrip.models.cluster.record import InfrastructureOutputs
@@ -52,7 +52,7 @@ class PoolSteps:
         """Launch and join the machines in parallel, until each is Ready. One's failure delays no other."""
         launches = task.act.target.launches
         pools = self._read_pools(task, {launch.node_pool for launch in launches})
-        outputs = self._read_outputs(task)
+        outputs = read_outputs(self._clients, task.record)
         calls: list[Callable[[], Attempt]] = [
             partial(self._add_machine, task, launch, number, pool, outputs)
             for number, launch in enumerate(launches)
@@ -198,9 +198,3 @@ class PoolSteps:
     def _read_pools(self, task: StepCall, names: set[str]) -> dict[str, NodePoolState]:
         with cluster_api(self._clients, task.record) as api:
             return {name: node_pool_state(raw) for name in sorted(names) if (raw := api.node_pool(name))}
-
-    def _read_outputs(self, task: StepCall) -> InfrastructureOutputs:
-        stack = self._clients.ros(task.record.provider).stack(task.record.stack_id)
-        if stack is None or stack.deleted:
-            raise PermanentError(f"stack {task.record.stack_id} is gone; without it there is no network")
-        return parse_stack_outputs(stack.stack_id, stack.outputs)

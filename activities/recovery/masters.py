@@ -4,6 +4,8 @@ from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 
+from temporalio import activity
+
 from activities.backup.drills import check_object_size
 from activities.backup.snapshots import URL_SECONDS, Snapshots, parsing_output
 from activities.create.first_master import Bootstrap, kubeadm_yaml
@@ -19,7 +21,7 @@ from activities.tasks import InitTask, NodeTask
 from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.ecs import EcsClient, Instance
-from wdrip.clients.errors import OutOfStockError
+from wdrip.clients.errors import DeploymentSetFullError, OutOfStockError
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Verification
 from wdrip.models.cluster.record import MachineRecord
@@ -123,11 +125,22 @@ class RecoveryMasters(ActivityGroup):
         outputs = read_outputs(self._clients, record)
         tags = {names.TAG_ROLE: names.ROLE_COMING, names.TAG_RECOVERY: task.attempt_id}
         old = Counter(machine.zone_id for machine in record.machines if machine.role == names.ROLE_MASTER)
-        reasons = []
+        reasons, full = [], []
         for zone in sorted(record.config.iaas.all_zones, key=lambda zone: old[zone]):
             token = names.client_token(record.uid, f"recovery/{task.attempt_id}/{zone}")
             try:
                 return run_master(self._clients, record, outputs, zone, tags, token)
+            except DeploymentSetFullError:
+                full.append(zone)
+            except OutOfStockError as error:
+                reasons.append(str(error))
+        # The old masters keep their places until the end. A master on a shared server is better than none.
+        outside = outputs.model_copy(update={"deployment_set_id": ""})
+        for zone in full:
+            activity.logger.warning("the deployment set is full in %s; launching a master outside it", zone)
+            token = names.client_token(record.uid, f"recovery/{task.attempt_id}/{zone}/outside")
+            try:
+                return run_master(self._clients, record, outside, zone, tags, token)
             except OutOfStockError as error:
                 reasons.append(str(error))
         raise PermanentError("; ".join(reasons))

@@ -2,11 +2,14 @@
 
 It has the cluster's tags, so that a delete of the cluster removes it, and the role of a master that a
 recovery is building, which no version of wdrip reconciles. It has no RAM role.
+
+Its security group is created and deleted with it, outside the stack. So a cluster of any age gets one, and a
+sandbox never competes with the cluster's workflow for an update of the stack.
 """
 
 from temporalio import activity
 
-from activities.delete.resources import delete_instances
+from activities.delete.resources import delete_instances, delete_sandbox_groups
 from activities.machine.launch import read_outputs
 from activities.machine.lookup import await_running, cluster_tags, to_machine_record
 from activities.sandbox.tasks import SandboxTask
@@ -15,11 +18,15 @@ from activities.support.clients import Clients
 from activities.support.group import ActivityGroup
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
-from wdrip.clients.errors import OutOfStockError, QuotaExceededError
+from wdrip.clients.errors import ForbiddenError, OutOfStockError, QuotaExceededError
 from wdrip.clients.sandbox_store import SandboxStore
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.cluster.record import ClusterKey, ClusterRecord, MachineRecord, Phase
+from wdrip.infrastructure.sandbox_rules import sandbox_egress
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord, InfrastructureOutputs, MachineRecord, Phase
 from wdrip.models.sandbox.machine import MACHINE_LIFETIME, SandboxMachine
+
+RELEASE_PAUSES = (2, 4, 8, 16)
+"""Seconds between tries to delete the security group, which a deleted machine leaves with a delay."""
 
 
 class SandboxMachines(ActivityGroup):
@@ -44,26 +51,56 @@ class SandboxMachines(ActivityGroup):
         for left in (machine for machine in found if machine.name != name):
             ecs.delete_instance(left.instance_id)
         launched = next((machine.instance_id for machine in found if machine.name == name), "")
-        instance_id = launched or self._run_instance(ecs, record, listed, name, task.token)
+        outputs = read_outputs(self._clients, record)
+        instance_id = launched or self._run_instance(record, outputs, listed, name, task)
         # A delete that began meanwhile may have missed the machine, and could not delete its vSwitch.
         self._read_host(task.cluster)
-        store.write_machine(listed.model_copy(update={"instance_id": instance_id}))
-        return to_machine_record(await_running(ecs, instance_id), names.ROLE_COMING)
+        listed = listed.model_copy(update={"instance_id": instance_id})
+        store.write_machine(listed)
+        running = await_running(ecs, instance_id)
+        if outputs.security_group_id in running.security_group_ids:
+            store.write_machine(listed.model_copy(update={"shares_security_group": True}))
+        return to_machine_record(running, names.ROLE_COMING)
 
     @activity.defn(no_thread_cancel_exception=True)
     def release_sandbox(self, task: SandboxTask) -> None:
-        """Delete the machine, and wait until it is gone. Its tags find it if the launch did not answer."""
+        """Delete the machine and its security group. Their tags find them if the launch did not answer."""
         cluster, ecs = task.cluster, self._clients.ecs(task.cluster.provider)
         ids = [task.instance_id] if task.instance_id else []
         delete_instances(
             ecs, "the sandbox's machine", lambda: ecs.instances(tags=_tags(task)) or ecs.instances(ids=ids)
         )
         self._store(cluster).remove_machine(task.purpose)
+        delete_sandbox_groups(ecs, _tags(task), RELEASE_PAUSES)
+
+    def _provide_group(self, record: ClusterRecord, outputs: InfrastructureOutputs, task: SandboxTask) -> str:
+        """Return the id of the sandbox's security group, or of the cluster's if the account allows none."""
+        ecs, oss_url = (
+            self._clients.ecs(record.provider),
+            self._clients.provider(record.provider).oss_internal_endpoint,
+        )
+        groups, name = ecs.security_groups, f"wdrip-{record.name}-sandbox-{task.purpose}"
+        try:
+            group_id = min(groups.find(_tags(task)), default="") or groups.create(
+                name, outputs.vpc_id, cluster_tags(record) | _tags(task)
+            )
+            groups.add_egress(group_id, sandbox_egress(record.config, outputs, oss_url))
+        except (ForbiddenError, QuotaExceededError) as error:
+            activity.logger.warning("the sandbox shares the security group of %s: %s", record.name, error)
+            delete_sandbox_groups(ecs, _tags(task))
+            return outputs.security_group_id
+        return group_id
 
     def _run_instance(
-        self, ecs: EcsClient, record: ClusterRecord, listed: SandboxMachine, name: str, token: str
+        self,
+        record: ClusterRecord,
+        outputs: InfrastructureOutputs,
+        listed: SandboxMachine,
+        name: str,
+        task: SandboxTask,
     ) -> str:
-        iaas, outputs = record.config.iaas, read_outputs(self._clients, record)
+        iaas, ecs = record.config.iaas, self._clients.ecs(record.provider)
+        group_id = self._provide_group(record, outputs, task)
         tags = {
             **cluster_tags(record),
             names.TAG_SANDBOX: str(listed.purpose),
@@ -73,7 +110,7 @@ class SandboxMachines(ActivityGroup):
         }
         reasons = []
         for zone in iaas.all_zones:
-            client_token = names.client_token(record.uid, f"sandbox/{token}/{zone}")
+            client_token = names.client_token(record.uid, f"sandbox/{task.token}/{zone}")
             try:
                 return ecs.run_instance(
                     name=name,
@@ -81,7 +118,7 @@ class SandboxMachines(ActivityGroup):
                     type_id=iaas.instance,
                     zone_id=zone,
                     vswitch_id=outputs.vswitch_ids[zone],
-                    security_group_id=outputs.security_group_id,
+                    security_group_id=group_id,
                     disk_type=iaas.disk.type,
                     disk_gigabytes=iaas.disk.gigabytes,
                     role_name="",

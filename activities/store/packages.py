@@ -21,7 +21,7 @@ def read_package_index(bucket: Bucket) -> PackageIndex:
         return read_stored(PackageIndex, content, f"oss://{bucket.name}/{names.PACKAGE_INDEX_KEY}")
     except NotUnderstoodError as error:
         remedy = "delete that object, then upload every package again: wdrip build --upload"
-        raise PermanentError(f"{error}; {remedy}") from error
+        raise PermanentError(str(error), remedy=remedy) from error
 
 
 def find_package(record: ClusterRecord, bucket: Bucket) -> PackageEntry:
@@ -102,8 +102,8 @@ def read_manifest(bucket: Bucket, package: PackageEntry) -> PackageManifest:
     content = bucket.get(package.manifest_key)
     remedy = f"upload the package again: wdrip build --upload --kubernetes {package.versions.kubernetes}"
     if content is None:
-        raise PermanentError(f"oss://{bucket.name}/{package.manifest_key} is missing; {remedy}")
+        raise PermanentError(f"oss://{bucket.name}/{package.manifest_key} is missing", remedy=remedy)
     try:
         return read_stored(PackageManifest, content, f"oss://{bucket.name}/{package.manifest_key}")
     except NotUnderstoodError as error:
-        raise PermanentError(f"{error}; {remedy}") from error
+        raise PermanentError(str(error), remedy=remedy) from error

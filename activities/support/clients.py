@@ -15,6 +15,7 @@ from wdrip.clients.notifications.settings import NotificationSettings, read_sett
 from wdrip.clients.oss import Bucket
 from wdrip.clients.ros import RosClient
 from wdrip.clients.second_copies import second_bucket
+from wdrip.clients.slb import SlbClient
 from wdrip.clients.temporal.connection import installation
 from wdrip.clients.vpc import VpcClient
 from wdrip.errors import InvalidInput
@@ -48,6 +49,9 @@ class Clients(Protocol):
 
     def vpc(self, key: str) -> VpcClient:
         """Return the client that reads VPCs."""
+
+    def slb(self, key: str) -> SlbClient:
+        """Return the client that reads load balancers."""
 
     def offers(self, key: str) -> OffersClient:
         """Return the client that reads stock."""
@@ -112,6 +116,9 @@ class ConfiguredClients:
 
     def vpc(self, key: str) -> VpcClient:
         return VpcClient(self.provider(key))
+
+    def slb(self, key: str) -> SlbClient:
+        return SlbClient(self.provider(key))
 
     def offers(self, key: str) -> OffersClient:
         return OffersClient(self.provider(key))

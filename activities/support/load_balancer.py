@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from activities.support.waiting import Pending, wait_for
+from activities.support.waiting import Pending, pause, wait_for
 from wdrip import names
 from wdrip.clients.errors import NothingToChangeError
 from wdrip.clients.ros import RosClient, Stack
@@ -12,6 +12,9 @@ from wdrip.infrastructure.template import stack_parameters, stack_template
 from wdrip.models.cluster.record import ClusterRecord
 
 BACKENDS_PARAMETER = "MasterInstanceIds"
+
+CONFIRM_PAUSES = (0, 1, 2, 4, 8)
+"""Seconds before each read that looks for the effect of an update. A read may lag behind it."""
 
 _REMEDY = "check the stack's events in the ROS console"
 
@@ -37,7 +40,7 @@ def update_backends(
     The client token derives from the attempt, not from the machines: ROS ignores a repeated token, and the
     same machines may be requested again later. Raises PermanentError if the stack cannot be updated.
     """
-    parameters = stack_parameters(record.name, list(instance_ids))
+    parameters = {BACKENDS_PARAMETER: ",".join(sorted(instance_ids))}
     template = stack_template(record.config, first_zones=record.first_zones)
     update_stack(ros, record, template, parameters, f"backends/{attempt_id}")
 
@@ -48,19 +51,39 @@ def update_stack(
     template: Mapping[str, Any],
     parameters: Mapping[str, str],
     attempt_id: str,
-) -> None:
-    """Update the stack, and wait for that. Other parameters keep their values."""
-    _wait_until_idle(ros, record)
+    *,
+    may_replace: bool = False,
+) -> Stack:
+    """Update the stack, and return it once it has these parameters. The others keep their values.
+
+    Raises PermanentError if ROS rejects the update, if it fails, or if it has no effect.
+    """
+    wanted = {**_current_parameters(_wait_until_idle(ros, record), record), **parameters}
+    token, started = names.client_token(record.uid, attempt_id), True
     try:
-        ros.update_parameters(
-            record.stack_id, template, parameters, names.client_token(record.uid, attempt_id)
-        )
+        ros.update_parameters(record.stack_id, template, wanted, token, may_replace=may_replace)
     except NothingToChangeError:
-        return
-    stack = _wait_until_idle(ros, record)
-    if not stack.created:
-        reasons = "; ".join(ros.failures(record.stack_id)) or stack.reason
-        raise PermanentError(f"stack {stack.name}: {stack.status}: {reasons}; {_REMEDY}")
+        started = False
+    for seconds in CONFIRM_PAUSES:
+        pause(seconds)
+        stack = _wait_until_idle(ros, record)
+        # If nothing had to change, a completed rollback is that of an earlier update.
+        if find_incomplete_update(stack) or (started and not stack.created):
+            reasons = "; ".join(ros.failures(record.stack_id)) or stack.reason
+            raise PermanentError(f"stack {stack.name}: {stack.status}: {reasons}", remedy=_REMEDY)
+        stale = [key for key, value in wanted.items() if stack.parameters.get(key, "") != value]
+        if not stale:
+            return stack
+    problem = f"ROS accepted the update, but {stale[0]} is still {stack.parameters.get(stale[0], '')!r}"
+    raise PermanentError(f"stack {stack.name}: {problem}", remedy=_REMEDY)
+
+
+def _current_parameters(stack: Stack, record: ClusterRecord) -> dict[str, str]:
+    """Return the stack's parameters. If ROS does not report the backends, they are the record's masters."""
+    masters = [machine.instance_id for machine in record.machines if machine.role == names.ROLE_MASTER]
+    if BACKENDS_PARAMETER in stack.parameters:
+        masters = stack.parameters[BACKENDS_PARAMETER].split(",")
+    return stack_parameters(record.name, masters, stack.tags.get(names.TAG_CLUSTER, ""))
 
 
 def _wait_until_idle(ros: RosClient, record: ClusterRecord) -> Stack:

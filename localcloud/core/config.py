@@ -32,6 +32,8 @@ class AccountConfig(_Section):
 class Region(_Section):
     id: str
     zones: tuple[str, ...]
+    zones_without_nat: tuple[str, ...] = ()
+    zones_without_clb: tuple[str, ...] = ()
 
 
 class Image(_Section):

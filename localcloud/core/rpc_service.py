@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
+from localcloud.core.config import Region
+from localcloud.core.errors import ApiError
 from localcloud.core.policies import Permission
 from localcloud.core.rpc_request import RpcRequest
 
@@ -58,6 +60,13 @@ class RpcService:
 
     def admit(self, request: RpcRequest) -> None:
         """Raise ApiError if the account's state forbids the call."""
+
+    def require_region(self, request: RpcRequest) -> Region:
+        """Return the request's region. Raises MissingRegionId (400), InvalidRegionId.NotFound (404)."""
+        region = self.context.config.region(request.string("RegionId", required=True))
+        if region is None:
+            raise ApiError(404, "InvalidRegionId.NotFound", "The specified RegionId does not exist.")
+        return region
 
     def actions(self) -> dict[str, Handler]:
         found: dict[str, Handler] = {}

@@ -1,4 +1,4 @@
-"""System events and locks. A test plans them; no event happens by itself."""
+"""System events, locks and subscriptions. A test plans them; no event happens by itself."""
 
 from collections.abc import Mapping
 from datetime import timedelta
@@ -56,6 +56,11 @@ class EventActions:
         async def set_heartbeat(path: Mapping[str, str], body: dict[str, Any]) -> None:
             change(path["id"], StaleHeartbeat=body.get("time", ""))
 
+        async def subscribe(path: Mapping[str, str], body: dict[str, Any]) -> None:
+            end = self.context.now() + timedelta(days=body.get("days", 30))
+            change(path["id"], ExpiredTime=end.strftime("%Y-%m-%dT%H:%MZ"))
+
+        self.context.add_admin_route("PUT", "/machines/{id}/subscription", subscribe)
         self.context.add_admin_route("PUT", "/machines/{id}/heartbeat", set_heartbeat)
         self.context.add_admin_route("PUT", "/machines/{id}/event", plan_event)
         self.context.add_admin_route("PUT", "/machines/{id}/lock", set_lock)

@@ -132,7 +132,7 @@ class Instances:
         and its Initializing form (403).
         """
         for instance_id in instance_ids:
-            _check_deletable(self.get(instance_id), force)
+            _check_deletable(self.get(instance_id), force, self._now())
         with self._context.store.transaction():
             for instance_id in instance_ids:
                 self.records.save({**self.get(instance_id), "Leaving": True})
@@ -349,7 +349,11 @@ class Instances:
         return self._context.now().strftime("%Y-%m-%dT%H:%MZ")
 
 
-def _check_deletable(instance: Document, force: bool) -> None:
+def _check_deletable(instance: Document, force: bool, now: str) -> None:
+    if instance.get("ExpiredTime", "") > now:
+        raise ApiError(
+            403, "ChargeTypeViolation", "The operation is not permitted due to charge type of the instance."
+        )
     if instance["DeletionProtection"]:
         raise ApiError(
             403, "InvalidOperation.DeletionProtection", "The instance is protected against deletion."

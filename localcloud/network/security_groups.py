@@ -53,10 +53,16 @@ class SecurityGroups:
         self.groups.save(group)
 
     async def delete_security_group(self, group_id: str) -> None:
-        """Raises InvalidSecurityGroupId.NotFound (404), DependencyViolation (403) while machines use it."""
+        """Raises InvalidSecurityGroupId.NotFound (404), DependencyViolation (403) while it is in use."""
         self.groups.get(group_id)
         if any(group_id in instance["SecurityGroupIds"] for instance in self._context.store.list("instance")):
             raise ApiError(
                 403, "DependencyViolation", f"There is still instance(s) in the security group {group_id}."
             )
+        for other in self.groups.all(lambda other: bool(other["SecurityGroupId"] != group_id)):
+            if any(
+                group_id in (rule.get("DestGroupId"), rule.get("SourceGroupId")) for rule in other["Rules"]
+            ):
+                message = f"The security group {group_id} is authorized in {other['SecurityGroupId']}."
+                raise ApiError(403, "DependencyViolation", message)
         self.groups.delete(group_id)

@@ -40,11 +40,16 @@ class VpcService(RpcService):
         found, fields = self._select(request, self._network.vpcs.vswitches.all(), filters)
         return {"VSwitches": {"VSwitch": [self._describe_vswitch(vswitch) for vswitch in found]}, **fields}
 
+    @action("ListEnhanhcedNatGatewayAvailableZones")
+    async def list_nat_zones(self, request: RpcRequest) -> dict[str, Any]:
+        """List the zones that have NAT gateways. The misspelling is the API's own."""
+        region = self.require_region(request)
+        return {"Zones": [{"ZoneId": zone} for zone in region.zones if zone not in region.zones_without_nat]}
+
     def _select(
         self, request: RpcRequest, records: Sequence[Document], filters: Sequence[str]
     ) -> tuple[Sequence[Document], dict[str, int]]:
-        if self.context.config.region(request.string("RegionId", required=True)) is None:
-            raise ApiError(404, "InvalidRegionId.NotFound", "The specified RegionId does not exist.")
+        self.require_region(request)
         if unknown := sorted(request.params.keys() - _PAGING - set(filters)):
             raise ApiError(400, "InvalidParameter", f"{unknown[0]} is not emulated by the local cloud.")
         wanted = {name: request.string(name) for name in filters if request.string(name)}

@@ -67,6 +67,8 @@ class Stack(BaseModel):
     parallelism: int = 0
     ram_role_name: str = ""
     resource_group_id: str = ""
+    first_parameters: dict[str, str] | None = None
+    """Those of CreateStack; None if an earlier version of the local cloud created the stack."""
     policy: dict[str, Any] | None = None
     """Of the key that requested the latest operation."""
 

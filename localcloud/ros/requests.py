@@ -70,6 +70,8 @@ def parse_tags(request: RpcRequest) -> list[dict[str, str]]:
         key = tag.get("Key", "")
         if not key or key.startswith(("acs:", "aliyun", "http://", "https://")):
             raise invalid("Tags", f"has an invalid key {key!r}")
+        if tag.get("Value", "").startswith(("acs:", "aliyun")):
+            raise invalid("Tags", f"has an invalid value {tag['Value']!r}")
     return [{"Key": entry["Key"], "Value": entry.get("Value", "")} for entry in sent]
 
 

@@ -20,6 +20,7 @@ from localcloud.ros.errors import (
     stack_exists,
     stack_not_found,
 )
+from localcloud.ros.permissions import generate_policy
 from localcloud.ros.preview import preview_resources
 from localcloud.ros.records import Records, Resource, Stack, Version
 from localcloud.ros.requests import (
@@ -50,6 +51,7 @@ _UPDATABLE = frozenset(
         "ROLLBACK_FAILED",
     ]
 )
+_OPERATIONS = {"CreateStack": "CREATE", "UpdateStack": "UPDATE", "DeleteStack": "DELETE"}
 _HANDLE, _CONDITION = "ALIYUN::ROS::WaitConditionHandle", "ALIYUN::ROS::WaitCondition"
 
 
@@ -78,6 +80,20 @@ class RosService(RpcService):
         blueprint = self._blueprints.unbound(template_body(request), region, request.account_id)
         blueprint.check()
         return views.template_summary(blueprint.template)
+
+    @action("GenerateTemplatePolicy")
+    async def generate_template_policy(self, request: RpcRequest) -> dict[str, Any]:
+        """Return the RAM policy that the resources of a template need. The call has no region."""
+        check_common_parameters(request)
+        if set(request.strings("GenerateOptions")) != {"ResolveParameters", "MandatoryPolicy"}:
+            raise not_supported("The local cloud emulates only ResolveParameters with MandatoryPolicy.")
+        operations = request.strings("OperationTypes") or list(_OPERATIONS)
+        if unknown := sorted(set(operations) - _OPERATIONS.keys()):
+            raise not_supported(f"The operation type {unknown[0]} is not emulated by the local cloud.")
+        region, parameters = self.context.config.regions[0].id, parse_parameters(request)
+        blueprint = self._blueprints.unbound(template_body(request), region, request.account_id, parameters)
+        blueprint.check()
+        return generate_policy(blueprint.active.values(), [_OPERATIONS[name] for name in operations])
 
     @action("PreviewStack")
     async def preview_stack(self, request: RpcRequest) -> dict[str, Any]:
@@ -111,7 +127,7 @@ class RosService(RpcService):
         stack = self._new_stack(request)
         self._blueprints.of(stack, stack.version).check()
         answer = {"StackId": stack.id}
-        stack.policy = request.policy
+        stack.policy, stack.first_parameters = request.policy, stack.version.parameters
         operation = self._engine.operation("CREATE", stack.timeout_minutes)
         with self._records.transaction():
             self._engine.begin(stack, operation)
@@ -196,9 +212,12 @@ class RosService(RpcService):
         )
         blueprint = self._blueprints.of(stack, stack.version)
         live = LiveResources(self._records, stack.id)
-        details = views.stack_details(
-            stack, blueprint, blueprint.outputs(live) if option == "Enabled" else None
+        # The API reference does not promise outputs during an update or its rollback.
+        has_outputs = option == "Enabled" and stack.status not in (
+            "UPDATE_IN_PROGRESS",
+            "ROLLBACK_IN_PROGRESS",
         )
+        details = views.stack_details(stack, blueprint, blueprint.outputs(live) if has_outputs else None)
         resources = self._records.resources(stack.id)
         if counted := views.progress(show, stack, resources, len(blueprint.active)):
             details["ResourceProgress"] = counted
@@ -334,7 +353,10 @@ class RosService(RpcService):
         parameters = parse_parameters(request)
         if request.boolean("UsePreviousParameters"):
             declared = parse_template(body).parameters
-            previous = {key: value for key, value in stack.version.parameters.items() if key in declared}
+            # The API reference says both "of the previous request" and "given at creation". This is the
+            # reading that can surprise a caller.
+            first = stack.version.parameters if stack.first_parameters is None else stack.first_parameters
+            previous = {key: value for key, value in first.items() if key in declared}
             parameters = {**previous, **parameters}
         tags = parse_tags(request) or stack.version.tags
         return Version(template_body=body, parameters=parameters, tags=tags)

@@ -21,12 +21,15 @@ class StackBlueprints:
         template = parse_template(version.template_body)
         return Blueprint(template, resolve(template.parameters, version.parameters), place, self._registry)
 
-    def unbound(self, template_body: str, region: str, account_id: str) -> Blueprint:
-        """Return the blueprint of a template alone; parameters have their defaults or are UNKNOWN."""
+    def unbound(
+        self, template_body: str, region: str, account_id: str, parameters: dict[str, str] | None = None
+    ) -> Blueprint:
+        """Return the blueprint of a template alone. Without `parameters`, each is its default or UNKNOWN."""
         template = parse_template(template_body)
         defaults = {
             name: parameter.read(parameter.constraints["Default"])
             for name, parameter in template.parameters.items()
             if parameter.has_default
         }
-        return Blueprint(template, defaults, StackContext(region, self._zones, account_id), self._registry)
+        values = resolve(template.parameters, parameters) if parameters else defaults
+        return Blueprint(template, values, StackContext(region, self._zones, account_id), self._registry)

@@ -16,6 +16,10 @@ _PURPOSES = {
     Purpose.DRILL: "a full drill",
     Purpose.REHEARSAL: "a rehearsal",
 }
+_SHARED_GROUP = (
+    "is in the cluster's security group; grant the policy that `wdrip doctor --policy` prints, and check the "
+    "quota of security groups"
+)
 
 
 def add_sandboxes(branch: Tree, status: ClusterStatus, now: datetime) -> None:
@@ -23,6 +27,8 @@ def add_sandboxes(branch: Tree, status: ClusterStatus, now: datetime) -> None:
     branch.add(Text(escape_controls(f"last full drill: {_describe_full_drills(status.full_drill, now)}")))
     for machine in status.sandboxes:
         branch.add(Text(_describe_sandbox(machine, now), "yellow"))
+        if machine.shares_security_group:
+            branch.add(Text(f"warning: {machine.instance_id} {_SHARED_GROUP}", "yellow"))
 
 
 def _describe_sandbox(machine: SandboxMachine, now: datetime) -> str:

@@ -20,6 +20,7 @@ def assert_nothing_left(stack: Stack, cluster: str) -> None:
     left = machines(stack, cluster)
     assert left == [], left
     assert RosClient(stack.provider).find_stack(names.stack_name(cluster)) is None
+    assert EcsClient(stack.provider).security_groups.find({names.TAG_CLUSTER: cluster}) == {}
     bucket = Bucket(stack.provider)
     kept = [item.key for item in bucket.list(f"{names.BUCKET_PREFIX}/")]
     named = {key for key in kept if cluster in key or key.startswith(names.TRANSIT_PREFIX)}

@@ -18,6 +18,7 @@ from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster, answered
 from tests.e2e.serving import lose_and_recover
 from tests.e2e.stack import Stack
 from tests.existing_vpc import ExistingVpc
+from wdrip import names
 from wdrip.clients.account import AccountClient
 from wdrip.clients.credentials.policy import least_policy
 from wdrip.clients.credentials.session import session
@@ -116,6 +117,12 @@ def test_a_cluster_lives_in_an_existing_vpc_under_the_least_policy(
     stack.until(lambda: cluster.ecs.instance(due.instance_id) is None, JOINED_SECONDS, "the due worker to go")
     cluster.await_pool(POOL, 1, JOINED_SECONDS)
     assert "ShrinkPool" in cluster.steps(since)
+
+    # The sandbox is still open when the cluster is deleted.
+    stack.wdrip("backup", "export", NAME, "--namespace", "default", "-w", str(tmp_path / "default.yaml"))
+    (group_id,) = cluster.ecs.security_groups.find({names.TAG_CLUSTER: NAME, names.TAG_SANDBOX: "objects"})
+    (sandbox,) = cluster.ecs.instances(tags={names.TAG_CLUSTER: NAME, names.TAG_SANDBOX: "objects"})
+    assert sandbox.security_group_ids == (group_id,)
 
     stack.wdrip("delete", "-n", NAME, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, NAME)

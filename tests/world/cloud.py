@@ -22,7 +22,6 @@ from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamPr
 from wdrip.clients.notifications.settings import NotificationSettings
 from wdrip.clients.oss import Bucket, BucketSettings, ObjectContent, ObjectInfo
 from wdrip.clients.ros import RosClient, Stack, StackResource
-from wdrip.clients.vpc import VpcClient
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import SecondCopy
 from wdrip.models.config.backup_policy import CopyTarget
@@ -176,8 +175,14 @@ class MemoryStacks:
         return self.reasons
 
     def update_parameters(
-        self, stack_id: str, template: Mapping[str, Any], parameters: Mapping[str, str], client_token: str
+        self,
+        stack_id: str,
+        template: Mapping[str, Any],
+        parameters: Mapping[str, str],
+        client_token: str,
+        may_replace: bool = False,
     ) -> None:
+        self.stacks[stack_id] = replace(self.stacks[stack_id], parameters=dict(parameters))
         if self.parameters[stack_id] == parameters:
             raise NothingToChangeError("NotSupported")
         self.parameters[stack_id] = dict(parameters)
@@ -190,6 +195,26 @@ class MemoryStacks:
 
 
 @dataclass
+class MemorySecurityGroups:
+    """The security groups outside stacks. Tests of their rules use the local cloud."""
+
+    tags: dict[str, Mapping[str, str]] = field(default_factory=dict)
+
+    def find(self, tags: Mapping[str, str]) -> dict[str, Mapping[str, str]]:
+        return {group_id: own for group_id, own in self.tags.items() if tags.items() <= own.items()}
+
+    def create(self, name: str, vpc_id: str, tags: Mapping[str, str]) -> str:
+        self.tags[f"sg-{name}"] = tags
+        return f"sg-{name}"
+
+    def add_egress(self, group_id: str, rules: object) -> None:
+        assert group_id in self.tags
+
+    def delete(self, group_id: str) -> None:
+        del self.tags[group_id]
+
+
+@dataclass
 class MemoryMachines:
     """ECS: machines that run at the second poll. Commands get `answers` in order; then all succeed."""
 
@@ -197,6 +222,7 @@ class MemoryMachines:
     commands: list[tuple[str, str, str]] = field(default_factory=list)
     """Instance id, name and content of each command."""
     machines: dict[str, Instance] = field(default_factory=dict)
+    security_groups: MemorySecurityGroups = field(default_factory=MemorySecurityGroups)
     tokens: dict[str, str] = field(default_factory=dict)
     images: dict[str, Image] = field(default_factory=dict)
     certificate: str = field(default_factory=cache(lambda: pki.new_ca("i-1").certificate))
@@ -382,13 +408,10 @@ class MemoryCloud:
     def ros(self, key: str) -> RosClient:
         return cast(RosClient, self.stacks)
 
-    def vpc(self, key: str) -> VpcClient:
-        raise AssertionError("the cloud in memory has no VPCs; use the local cloud")
-
     def offers(self, key: str) -> Any:
         return Plenty()
 
-    account = offers
+    account = slb = vpc = offers
 
     def bucket(self, key: str) -> Bucket:
         return cast(Bucket, self.oss)

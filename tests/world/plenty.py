@@ -13,5 +13,10 @@ class Plenty:
     def types_of_image(self, image_id):
         return frozenset({"ecs.c6.xlarge"})
 
+    def zones(self):
+        return {"cn-hangzhou-k"}
+
+    nat_zones = zones
+
     def limits(self):
         return AccountLimits(max_vcpus=1000, used_vcpus=0, max_daily_commands=5000, verified=True)

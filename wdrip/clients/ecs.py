@@ -12,6 +12,7 @@ from time import monotonic
 from typing import Any
 
 from wdrip.clients.alibaba import CloudCalls, parse_time, sdk_config
+from wdrip.clients.ecs_security_groups import SecurityGroupClient
 from wdrip.clients.errors import NotFoundError, TokenUsedUpError
 from wdrip.errors import PermanentError
 from wdrip.models.config.provider import Provider
@@ -112,6 +113,13 @@ class Instance:
     security_group_ids: tuple[str, ...] = ()
     lock: str = ""
     """Why ECS has locked it, in lower case, e.g. `financial` or `security`."""
+    charge_type: str = "PostPaid"
+    """`PrePaid` if someone has converted it to a subscription."""
+    expires: datetime | None = None
+
+    def is_subscribed(self, now: datetime) -> bool:
+        """True if it is a subscription that has not expired. ECS does not delete such a machine."""
+        return self.charge_type == "PrePaid" and (self.expires is None or now < self.expires)
 
 
 @dataclass(frozen=True)
@@ -150,6 +158,10 @@ class EcsClient:
         """Every type that was read, by name. A type never changes."""
         self._catalogue: tuple[float, list[InstanceType]] | None = None
         """When the list of all types expires, and the list."""
+
+    @cached_property
+    def security_groups(self) -> SecurityGroupClient:
+        return SecurityGroupClient(self._provider, self._ecs, self._models)
 
     def zones(self) -> list[Zone]:
         """Return the region's zones. Raises NotFoundError when there is no such region."""
@@ -546,6 +558,8 @@ def _parse_instance(entry: Any) -> Instance:
         created=parse_time(entry.creation_time),
         protected=bool(entry.deletion_protection),
         security_group_ids=tuple(_unwrap(entry.security_group_ids, "security_group_id")),
+        charge_type=entry.instance_charge_type or "PostPaid",
+        expires=parse_time(entry.expired_time),
         lock=min(
             (str(lock.lock_reason).lower() for lock in _unwrap(entry.operation_locks, "lock_reason")),
             default="",

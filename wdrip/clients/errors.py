@@ -18,6 +18,8 @@ THROTTLE_SECONDS = 15.0
 
 POLICY_REMEDY = "grant the policy in docs/operations/credentials.md"
 
+SUBSCRIPTION_REMEDY = "change its billing method to pay-as-you-go in the ECS console"
+
 _THROTTLED = re.compile(r"Throttling(?!\.Concurrent)|QpsLimitExceeded|RateLimitExceeded")
 _BUSY = re.compile(
     r"ServiceUnavailable|InternalError|UnknownError|SystemBusy|TaskConflict|ActionInProgress"
@@ -42,6 +44,7 @@ _TRY_ELSEWHERE = re.compile(
 
 _LOCAL_QUOTA = re.compile(r"^QuotaExceed(\.ElasticQuota|ed\.PrivateIpAddress)$")
 """Quotas that apply per instance type or per vSwitch."""
+_FULL_SET = re.compile(r"^(DeploymentSet\.NoRoom|QuotaExceed\.DeploymentSetInstanceQuotaFull)$")
 _QUOTA = re.compile(
     r"Quota(Exceed|\.)|QuotaExceed|LimitExceed|ExceedQuota|ExceedLimit|^NumberExceed|MaxEniQueueNumberExceeded"
     r"|StackLimitExceeded|TooManyBuckets"
@@ -63,6 +66,8 @@ _FORBIDDEN = re.compile(
 )
 _BAD_REQUEST = re.compile(r"^(Invalid|Missing|IoOptimized|DependencyViolation)")
 """ECS answers some requests that can never work with 404, e.g. for a disk smaller than its image."""
+_SAME_STACK = re.compile(r"completely same stack", re.IGNORECASE)
+"""ROS has one code, `NotSupported`, for an update without a change and for updates that it rejects."""
 _OTHER_REGION = re.compile(r"signing region", re.IGNORECASE)
 """OSS has no separate code for a request that was signed for another region."""
 
@@ -154,6 +159,10 @@ class OutOfStockError(PermanentError):
     """The zone cannot provide this instance type, disk type or combination now. Others may work."""
 
 
+class DeploymentSetFullError(OutOfStockError):
+    """The deployment set takes no further machine in this zone."""
+
+
 class QuotaExceededError(PermanentError):
     """The account's quota is used up."""
 
@@ -163,22 +172,27 @@ class TokenUsedUpError(PermanentError):
 
 
 class NothingToChangeError(PermanentError):
-    """An update that would change nothing (ROS answers `NotSupported`)."""
+    """ROS reports that the stack already has this template and these parameters."""
 
 
-_TRY_ELSEWHERE_REMEDY = "; choose another zone or instance type"
+_TRY_ELSEWHERE_REMEDY = "choose another zone or instance type"
 _QUOTA_REMEDY = "request more quota"
 _ERROR_CLASSES: tuple[tuple[re.Pattern[str], type[WdripError], str], ...] = (
     (re.compile(r"ConcurrentLimit"), TemporaryError, ""),
     (re.compile(r"^IdempotentFailed$"), TokenUsedUpError, ""),
+    (_FULL_SET, DeploymentSetFullError, "spread the masters over more zones with iaas.zones"),
     (_LOCAL_QUOTA, OutOfStockError, f"{_TRY_ELSEWHERE_REMEDY}, or {_QUOTA_REMEDY}"),
     (_TRY_ELSEWHERE, OutOfStockError, _TRY_ELSEWHERE_REMEDY),
-    (_QUOTA, QuotaExceededError, f"; {_QUOTA_REMEDY} or release resources"),
-    (_ACCOUNT, PermanentError, "; resolve it in the Alibaba Cloud console: bills, balance, verification"),
-    (_LOCKED, PermanentError, "; release it in the ECS console"),
+    (_QUOTA, QuotaExceededError, f"{_QUOTA_REMEDY} or release resources"),
+    (_ACCOUNT, PermanentError, "resolve it in the Alibaba Cloud console: bills, balance, verification"),
+    (_LOCKED, PermanentError, "release it in the ECS console"),
     (re.compile(r"^(Stack|Already|BucketAlready|FileAlready)Exists$"), AlreadyExistsError, ""),
-    (re.compile(r"^FileImmutable$"), ImmutableError, "; it can be deleted when the bucket's retention ends"),
-    (re.compile(r"^NotSupported$"), NothingToChangeError, ""),
+    (re.compile(r"^FileImmutable$"), ImmutableError, "it can be deleted when the bucket's retention ends"),
+    (
+        re.compile(r"^ChargeTypeViolation$"),
+        PermanentError,
+        f"the machine is a subscription: {SUBSCRIPTION_REMEDY}",
+    ),
     (re.compile(r"^Conflict$"), ConflictError, ""),
     (_BUSY, TemporaryError, ""),
 )
@@ -204,6 +218,8 @@ def classify(error: BaseException, action: str) -> WdripError:
         return _classify_refusal(refusal, _status(error), action)
     code, message = _code(error), _message(error)
     text = f"cannot {action}: {' '.join(part for part in (code, message) if part)}"
+    if code == "NotSupported" and _SAME_STACK.search(message):
+        return NothingToChangeError(text)
     return (
         _find_missing_permission(error, f"cannot {action}: {code}")
         or _find_configuration_error(code, message)
@@ -217,8 +233,8 @@ def _find_missing_permission(error: BaseException, text: str) -> ForbiddenError 
         return None
     if detail.get("NoPermissionType") == "ExplicitDeny":
         problem = f"a Deny statement ({detail.get('PolicyType')}) forbids {needed}"
-        return ForbiddenError(f"{text}: {problem}; exempt wdrip's user or role from it")
-    return ForbiddenError(f"{text}: the credentials lack {needed}; {POLICY_REMEDY}")
+        return ForbiddenError(f"{text}: {problem}", remedy="exempt wdrip's user or role from it")
+    return ForbiddenError(f"{text}: the credentials lack {needed}", remedy=POLICY_REMEDY)
 
 
 def describe_network_failure(error: BaseException) -> str:
@@ -246,15 +262,15 @@ def _classify_code(code: str, status: int, text: str, retry_after: float | None)
         return ThrottledError(text, retry_after)
     for codes, kind, remedy in _ERROR_CLASSES:
         if codes.search(code):
-            return kind(text + remedy)
+            return kind(text, remedy=remedy) if issubclass(kind, PermanentError) else kind(text)
     if status >= 500 or status <= 0:
         return TemporaryError(text)
     if _NOT_FOUND.search(code) or (status == 404 and not _BAD_REQUEST.search(code)):
         return NotFoundError(text)
     if _FORBIDDEN.search(code):
         # An API server also uses this code for refusals, which no permission of the cloud changes.
-        remedy = "" if find_refusal(text) else "; grant the access key's user the permission for it"
-        return ForbiddenError(text + remedy)
+        remedy = "" if find_refusal(text) else "grant the access key's user the permission for it"
+        return ForbiddenError(text, remedy=remedy)
     return PermanentError(text)
 
 

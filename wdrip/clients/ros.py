@@ -1,11 +1,12 @@
 """Stacks of the Resource Orchestration Service: a typed interface to its SDK."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
+from itertools import takewhile
 from typing import Any
 
 from wdrip.clients.alibaba import CloudCalls, parse_time, sdk_config
@@ -28,7 +29,7 @@ class Stack:
     """E.g. `CREATE_IN_PROGRESS`."""
     reason: str
     outputs: Mapping[str, Any]
-    """Output key to value (any JSON)."""
+    """Output key to value (any JSON). It may be empty while an operation is running."""
     tags: Mapping[str, str]
     parameters: Mapping[str, str] = field(default_factory=dict)
 
@@ -102,10 +103,17 @@ class RosClient:
         return str(self._call(self._ros.create_stack, request, f"create stack {name}").stack_id)
 
     def update_parameters(
-        self, stack_id: str, template: Mapping[str, Any], parameters: Mapping[str, str], client_token: str
+        self,
+        stack_id: str,
+        template: Mapping[str, Any],
+        parameters: Mapping[str, str],
+        client_token: str,
+        *,
+        may_replace: bool = False,
     ) -> None:
-        """Start an update that changes only `parameters`; others keep their values.
+        """Start an update. Give every parameter: it is not clear which earlier value ROS uses for others.
 
+        may_replace: lets ROS delete and create a resource whose change is not possible in place.
         Raises NothingToChangeError when the stack already has these values, TemporaryError while another
         operation is running.
         """
@@ -115,6 +123,7 @@ class RosClient:
             template_body=json.dumps(template),
             parameters=self._parameters(self._models.UpdateStackRequestParameters, parameters),
             use_previous_parameters=True,
+            replacement_option="Enabled" if may_replace else None,
             client_token=client_token,
             timeout_in_minutes=TIMEOUT_MINUTES,
         )
@@ -128,6 +137,8 @@ class RosClient:
         except NotFoundError:
             return None
         outputs = {entry["OutputKey"]: entry.get("OutputValue") for entry in body.outputs or []}
+        if body.status.endswith("_IN_PROGRESS") and None in outputs.values():
+            outputs = {}
         return Stack(
             stack_id=body.stack_id,
             name=body.stack_name,
@@ -186,8 +197,13 @@ class RosClient:
         return events
 
     def failures(self, stack_id: str) -> list[str]:
-        """Return `<logical id> (<type>): <reason>` for each failed resource of a stack, oldest first."""
-        failed = [event for event in self.events(stack_id) if event.status.endswith("_FAILED")]
+        """Return `<logical id> (<type>): <reason>` for each failed resource of a stack, oldest first.
+
+        Failures from before the stack's latest update are left out.
+        """
+        update = ("ALIYUN::ROS::Stack", "UPDATE_IN_PROGRESS")
+        recent = takewhile(lambda event: (event.type, event.status) != update, self.events(stack_id))
+        failed = [event for event in recent if event.status.endswith("_FAILED")]
         resources = [event for event in failed if event.type != "ALIYUN::ROS::Stack"]
         return [f"{event.name} ({event.type}): {event.reason}" for event in reversed(resources or failed)]
 
@@ -203,6 +219,34 @@ class RosClient:
             region_id=self._region, template_body=json.dumps(template)
         )
         self._call(self._ros.validate_template, request, "validate the template")
+
+    def required_actions(
+        self, template: Mapping[str, Any], parameters: Mapping[str, str], operations: Sequence[str]
+    ) -> dict[str, set[str]]:
+        """Return the RAM actions that ROS needs for these operations, such as `CreateStack`.
+
+        Each action has the resource types that need it, or none if ROS does not name them.
+        """
+        request = self._models.GenerateTemplatePolicyRequest(
+            # The SDK sends this template in the URL.
+            template_body=json.dumps(template, separators=(",", ":")),
+            parameters=self._parameters(self._models.GenerateTemplatePolicyRequestParameters, parameters),
+            operation_types=list(operations),
+            generate_options=["ResolveParameters", "MandatoryPolicy"],
+        )
+        body = self._call(self._ros.generate_template_policy, request, "ask ROS which permissions it needs")
+        types = {
+            entry.action: {
+                use.resource_type for use in entry.action_policy_functions or [] if use.resource_type
+            }
+            for entry in body.policy_functions or []
+        }
+        return {
+            action: types.get(action, set())
+            for statement in (body.policy and body.policy.statement) or []
+            if statement.effect == "Allow"
+            for action in statement.action or []
+        }
 
     @cached_property
     def _ros(self) -> Any:

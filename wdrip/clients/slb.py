@@ -1,7 +1,8 @@
-"""Lists classic load balancers."""
+"""Reads classic load balancers, their zones and their access control."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from ipaddress import ip_network
 from itertools import count
 
 from wdrip.clients.alibaba import CloudCalls
@@ -9,6 +10,8 @@ from wdrip.clients.rpc import Parameters, RpcSender, parse_tags, unwrap
 from wdrip.models.config.provider import Provider
 
 _PAGE_SIZE = 100
+_ENTRIES_PER_PAGE = 50
+_MAX_ENTRY_PAGES = 20
 
 
 @dataclass(frozen=True)
@@ -19,6 +22,18 @@ class LoadBalancer:
 
 
 class DescribeLoadBalancersRequest(Parameters):
+    pass
+
+
+class DescribeZonesRequest(Parameters):
+    pass
+
+
+class DescribeLoadBalancerTCPListenerAttributeRequest(Parameters):
+    pass
+
+
+class DescribeAccessControlListAttributeRequest(Parameters):
     pass
 
 
@@ -36,6 +51,39 @@ class SlbClient:
 
     def in_vpc(self, vpc_id: str) -> list[LoadBalancer]:
         return self._list({"VpcId": vpc_id})
+
+    def zones(self) -> set[str]:
+        """Return the zones that have load balancers, as primary or as secondary zones."""
+        body = self._call(self._send, DescribeZonesRequest(), "list the zones of load balancers")
+        return {
+            zone["ZoneId"]
+            for primary in unwrap(body, "Zones", "Zone")
+            for zone in (primary, *unwrap(primary, "SlaveZones", "SlaveZone"))
+        }
+
+    def allowed_sources(self, balancer_id: str, port: int) -> set[str] | None:
+        """Return the ranges that a TCP listener admits; None if it has no allow-list."""
+        request = DescribeLoadBalancerTCPListenerAttributeRequest(
+            LoadBalancerId=balancer_id, ListenerPort=str(port)
+        )
+        listener = self._call(self._send, request, f"read the listener of {balancer_id}")
+        if (listener.get("AclStatus"), listener.get("AclType")) != ("on", "white"):
+            return None
+        ids = unwrap(listener, "AclIds", "AclId") or filter(None, listener.get("AclId", "").split(","))
+        return {entry for list_id in ids for entry in self._read_entries(list_id)}
+
+    def _read_entries(self, list_id: str) -> set[str]:
+        found = set[str]()
+        for page in range(1, _MAX_ENTRY_PAGES + 1):
+            request = DescribeAccessControlListAttributeRequest(
+                AclId=list_id, Page=str(page), PageSize=str(_ENTRIES_PER_PAGE)
+            )
+            body = self._call(self._send, request, f"read the access control list {list_id}")
+            entries = unwrap(body, "AclEntrys", "AclEntry")
+            found.update(str(ip_network(entry["AclEntryIP"], strict=False)) for entry in entries)
+            if len(entries) < _ENTRIES_PER_PAGE:
+                break
+        return found
 
     def _list(self, filters: Mapping[str, str]) -> list[LoadBalancer]:
         found: list[LoadBalancer] = []

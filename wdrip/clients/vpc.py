@@ -1,4 +1,4 @@
-"""Reads VPCs and vSwitches."""
+"""Reads VPCs, vSwitches and the zones of NAT gateways."""
 
 from dataclasses import dataclass
 from ipaddress import IPv4Network
@@ -37,6 +37,10 @@ class DescribeVSwitchesRequest(Parameters):
     pass
 
 
+class ListEnhanhcedNatGatewayAvailableZonesRequest(Parameters):
+    """The misspelling is the API's own."""
+
+
 class VpcClient:
     """VPC in a provider's region. Every call raises wdrip's errors."""
 
@@ -65,6 +69,12 @@ class VpcClient:
             range=IPv4Network(entry["CidrBlock"]),
             free_addresses=int(entry["AvailableIpAddressCount"]),
         )
+
+    def nat_zones(self) -> set[str]:
+        """Return the zones in which an enhanced NAT gateway can be created."""
+        request = ListEnhanhcedNatGatewayAvailableZonesRequest()
+        body = self._call(self._send, request, "list the zones of NAT gateways")
+        return {zone["ZoneId"] for zone in body.get("Zones") or ()}
 
     def _find(self, request: Parameters, plural: str, kind: str, resource_id: str) -> dict[str, Any] | None:
         try:

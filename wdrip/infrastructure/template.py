@@ -18,6 +18,18 @@ from wdrip.planning.create.vswitches import vswitch_ranges
 EIP_BANDWIDTH = 100
 """Mbit/s limit of the public addresses. They are billed by traffic, so the limit itself costs nothing."""
 
+UPDATED_TYPES = frozenset(
+    {
+        "ALIYUN::ECS::SecurityGroup",
+        "ALIYUN::SLB::AccessControl",
+        "ALIYUN::SLB::BackendServerAttachment",
+        "ALIYUN::SLB::Listener",
+    }
+)
+"""The types of the resources that wdrip changes. It only creates and deletes the others."""
+
+_TAG_PARAMETER = {"Type": "String", "Description": "The cluster's name in a form that is valid in a tag"}
+
 _ROLE_NAME_LENGTH = 64
 """Maximum length of a role's name (RAM CreateRole)."""
 
@@ -54,13 +66,14 @@ def stack_template(
                 "Default": "",
                 "Description": "Instance ids of the masters behind the API server's load balancer, by commas",
             },
+            **({"ClusterTag": _TAG_PARAMETER} if _is_reserved(config.clusterid) else {}),
         },
         "Conditions": {"HasMasters": {"Fn::Not": {"Fn::Equals": [_ref("MasterInstanceIds"), ""]}}},
         "Resources": {
             **({} if config.iaas.vpc else _network(config) | _outbound_access(config, first_zones)),
             "SecurityGroup": _security_group(config),
             **_load_balancer(config, changes_allow_list),
-            **(_public_address() if config.api_endpoint.public else {}),
+            **(_public_address(config) if config.api_endpoint.public else {}),
             **_allow_list(config),
             **({"MasterDeploymentSet": _deployment_set()} if config.iaas.deployment_set else {}),
             **_roles(config.clusterid),
@@ -69,9 +82,24 @@ def stack_template(
     }
 
 
-def stack_parameters(cluster: str, master_ids: Iterable[str] = ()) -> dict[str, str]:
-    """Parameter values of the stack of `cluster` with exactly `master_ids` behind the load balancer."""
-    return {"ClusterName": cluster, "MasterInstanceIds": ",".join(sorted(master_ids))}
+def stack_parameters(cluster: str, master_ids: Iterable[str] = (), tag: str = "") -> dict[str, str]:
+    """Return all parameters of the stack of `cluster`, with exactly `master_ids` behind the load balancer.
+
+    tag: the cluster's tag on an existing stack, which an update must not change.
+    """
+    parameters = {"ClusterName": cluster, "MasterInstanceIds": ",".join(sorted(master_ids))}
+    return parameters | ({"ClusterTag": tag or stack_tag(cluster)} if _is_reserved(cluster) else {})
+
+
+def stack_tag(cluster: str) -> str:
+    """Return the value of the cluster's tag on a new stack and its resources."""
+    # No cluster's name has an underscore, so the value cannot be another cluster's.
+    return f"cluster_{cluster}" if _is_reserved(cluster) else cluster
+
+
+def _is_reserved(cluster: str) -> bool:
+    """True if ROS, VPC and CLB reject the name as the value of a tag. ECS accepts it."""
+    return cluster.startswith("aliyun")
 
 
 def parse_stack_outputs(stack_id: str, outputs: Mapping[str, Any]) -> InfrastructureOutputs:
@@ -105,8 +133,9 @@ def _name(suffix: str) -> dict[str, list[Any]]:
     return {"Fn::Join": ["-", [_ref("ClusterName"), suffix]]}
 
 
-def _tags() -> list[dict[str, Any]]:
-    return [{"Key": names.TAG_CLUSTER, "Value": _ref("ClusterName")}]
+def _tags(config: ClusterConfig) -> list[dict[str, Any]]:
+    parameter = "ClusterTag" if _is_reserved(config.clusterid) else "ClusterName"
+    return [{"Key": names.TAG_CLUSTER, "Value": _ref(parameter)}]
 
 
 def _vswitch(zone: str) -> str:
@@ -133,12 +162,12 @@ def _network(config: ClusterConfig) -> dict[str, Any]:
                 "ZoneId": zone,
                 "CidrBlock": str(ranges[zone]),
                 "VSwitchName": _name(zone),
-                "Tags": _tags(),
+                "Tags": _tags(config),
             },
         )
         for zone in iaas.all_zones
     }
-    vpc = {"VpcName": _ref("ClusterName"), "CidrBlock": str(iaas.vpccidr), "Tags": _tags()}
+    vpc = {"VpcName": _ref("ClusterName"), "CidrBlock": str(iaas.vpccidr), "Tags": _tags(config)}
     return {"Vpc": _resource("ECS::VPC", vpc), **vswitches}
 
 
@@ -174,7 +203,7 @@ def _security_group(config: ClusterConfig) -> dict[str, Any]:
             "SecurityGroupName": _ref("ClusterName"),
             "SecurityGroupType": "normal",
             "SecurityGroupIngress": ingress,
-            "Tags": _tags(),
+            "Tags": _tags(config),
         },
     )
 
@@ -192,10 +221,10 @@ def _outbound_access(config: ClusterConfig, first_zones: Sequence[str]) -> dict[
                 "NatType": "Enhanced",
                 "NetworkType": "internet",
                 "InternetChargeType": "PayByLcu",
-                "Tags": _tags(),
+                "Tags": _tags(config),
             },
         ),
-        "NatAddress": _address("nat"),
+        "NatAddress": _address(config, "nat"),
         "NatAddressAssociation": _resource(
             "VPC::EIPAssociation",
             {"AllocationId": _ref("NatAddress"), "InstanceId": _ref("NatGateway")},
@@ -233,7 +262,7 @@ def _load_balancer(config: ClusterConfig, changes_allow_list: bool) -> dict[str,
                 "VSwitchId": _vswitch_id(config, config.iaas.zoneid),
                 # Pay-by-specification load balancers have not been sold since 2025-06-01.
                 "InstanceChargeType": "PayByCLCU",
-                "Tags": _tags(),
+                "Tags": _tags(config),
             },
         ),
         "ApiListener": _resource(
@@ -276,7 +305,7 @@ def _allow_list(config: ClusterConfig) -> dict[str, Any]:
         return {}
     # One listener serves both addresses, and the cluster's own machines connect to the private one.
     entries = [{"Entry": source} for source in dict.fromkeys((str(config.iaas.vpccidr), *sources))]
-    properties = {"AclName": _name("apiserver"), "AclEntries": entries, "Tags": _tags()}
+    properties = {"AclName": _name("apiserver"), "AclEntries": entries, "Tags": _tags(config)}
     return {"ApiAllowList": _resource("SLB::AccessControl", properties)}
 
 
@@ -292,9 +321,9 @@ def _deployment_set() -> dict[str, Any]:
     )
 
 
-def _public_address() -> dict[str, Any]:
+def _public_address(config: ClusterConfig) -> dict[str, Any]:
     return {
-        "ApiAddress": _address("apiserver"),
+        "ApiAddress": _address(config, "apiserver"),
         "ApiAddressAssociation": _resource(
             "VPC::EIPAssociation",
             {"AllocationId": _ref("ApiAddress"), "InstanceId": _ref("ApiLoadBalancer")},
@@ -302,7 +331,7 @@ def _public_address() -> dict[str, Any]:
     }
 
 
-def _address(suffix: str) -> dict[str, Any]:
+def _address(config: ClusterConfig, suffix: str) -> dict[str, Any]:
     return _resource(
         "VPC::EIP",
         {
@@ -310,7 +339,7 @@ def _address(suffix: str) -> dict[str, Any]:
             "Bandwidth": EIP_BANDWIDTH,
             "InternetChargeType": "PayByTraffic",
             "InstanceChargeType": "Postpaid",
-            "Tags": _tags(),
+            "Tags": _tags(config),
         },
     )
 

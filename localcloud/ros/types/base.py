@@ -46,9 +46,15 @@ class Step:
     attributes: Mapping[str, Any] = field(default_factory=dict)
 
     def all_tags(self) -> Tags:
-        """Return the stack's tags and the resource's own, which take precedence."""
+        """Return the stack's tags and the resource's own, which take precedence.
+
+        Raises InvalidTagValue.Malformed (400) for a value with a prefix that VPC and CLB reserve.
+        """
         merged = {tag["Key"]: tag.get("Value", "") for tag in self.tags}
         merged.update({tag["Key"]: tag.get("Value", "") for tag in self.properties.get("Tags", [])})
+        for value in merged.values():
+            if value.startswith(("acs:", "aliyun")):
+                raise ApiError(400, "InvalidTagValue.Malformed", f"The tag value {value!r} is not valid.")
         return [{"Key": key, "Value": value} for key, value in merged.items()]
 
 

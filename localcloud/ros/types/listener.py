@@ -41,8 +41,9 @@ class Listener(ResourceType):
         "Description": Property(minimum=1, maximum=80),
         "StartListener": Property("boolean"),
         "AclStatus": Property(updatable=True, allowed=("on", "off")),
-        "AclType": Property(updatable=True, allowed=("white", "black")),
-        "AclIds": Property("list", updatable=True, maximum=3, items=Property()),
+        # The reference of the type does not list these two as editable.
+        "AclType": Property(allowed=("white", "black")),
+        "AclIds": Property("list", maximum=3, items=Property()),
         **not_emulated("AclId", "CACertificateId", "ConnectionDrain"),
         **not_emulated("ConnectionDrainTimeout", "EnableHttp2", "FullNatEnabled", "Gzip", "HttpConfig"),
         **not_emulated("IdleTimeout", "MasterSlaveServerGroupId", "Persistence", "PortRange"),

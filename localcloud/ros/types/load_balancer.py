@@ -74,16 +74,19 @@ class LoadBalancer(ResourceType):
                 "Pay-by-specification CLB instances are no longer available for purchase since 2025-06-01; "
                 "set InstanceChargeType to PayByCLCU and leave LoadBalancerSpec out.",
             )
+        vswitch_id = properties.get("VSwitchId", "")
+        zone = vswitch_id and self.network.vpcs.vswitches.get(vswitch_id)["ZoneId"]
+        if any(zone in region.zones_without_clb for region in self.context.config.regions):
+            raise ApiError(400, "OperationUnsupported.Zone", f"{zone} has no classic load balancers.")
         balancer = await self.network.create_load_balancer(
             name=properties.get("LoadBalancerName", ""),
             address_type=_address_type(properties),
             vpc_id=properties.get("VpcId", ""),
-            vswitch_id=properties.get("VSwitchId", ""),
+            vswitch_id=vswitch_id,
             charge_type="PayByCLCU",
             tags=step.all_tags(),
             token=step.token,
         )
-        vswitch_id = properties.get("VSwitchId", "")
         return ResourceResult(
             balancer["LoadBalancerId"],
             {

@@ -36,6 +36,9 @@ class NatGateway(ResourceType):
     attributes = frozenset(["NatGatewayId", "SNatTableId", "ForwardTableId"])
 
     async def create(self, step: Step) -> ResourceResult:
+        zone = self.network.vpcs.vswitches.get(step.properties["VSwitchId"])["ZoneId"]
+        if any(zone in region.zones_without_nat for region in self.context.config.regions):
+            raise ApiError(400, "OperationUnsupported.Zone", f"{zone} has no enhanced NAT gateways.")
         gateway = await self.network.create_nat_gateway(
             vpc_id=step.properties["VpcId"],
             vswitch_id=step.properties["VSwitchId"],

@@ -10,14 +10,24 @@ from activities.create.checklist import Candidate, Finding, NotCheckedError
 from activities.support.clients import Clients
 from starters.client.session import list_records
 from wdrip import names
+from wdrip.clients.credentials.policy import least_policy, list_missing_actions
 from wdrip.clients.errors import ForbiddenError, NotFoundError
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
+from wdrip.infrastructure.template import UPDATED_TYPES, stack_parameters, stack_template
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
 from wdrip.planning.create import capacity
 
 _POLICY_REMEDY = "grant the policy that `wdrip doctor --policy` prints"
+
+_GROUP_TEMPLATE = {
+    "ROSTemplateFormatVersion": "2015-09-01",
+    "Resources": {
+        "Group": {"Type": "ALIYUN::ECS::SecurityGroup", "Properties": {"VpcId": f"vpc-{'0' * 20}"}}
+    },
+}
+"""What ROS is asked about if there is no cluster's file. Every stack has a security group."""
 
 _ACTION = re.compile(r"\b(?:lack|forbids) (\w+:\w+)")
 
@@ -79,6 +89,34 @@ def check_permissions(provider: Provider, clients: Clients) -> Finding:
     return Finding(f"{len(calls)} read calls are allowed; those that change something were not tried")
 
 
+def check_policy(provider: Provider, clients: Clients, cluster: ClusterConfig | None) -> Finding:
+    """Compare wdrip's RAM policy with the actions that ROS says it needs.
+
+    It never fails: the credentials may have a wider policy, and wdrip is not allowed to read that.
+    """
+    ros, template = clients.ros(provider.key), stack_template(cluster) if cluster else _GROUP_TEMPLATE
+    # With a master, so that the template has the load balancer's backends.
+    parameters = stack_parameters(cluster.clusterid, [f"i-{'0' * 20}"]) if cluster else {}
+    try:
+        needed = set(ros.required_actions(template, parameters, ["CreateStack", "DeleteStack"]))
+        for_updates = ros.required_actions(template, parameters, ["UpdateStack"])
+    except ForbiddenError:
+        return Finding(
+            "the credentials lack ros:GenerateTemplatePolicy, so their policy is probably outdated",
+            [f"a stack may fail, and sandboxes share the cluster's security group: {_POLICY_REMEDY}"],
+        )
+    except WdripError as error:
+        raise NotCheckedError(str(error)) from error
+    if not needed:
+        raise NotCheckedError("ROS does not report the actions that it needs")
+    needed |= {action for action, types in for_updates.items() if not types or types & UPDATED_TYPES}
+    subject = "the cluster's stack" if cluster else "a security group (--config checks a whole stack)"
+    if missing := list_missing_actions(least_policy(creates_vpc=not (cluster and cluster.iaas.vpc)), needed):
+        problem = f"ROS needs more for {subject} than `wdrip doctor --policy` prints"
+        return Finding(problem, [f"also grant {', '.join(missing)}"])
+    return Finding(f"`wdrip doctor --policy` has all {len(needed)} actions that ROS needs for {subject}")
+
+
 def check_dry_run(candidate: Candidate) -> Finding:
     """ECS needs a vSwitch and a security group, so this borrows those of a machine in the zone."""
     config, iaas = candidate.config, candidate.config.iaas
@@ -102,10 +140,13 @@ def check_dry_run(candidate: Candidate) -> Finding:
 
 
 def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | None) -> Finding:
-    """Say how many clusters Cloud Assistant's quota allows. Only this bucket's clusters are counted."""
+    """Report the account's daily quota of Cloud Assistant, and compare this bucket's clusters with it.
+
+    It never fails, because Alibaba no longer documents that quota, and may not enforce it.
+    """
     quota = clients.account(provider.key).limits().max_daily_commands
     if quota is None:
-        raise NotCheckedError("ECS does not report Cloud Assistant's quota; see the Quota Center")
+        return Finding("ECS reports no daily quota of Cloud Assistant for this account")
     policies = {new.clusterid: new.backup} if new else {}
     # The bucket has a check of its own.
     with suppress(WdripError):
@@ -115,13 +156,11 @@ def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | No
     each = capacity.count_daily_commands(new.backup if new else BackupPolicy(), now)
     needed = sum(capacity.count_daily_commands(policy, now) for policy in policies.values())
     message = (
-        f"Cloud Assistant's {quota} commands a day are enough for "
+        f"ECS reports {quota} Cloud Assistant commands a day; if it enforces that, it is enough for "
         f"{capacity.count_clusters_in_quota(quota, each)} clusters that need {each} each"
     )
     if not needed or capacity.count_clusters_in_quota(quota, needed):
         return Finding(message)
     problem = f"this bucket's clusters need {needed} of Cloud Assistant's {quota} commands a day when idle"
     remedy = "request more quota in the Quota Center, or back up less often"
-    if needed > quota:
-        raise InvalidInput("quota", problem, remedy)
-    return Finding(problem, [f"less than a third is left for healing: {remedy}"])
+    return Finding(problem, [f"if ECS enforces that quota, too little is left for healing: {remedy}"])

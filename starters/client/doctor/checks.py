@@ -1,7 +1,7 @@
 """All checks of `wdrip doctor`, in their order."""
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from functools import partial
 
 from activities.create.checklist import (
@@ -9,21 +9,28 @@ from activities.create.checklist import (
     MIN_MASTER_VCPUS,
     Candidate,
     Finding,
+    NotCheckedError,
     check_limits,
     check_name,
+    check_zone,
 )
 from activities.support.clients import ConfiguredClients
 from starters.client.doctor import account, bucket, temporal
 from starters.client.doctor.report import Report
 from starters.client.session import open_bucket
-from wdrip.errors import InvalidInput
+from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import WdripConfig
 
 _ANYWHERE = "0.0.0.0/0"
 
 
-def run_checks(config: WdripConfig, cluster: ClusterConfig | None, omitted: Collection[str] = ()) -> Report:
+def run_checks(
+    config: WdripConfig,
+    cluster: ClusterConfig | None,
+    omitted: Collection[str] = (),
+    file_warnings: Sequence[str] = (),
+) -> Report:
     """Check the current context, and whether it could create `cluster`. Call it outside an event loop.
 
     Raises InvalidInput if the context has no usable provider.
@@ -31,9 +38,10 @@ def run_checks(config: WdripConfig, cluster: ClusterConfig | None, omitted: Coll
     provider, clients, report = config.provider(), ConfiguredClients(config.environment), Report(omitted)
     index = open_bucket(provider)
     context = f"context {config.current_context}, region {provider.region}"
-    report.run("config", lambda: Finding(context, config.warnings()))
+    report.run("config", lambda: Finding(context, [*config.warnings(), *file_warnings]))
     report.run("credentials", partial(account.check_credentials, provider, clients))
     report.run("permissions", partial(account.check_permissions, provider, clients), "credentials")
+    report.run("policy", partial(account.check_policy, provider, clients, cluster), "credentials")
     report.run("bucket", partial(bucket.check_bucket, index), "credentials")
     report.run("key", partial(bucket.check_key, provider, index), "bucket")
     if cluster is None:
@@ -53,6 +61,8 @@ def _run_cluster_checks(report: Report, candidate: Candidate) -> None:
     for check in CREATE_CHECKS:
         if check.run is check_name:
             report.run("name", partial(_check_name, report, candidate), check.needs)
+        elif check.run is check_zone:
+            report.run("zone", partial(_check_zone, candidate), check.needs)
         else:
             report.run(check.name, partial(check.run, candidate), check.needs)
     report.run("dry-run", partial(account.check_dry_run, candidate), "machine")
@@ -71,6 +81,16 @@ def _check_name(report: Report, candidate: Candidate) -> Finding:
             raise
     report.omitted = {*report.omitted, "stack"}
     return Finding(f"cluster {candidate.config.clusterid} exists", ["a new one needs another `clusterid`"])
+
+
+def _check_zone(candidate: Candidate) -> Finding:
+    """Fail only for a zone that lacks a service. A create needs neither these calls nor their endpoints."""
+    try:
+        return check_zone(candidate)
+    except InvalidInput:
+        raise
+    except WdripError as error:
+        raise NotCheckedError(str(error)) from error
 
 
 def _check_api_access(config: ClusterConfig) -> Finding:

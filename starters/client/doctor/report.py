@@ -75,6 +75,5 @@ def describe_error(name: str, error: WdripError) -> Result:
         remedy = "; ".join((error.remedy, *map(str, others)))
         return Result(name, Status.FAILED, error.problem, error.field, remedy)
     if isinstance(error, PermanentError):
-        problem, _, remedy = str(error).partition("; ")
-        return Result(name, Status.FAILED, problem, remedy=remedy)
+        return Result(name, Status.FAILED, error.problem, remedy=error.remedy)
     return Result(name, Status.UNKNOWN, str(error))

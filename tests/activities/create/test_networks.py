@@ -1,7 +1,7 @@
 """The real activities and clients against a local cloud without machines: VPCs, allow-lists and launches."""
 
 import dataclasses
-from collections.abc import Iterator
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from uuid import uuid4
 
@@ -11,123 +11,33 @@ from alibabacloud_ecs20140526.client import Client
 
 from activities.create.api_access import AllowListChange, ApiAccess
 from activities.create.infrastructure import Infrastructure
-from activities.create.machines import Machines
 from activities.create.network_checks import require_vpc
-from activities.delete import resources
 from activities.delete.resources import CloudResources
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import is_in_cluster_network
-from activities.support.clients import ConfiguredClients
-from activities.tasks import BackendsTask, MachineTask
-from localcloud.core.config import Config, InstanceType
-from localcloud.ecs.service import EcsService
-from localcloud.network.backend import Network
-from localcloud.network.slb_service import SlbService
-from localcloud.network.vpc_service import VpcService
-from localcloud.ram.backend import Ram
-from localcloud.ros.service import RosService
+from activities.recovery.masters import RecoveryMasters
+from activities.tasks import BackendsTask
 from starters.client.leftovers import describe_leftovers
-from starters.local.access import write_access
+from tests.activities.create.on_local_cloud import (
+    NEW_TYPE,
+    balancer,
+    delete,
+    start_master,
+    start_untagged,
+)
 from tests.existing_vpc import ExistingVpc
-from tests.localcloud.ecs.cloud import IMAGE, TYPE, ZONE, small_config
-from tests.localcloud.ecs.runtime import InMemoryRuntime
-from tests.localcloud.ros.fabric import InMemoryFabric
-from tests.localcloud.running import running_cloud
+from tests.localcloud.ecs.cloud import TYPE, ZONE
+from tests.localcloud.running import wait_until
 from tests.world.networks import config_with
 from wdrip.clients import ecs as ecs_module
 from wdrip.clients.alibaba import sdk_config
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.ecs_disks import list_disks
-from wdrip.clients.errors import QuotaExceededError
+from wdrip.clients.errors import DeploymentSetFullError
 from wdrip.clients.vpc import VpcClient, vpc_endpoint
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.cluster.record import ClusterRecord, MachineRecord
-from wdrip.models.config.provider import Endpoints, WdripConfig
-
-NEW_TYPE = "ecs.g8i.large"
-
-
-@pytest.fixture(scope="module")
-def local(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
-    home, fabric = tmp_path_factory.mktemp("networks"), InMemoryFabric()
-
-    def services(context):
-        network = Network(context, fabric)
-        ecs, ros = EcsService(context, network, InMemoryRuntime()), RosService(context, network, Ram(context))
-        return [ecs, VpcService(context, network), SlbService(context, network), ros]
-
-    types = (*Config().instance_types, InstanceType(id=NEW_TYPE, cores=2, memory_gib=8))
-    with running_cloud(home / "cloud", services, small_config(instance_types=types)) as cloud:
-        write_access(home / "config", "local", home / "cloud", "127.0.0.1:1", home / "key")
-        environment = {"WDRIP_CONFIG": str(home / "config")}
-        provider, clients = WdripConfig.load(environment).provider(), ConfiguredClients(environment)
-        clients.bucket(provider.key).ensure()
-        yield SimpleNamespace(
-            admin=cloud.admin, store=cloud.context.store, fabric=fabric, provider=provider, clients=clients
-        )
-
-
-@pytest.fixture(autouse=True)
-def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("activities.support.waiting.FIRST_INTERVAL", 0.05)
-    monkeypatch.setattr(resources, "RETRY_PAUSES", (0, 0))
-
-
-@pytest.fixture(scope="module")
-def company(local) -> ExistingVpc:
-    return ExistingVpc.create(local.provider, secondary=["172.30.0.0/16"])
-
-
-@pytest.fixture
-def create(local, run, record):
-    """Create the stack of a cluster with these settings, and return its record."""
-
-    def create(**sections) -> ClusterRecord:
-        name, infrastructure = f"c{uuid4().hex[:8]}", Infrastructure(local.clients)
-        config = config_with(name, **sections)
-        new = record.model_copy(
-            update={"name": name, "uid": name, "provider": local.provider.key, "config": config}
-        )
-        new.stack_id = run(infrastructure.create_stack, new)
-        outputs = run(infrastructure.await_stack, new)
-        new.vpc_id, new.security_group_id = outputs.vpc_id, outputs.security_group_id
-        return new
-
-    return create
-
-
-def start_master(local, run, record: ClusterRecord) -> str:
-    task = MachineTask(record=record, outputs=read_outputs(local.clients, record))
-    return run(Machines(local.clients).start_first_master, task)
-
-
-def start_untagged(local, record: ClusterRecord, type_id: str = TYPE) -> str:
-    outputs = read_outputs(local.clients, record)
-    return EcsClient(local.provider).run_instance(
-        name="untagged",
-        image_id=IMAGE,
-        type_id=type_id,
-        zone_id=ZONE,
-        vswitch_id=outputs.vswitch_ids[ZONE],
-        security_group_id=outputs.security_group_id,
-        disk_type="cloud_essd",
-        disk_gigabytes=40,
-        role_name="",
-        tags={},
-        client_token=uuid4().hex,
-    )
-
-
-def delete(local, run, record: ClusterRecord) -> None:
-    cloud = CloudResources(local.clients)
-    for step in (cloud.delete_machines, cloud.delete_stack, cloud.confirm_gone):
-        run(step, record)
-
-
-def balancer(local, record: ClusterRecord):
-    return local.fabric.balancers[
-        local.clients.ros(record.provider).stack(record.stack_id).outputs["LoadBalancerId"]
-    ]
+from wdrip.models.cluster.record import MachineRecord
+from wdrip.models.config.provider import Endpoints
 
 
 def problems(local, **sections) -> list[tuple[str, str]]:
@@ -252,7 +162,7 @@ def test_a_private_endpoint_has_no_public_address(local, create, company) -> Non
     assert read_outputs(local.clients, record).public_endpoint == ""
 
 
-def test_an_allow_list_is_added_changed_and_lifted_in_place(local, run, create) -> None:
+def test_an_allow_list_is_added_changed_and_lifted_on_the_same_load_balancer(local, run, create) -> None:
     record = create()
     master = start_master(local, run, record)
 
@@ -292,7 +202,7 @@ def test_masters_join_the_deployment_set_and_require_tokens(local, run, create) 
     assert {(item["DeploymentSetId"], item["HttpTokens"]) for item in found} == {
         (outputs.deployment_set_id, "required")
     }
-    with pytest.raises(QuotaExceededError, match="DeploymentSet"):
+    with pytest.raises(DeploymentSetFullError, match="DeploymentSet"):
         run_master(local.clients, record, outputs, ZONE, {}, uuid4().hex)
     delete(local, run, record)
     assert local.store.list("deployment_set") == []
@@ -345,3 +255,36 @@ def test_machines_beyond_the_limit_of_the_tag_filter_are_found(local, create, mo
     assert [instance.instance_id for instance in ecs.instances(ids=[tagged[0], other], tags=tags)] == tagged[
         :1
     ]
+
+
+def test_a_subscription_is_named_with_its_remedy_and_the_other_machines_are_deleted(
+    local, run, create
+) -> None:
+    record, ecs = create(), EcsClient(local.provider)
+    outputs = read_outputs(local.clients, record)
+    ids = [run_master(local.clients, record, outputs, ZONE, {}, uuid4().hex) for _ in range(3)]
+    assert wait_until(lambda: {machine.status for machine in ecs.instances(ids=ids)} == {"Running"})
+    for instance_id, days in ((ids[0], -1), (ids[1], 30)):
+        local.admin.request("PUT", f"/machines/{instance_id}/subscription", {"days": days})
+    before = [ecs.instance(instance_id) for instance_id in ids]
+
+    with pytest.raises(PermanentError, match=f"{ids[1]}: ChargeTypeViolation .* to pay-as-you-go"):
+        run(CloudResources(local.clients).delete_machines, record)
+    assert wait_until(lambda: [machine.instance_id for machine in ecs.instances(ids=ids)] == [ids[1]])
+    assert [machine.is_subscribed(datetime.now(UTC)) for machine in before] == [False, True, False]
+
+
+def test_a_recovery_tries_the_next_zone_of_a_full_deployment_set_and_then_leaves_it(
+    local, run, create, monkeypatch
+) -> None:
+    monkeypatch.setattr("localcloud.ecs.deployment_sets.MAX_PER_ZONE", 1)
+    record = create(iaas={"deploymentSet": True, "zones": ["cn-hangzhou-j"]})
+    start_master(local, run, record)
+
+    def launch(attempt_id: str) -> tuple[str, bool]:
+        task = SimpleNamespace(record=record, attempt_id=attempt_id)
+        found = local.store.get("instance", run(RecoveryMasters(local.clients)._launch_machine, task))
+        return found["ZoneId"], bool(found["DeploymentSetId"])
+
+    assert [launch("a"), launch("b")] == [("cn-hangzhou-j", True), (ZONE, False)]
+    delete(local, run, record)

@@ -272,7 +272,7 @@ def test_backends_can_be_set_back_to_an_earlier_list(
     tokens: list[str] = []
     update = cloud.stacks.update_parameters
 
-    def noting(stack_id: str, template: Any, parameters: Any, client_token: str) -> None:
+    def noting(stack_id: str, template: Any, parameters: Any, client_token: str, **_: Any) -> None:
         tokens.append(client_token)
         update(stack_id, template, parameters, client_token)
 

@@ -7,9 +7,10 @@ from uuid import uuid4
 import pytest
 import yaml
 
-from localcloud.core.config import Config, InstanceType, Limits
+from localcloud.core.config import Config, InstanceType, Limits, Region
 from localcloud.ecs.service import EcsService
 from localcloud.network.backend import Network
+from localcloud.network.slb_service import SlbService
 from localcloud.network.vpc_service import VpcService
 from localcloud.ram.backend import Ram
 from localcloud.ros.service import RosService
@@ -32,6 +33,7 @@ from wdrip.models.config.provider import WdripConfig
 from wdrip.models.package import PackageIndex
 
 SOLD_OUT, ARM = "ecs.c6.2xlarge", "ecs.g8y.large"
+NO_NAT, NO_CLB = "cn-hangzhou-b", "cn-hangzhou-g"
 
 
 class Account:
@@ -40,10 +42,10 @@ class Account:
         self.temporal, self.name = temporal, f"c-{uuid4().hex[:12]}"
         self.configure()
 
-    def configure(self, bucket="", without=(), **value):
+    def configure(self, bucket="", without=(), policy=None, **value):
         """Write ~/.wdrip/config for a user who has the least policy, `without` these actions."""
         bucket = bucket or self.name
-        policy = copy.deepcopy(least_policy([bucket]))
+        policy = copy.deepcopy(policy or least_policy([bucket]))
         for statement in policy["Statement"]:
             statement["Action"] = [action for action in statement["Action"] if action not in without]
         key = self.admin.add_user("sre", policy)
@@ -104,10 +106,17 @@ def _services(tmp_path_factory):
     def services(context):
         network = Network(context, InMemoryFabric())
         ecs, ros = EcsService(context, network, InMemoryRuntime()), RosService(context, network, Ram(context))
-        return [ecs, ros, VpcService(context, network), StsService(context)]
+        return [ecs, ros, VpcService(context, network), SlbService(context, network), StsService(context)]
 
     types = (*Config().instance_types, InstanceType(id=ARM, cores=2, memory_gib=8, architecture="ARM"))
-    config = small_config(accounts=(STRANGER,), instance_types=types, limits=Limits(stock={SOLD_OUT: 0}))
+    first, *others = Config().regions
+    region = Region(id=first.id, zones=first.zones, zones_without_nat=(NO_NAT,), zones_without_clb=(NO_CLB,))
+    config = small_config(
+        regions=(region, *others),
+        accounts=(STRANGER,),
+        instance_types=types,
+        limits=Limits(stock={SOLD_OUT: 0}),
+    )
     with (
         running_cloud(tmp_path_factory.mktemp("cloud"), services, config) as cloud,
         Backend() as backend,

@@ -12,10 +12,12 @@ from temporalio.testing import ActivityEnvironment
 import worker
 from activities.create.validation import Validation
 from activities.support.clients import ConfiguredClients
+from localcloud.ros.permissions import PUBLISHED_ACTIONS
 from starters import doctor
 from tests.existing_vpc import ExistingVpc
 from tests.localcloud.running import STRANGER, wait_until
-from tests.starters.doctor.conftest import ARM, SOLD_OUT
+from tests.policies import previous_policy
+from tests.starters.doctor.conftest import ARM, NO_CLB, NO_NAT, SOLD_OUT
 from wdrip import names
 from wdrip.clients.credentials.policy import least_policy
 from wdrip.clients.ecs import EcsClient
@@ -53,7 +55,9 @@ def test_a_new_account_passes_and_nothing_is_made(account):
     assert checks["temporal"]["message"].startswith("1.32")
     actions = {call["action"] for call in account.admin.calls()[before:]}
     assert "DescribeInstances" in actions
-    assert [action for action in actions if not action.startswith(("Describe", "Get", "List"))] == []
+    assert [
+        action for action in actions if not action.startswith(("Describe", "Generate", "Get", "List"))
+    ] == []
     assert not account.provider.encryption_key_file.exists()
 
 
@@ -61,7 +65,7 @@ def test_the_open_port_and_metadata_without_tokens_are_warnings(account):
     account.prepare()
     checks = account.check("--config", account.file(), fails=[])
     assert statuses(checks, "Warning") == ["key", "package", "api-access", "metadata"]
-    assert {"template", "stock", "fit", "quota"} <= set(statuses(checks, "Passed"))
+    assert {"policy", "template", "zone", "stock", "fit", "quota"} <= set(statuses(checks, "Passed"))
     for sources, status in ((["203.0.113.0/24"], "Passed"), (["0.0.0.0/0"], "Warning")):
         file = account.file(iaas={"metadataTokens": "required"}, apiEndpoint={"allowedSources": sources})
         checks = account.check("--config", file, fails=[])
@@ -157,6 +161,69 @@ def test_a_create_continues_under_a_policy_without_the_optional_checks(account):
     assert [note.split("`")[1] for note in skipped] == ["template", "stock", "fit"]
 
 
+@pytest.mark.parametrize(
+    ("zone", "service"), [(NO_NAT, "enhanced NAT gateways"), (NO_CLB, "classic load balancers")]
+)
+def test_a_first_zone_in_which_the_stack_would_fail_stops_a_create(zone, service, account):
+    account.prepare()
+    file, ros = account.file(iaas={"zoneid": zone}), RosClient(account.provider)
+    found = account.check("--config", file, fails=["zone"])["zone"]
+    assert (found["field"], "cn-hangzhou-f" in found["remedy"]) == ("iaas.zoneid", True)
+    with pytest.raises(InvalidInput, match=f"{zone} has no {service}"):
+        validate(file)
+    stack = ros.create_stack(
+        zone, template.stack_template(read_config(file)), {"ClusterName": zone}, zone, {}
+    )
+    assert wait_until(lambda: not ros.stack(stack).in_progress)
+    assert f"has no {service}" in ros.stack(stack).reason
+
+
+def test_an_existing_vpc_needs_neither_nat_nor_the_permissions_for_it(account):
+    account.prepare()
+    vpc = ExistingVpc.create(account.provider, {NO_NAT: "10.20.1.0/24"}, nat=False)
+    account.configure(policy=least_policy([account.name], creates_vpc=False))
+    checks = account.check("--config", account.file(iaas=vpc.iaas | {"zoneid": NO_NAT}), fails=[])
+    assert {"policy", "zone"} <= set(statuses(checks, "Passed"))
+
+
+def test_every_action_that_ros_needs_beyond_the_policy_is_named_at_once(account, monkeypatch):
+    account.prepare()
+    for kind, operation, action in (
+        ("VPC::EIP", "CREATE", "vpc:Reserve"),
+        ("RAM::Role", "DELETE", "ram:Forget"),
+        ("SLB::BackendServerAttachment", "UPDATE", "slb:Reorder"),
+        ("ECS::VPC", "UPDATE", "vpc:NeverCalled"),
+    ):
+        monkeypatch.setitem(PUBLISHED_ACTIONS, (f"ALIYUN::{kind}", operation), action)
+    found = account.check("--config", account.file(), fails=[])["policy"]
+    assert found["status"] == "Warning"
+    assert found["message"].endswith("also grant ram:Forget, slb:Reorder, vpc:Reserve")
+
+
+def test_the_previous_policy_gets_a_warning_and_fails_no_check(account):
+    account.prepare()
+    account.configure(policy=previous_policy(account.name))
+    for arguments in ((), ("--config", account.file())):
+        found = account.check(*arguments, fails=[])["policy"]
+        assert (found["status"], "wdrip doctor --policy" in found["message"]) == ("Warning", True)
+    assert any("`zone` was skipped" in note for note in validate(account.file()).notes)
+
+
+def test_a_semicolon_in_the_clouds_message_does_not_begin_the_remedy(account):
+    fault = {"status": 403, "code": "InDebt", "message": "Overdue; see the bill.", "count": 1}
+    account.admin.add_fault("ecs", "DescribeAccountAttributes", "error", **fault)
+    found = account.check(fails=["quota"])["quota"]
+    assert found["message"].endswith("Overdue; see the bill.")
+    assert found["remedy"].startswith("resolve it")
+
+
+def test_a_suspicious_value_in_the_clusters_file_is_a_warning(account, capsys):
+    file = account.file(backup={"copyTo": {"bucket": "acme-dr", "region": "oss-cn-beijing"}})
+    doctor.main(["--config", file, "-o", "json"])
+    config = json.loads(capsys.readouterr().out)["items"][0]
+    assert (config["status"], "backup.copyTo.region: " in config["message"]) == ("Warning", True)
+
+
 def test_a_locked_or_unverified_account(account):
     account.prepare()
     account.admin.set_account(locked=True)
@@ -168,14 +235,14 @@ def test_a_locked_or_unverified_account(account):
     assert "real-name" in account.check(fails=["quota"])["quota"]["message"]
 
 
-def test_the_quota_of_commands_is_given_in_clusters(account):
+def test_the_quota_of_commands_is_reported_and_never_fails(account):
     account.prepare()
     account.admin.set_account(max_daily_commands=2000)
     assert "enough for 7 clusters" in account.check(fails=[])["commands"]["message"]
     account.admin.set_account(max_daily_commands=200)
     assert account.check("--config", account.file(), fails=[])["commands"]["status"] == "Warning"
     account.admin.set_account(max_daily_commands=100)
-    assert "need 175" in account.check("--config", account.file(), fails=["commands"])["commands"]["message"]
+    assert "need 175" in account.check("--config", account.file(), fails=[])["commands"]["message"]
 
 
 def test_the_dry_run_borrows_a_network_and_buys_nothing(account):

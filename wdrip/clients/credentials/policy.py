@@ -1,7 +1,8 @@
 """The least RAM policy under which wdrip works: `ram-policy.json`, for the buckets of a user."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from fnmatch import fnmatchcase
 from importlib import resources
 from typing import Any
 
@@ -24,3 +25,11 @@ def least_policy(
         named = (arn.replace(BUCKET_PLACEHOLDER, name) for name in buckets for arn in statement["Resource"])
         statements.append({**statement, "Resource": list(dict.fromkeys(named))})
     return {**policy, "Statement": statements}
+
+
+def list_missing_actions(policy: Mapping[str, Any], actions: Iterable[str]) -> list[str]:
+    """Return the actions that no statement of a `least_policy` allows, on whichever resource."""
+    allowed = [pattern.lower() for statement in policy["Statement"] for pattern in statement["Action"]]
+    return sorted(
+        action for action in actions if not any(fnmatchcase(action.lower(), pattern) for pattern in allowed)
+    )

@@ -38,8 +38,8 @@ def require_server_version(version: str) -> list[str]:
         return [f"Temporal does not report its version, and wdrip needs {oldest} or later"]
     if minor(version) < OLDEST_SERVER:
         raise PermanentError(
-            f"Temporal {version} cannot move clusters to a later version of wdrip; "
-            f"upgrade the server to {oldest} or later"
+            f"Temporal {version} cannot move clusters to a later version of wdrip",
+            remedy=f"upgrade the server to {oldest} or later",
         )
     if minor(version) == OLDEST_SERVER:
         return [
@@ -55,9 +55,10 @@ async def require_search_attributes(client: "Client") -> None:
     if missing:
         flags = " ".join(f"--name {name} --type Keyword" for name in missing)
         raise PermanentError(
-            f"the Temporal namespace `{client.namespace}` lacks search attributes; register them with: "
+            f"the Temporal namespace `{client.namespace}` lacks search attributes",
+            remedy="register them with: "
             f"temporal operator search-attribute create --namespace {client.namespace} {flags} "
-            "(Temporal Cloud: in the namespace's settings)"
+            "(Temporal Cloud: in the namespace's settings)",
         )
 
 

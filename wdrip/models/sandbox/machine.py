@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from pydantic import AwareDatetime, ConfigDict
+from pydantic import AwareDatetime, ConfigDict, Field
 
 from wdrip.models.base.stored import Stored, StoredEnum
 
@@ -39,3 +39,5 @@ class SandboxMachine(Stored):
     since: AwareDatetime
     release_at: AwareDatetime
     """When ECS releases it, if wdrip has not."""
+    shares_security_group: bool = Field(default=False, exclude_if=lambda shares: not shares)
+    """True if it is in the cluster's security group, because it could not get one of its own."""

@@ -35,6 +35,13 @@ def require_stock(config: ClusterConfig, stock: Mapping[str, bool]) -> list[str]
     ]
 
 
+def require_zone_has(service: str, zone: str, zones: Collection[str], usable: Collection[str]) -> None:
+    """Raise InvalidInput unless the first zone is among the service's `zones`. usable: those to suggest."""
+    if zones and zone not in zones:
+        remedy = f"choose one of {abbreviate_list(sorted(usable or zones))}; {zone} can be in iaas.zones"
+        raise InvalidInput("iaas.zoneid", f"{zone} has no {service}, which the first zone needs", remedy)
+
+
 def require_image_fits(config: ClusterConfig, types: Collection[str]) -> None:
     """Raise InvalidInput unless the instance type is among `types`, which can boot the image."""
     iaas = config.iaas

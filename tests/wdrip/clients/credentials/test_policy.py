@@ -70,12 +70,15 @@ def stack_permissions() -> list[Permission]:
         if isinstance(node, ast.Constant) and str(node.value).split("::")[0] in ("ECS", "VPC", "SLB", "RAM")
     }
     assert len(kinds) >= 11
-    updated = {"SLB::Listener", "SLB::BackendServerAttachment", "SLB::AccessControl", "ECS::SecurityGroup"}
     role = {"RoleName": "c-master-role", "DeletionForce": True}
     return [
         needed
         for kind in kinds
-        for operation in ("CREATE", "DELETE", *(["UPDATE"] if kind in updated else []))
+        for operation in (
+            "CREATE",
+            "DELETE",
+            *(["UPDATE"] if f"ALIYUN::{kind}" in template.UPDATED_TYPES else []),
+        )
         for needed in needed_permissions(f"ALIYUN::{kind}", operation, role if kind == "RAM::Role" else {})
     ]
 

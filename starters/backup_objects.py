@@ -100,7 +100,9 @@ def export(
         for note in found.notes:
             log(f"note: {note}")
         with open_dump(session.provider, session.bucket, found.dump) as dump:
-            written, omitted = write_objects(dump, request, file)
+            written, omitted, warnings = write_objects(dump, request, file)
+    for warning in warnings:
+        log(f"warning: {warning}")
     for reason, count in omitted.items():
         log(f"left out: {count} ({reason})")
     secrets = f" (Secrets, with their values: {written['secrets']})" if written["secrets"] else ""

@@ -8,7 +8,7 @@ import click
 
 from starters.log import log
 from starters.object_options import require_value, selection_options
-from starters.options import complete_names, context_option, output_option
+from starters.options import Seconds, complete_names, context_option, output_option
 from starters.run import DONE, make_main
 from starters.terminal import require_terminal, wrap_for_terminal
 from starters.view.documents import TABLES
@@ -43,16 +43,36 @@ if TYPE_CHECKING:
 )
 @click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
 @click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option(
+    "--wait", is_flag=True, help="Wait until the selected workloads are Ready; fail if they are not."
+)
+@click.option(
+    "--timeout",
+    "seconds",
+    metavar="TIME",
+    type=Seconds(),
+    default=600,
+    show_default=True,
+    help="How long --wait waits at most: seconds, or e.g. 10m.",
+)
 @output_option()
 @context_option
 def command(
-    *, name: str, source: str | None, to_namespace: str | None, yes: bool, output: str, **options: object
+    *,
+    name: str,
+    source: str | None,
+    to_namespace: str | None,
+    yes: bool,
+    output: str,
+    wait: bool,
+    seconds: float,
+    **options: object,
 ) -> int:
     """Put objects of a backup back into the running cluster, and leave everything else as it is.
 
-    Shows its plan and asks first. Creates what is missing; what controllers make is left to them. The exit
-    code is 1 if an object is refused. Opens the backup in a sandbox: a machine that is billed for some
-    minutes.
+    Shows its plan and asks first. Creates what is missing; what controllers make is left to them. Then it
+    lists the workloads that are not Ready yet. The exit code is 1 if an object is refused. Opens the backup
+    in a sandbox: a machine that is billed for some minutes.
     """
     from wdrip.models.objects.requests import RestoreRequest
     from wdrip.planning.objects.selection import check_request
@@ -63,6 +83,8 @@ def command(
             "source": require_value("--from", source),
             "to_namespace": require_value("--to-namespace", to_namespace),
             "consented": yes,
+            # In a request, 0 means that workloads may stay unready.
+            "wait_seconds": max(seconds, 1) if wait else 0,
             "requested_by": getpass.getuser(),
             **options,
         }
@@ -77,7 +99,7 @@ def command(
 
 def _restore(session: "ObjectsSession", request: "RestoreRequest", output: str) -> int:
     from starters.view.objects import print_result
-    from wdrip.models.objects.reports import Outcome, RestoredObject, RestoreResult
+    from wdrip.models.objects.reports import ListedObject, Outcome, RestoredObject, RestoreResult
     from wdrip.models.objects.requests import RESTORE_WORKFLOW
 
     run = session.start(RESTORE_WORKFLOW, "restore", request, RestoreResult)
@@ -99,12 +121,20 @@ def _restore(session: "ObjectsSession", request: "RestoreRequest", output: str) 
     result = run.result()
     if result.applied is None:
         raise PermanentError("the plan was not approved in time, and nothing was changed; repeat the command")
-    print_result(result, session.read(result.applied.objects, RestoredObject), output)
+    unready = session.read(result.workloads.objects, ListedObject) if result.workloads else []
+    print_result(result, session.read(result.applied.objects, RestoredObject), unready, output)
     if refused := result.applied.counts[Outcome.REFUSED]:
         raise PermanentError(
             f"{refused} of the objects could not be restored; remove the cause, and repeat the command with "
             f"--backup {plan.backup}"
         )
+    if not result.is_ready:
+        remedy = f"repeat the command with --backup {plan.backup} --wait"
+        if request.wait_seconds:
+            raise PermanentError(
+                f"the objects are restored, but {result.describe_workloads()}; to wait again, {remedy}"
+            )
+        log(f"{result.describe_workloads()}; to wait for them, {remedy}")
     if not plan.changes:
         log("nothing had to be restored; to look for objects in older backups, name them or add --backup")
     return DONE

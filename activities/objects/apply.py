@@ -1,6 +1,8 @@
 """Carries out a stored plan, a part at a time. A retry continues after the last part that has a result."""
 
+import time
 from collections import Counter
+from datetime import UTC, datetime
 from functools import partial
 from itertools import groupby
 
@@ -8,22 +10,32 @@ from temporalio import activity
 
 from activities.backup.backups import read_running_cluster
 from activities.objects.live import LiveObjects, open_cluster
-from activities.objects.store import OVERWRITTEN, open_lists, run_prefix
+from activities.objects.readiness import Workloads
+from activities.objects.store import OVERWRITTEN, attempt_prefix, open_lists, run_prefix
 from activities.objects.writer import ObjectWriter
 from activities.support.group import ActivityGroup
 from activities.support.parallel import run_parallel
 from activities.support.waiting import check_deadline, pause
 from wdrip.clients.backup_store import BackupStore
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.objects.reports import MAX_SAMPLES, Action, AppliedPlan, Outcome, RestoredObject, StoredList
+from wdrip.models.objects.reports import (
+    MAX_SAMPLES,
+    Action,
+    AppliedPlan,
+    Outcome,
+    Readiness,
+    RestoredObject,
+    StoredList,
+)
 from wdrip.models.objects.steps import RestoreStep
-from wdrip.models.objects.tasks import ApplyTask
-from wdrip.planning.objects.kinds import Key
+from wdrip.models.objects.tasks import ApplyTask, ReadinessTask
+from wdrip.planning.objects.kinds import STATEFUL_SETS, Key
 from wdrip.planning.objects.order import rank
 from wdrip.planning.objects.refusals import without_quotes
-from wdrip.planning.objects.side_effects import STATEFUL_SETS, describe_missing_claim
+from wdrip.planning.objects.rules.rollouts import describe_missing_claim
 
 _PARALLEL_WRITES = 8
+_CHECK_SECONDS = 1.0
 
 
 class Restores(ActivityGroup):
@@ -41,6 +53,34 @@ class Restores(ActivityGroup):
                 f"the restore has stopped, and may be incomplete: {error.problem}; repeat it when "
                 f"{task.request.cluster} is Running"
             ) from error
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def check_restored_workloads(self, task: ReadinessTask) -> Readiness:
+        """Wait until all workloads are Ready or the time is up, and store why the others are not."""
+        lists = open_lists(self._clients, task.request)
+        pairs = zip(
+            lists.read(task.steps, RestoreStep), lists.read(task.results, RestoredObject), strict=True
+        )
+        steps = (step for step, result in pairs if result.outcome is not Outcome.REFUSED)
+        waited = (datetime.now(UTC) - activity.info().scheduled_time).total_seconds()
+        end = time.monotonic() + task.seconds - max(waited, 0)
+        with open_cluster(self._clients, task.request) as cluster:
+            workloads, unready = Workloads(cluster, steps), []
+            while (started := time.monotonic()) < end:
+                first = next(workloads.find_unready(explain=False), None)
+                if first is None:
+                    break
+                activity.heartbeat(f"{first.full_name} is not Ready")
+                # The more workloads there are to read, the longer the API server rests.
+                pause(max(_CHECK_SECONDS, time.monotonic() - started))
+            else:
+                unready = list(workloads.find_unready(explain=True))
+        return Readiness(
+            total=len(workloads),
+            ready=len(workloads) - len(unready),
+            samples=tuple(found.full_name for found in unready[:MAX_SAMPLES]),
+            objects=lists.write(attempt_prefix(task.request, "unready"), unready),
+        )
 
     def _apply(self, task: ApplyTask) -> AppliedPlan:
         request, parts = task.request, range(task.steps.parts)

@@ -16,15 +16,17 @@ from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.dumps import DumpReader, open_dump
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import BackupEntry
-from wdrip.models.objects.reports import MAX_SAMPLES, Action, PlannedObject, RestorePlan
+from wdrip.models.objects.reports import MAX_SAMPLES, Action, PlannedObject, RestorePlan, group_warnings
 from wdrip.models.objects.requests import RestoreRequest
 from wdrip.models.objects.steps import RestoreStep
 from wdrip.models.objects.tasks import PlanTask, StoredPlan
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
-from wdrip.planning.objects.kinds import Json, Key
+from wdrip.planning.objects.kinds import Json, Key, Ref
 from wdrip.planning.objects.order import group_by_rank
-from wdrip.planning.objects.plan import LiveCluster, LiveObject, Planner, terminating_error
+from wdrip.planning.objects.plan import LiveObject, Planner, terminating_error
+from wdrip.planning.objects.rules.base import LiveCluster
+from wdrip.planning.objects.rules.state import find_release
 from wdrip.planning.objects.search import Survey, survey_objects
 from wdrip.planning.objects.selection import resolve_selection
 from wdrip.planning.objects.services import Allocation, list_allocations
@@ -35,15 +37,17 @@ _STEPS = "steps"
 _MAX_SINGLE_READS = 5
 """More objects of a resource than this are read in one list."""
 
-
-def _core(plural: str, kind: str, *, namespaced: bool) -> ApiResource:
-    return ApiResource(version="v1", plural=plural, kind=kind, namespaced=namespaced)
-
-
-_NAMESPACES = _core(kinds.NAMESPACES, "Namespace", namespaced=False)
-_VOLUMES = _core(kinds.VOLUMES, "PersistentVolume", namespaced=False)
-_CLAIMS = _core(kinds.CLAIMS, "PersistentVolumeClaim", namespaced=True)
-_SERVICES = _core(kinds.SERVICES, "Service", namespaced=True)
+_NAMESPACES = kinds.core_resource(kinds.NAMESPACES, "Namespace", namespaced=False)
+_VOLUMES = kinds.core_resource(kinds.VOLUMES, "PersistentVolume", namespaced=False)
+_CLAIMS = kinds.core_resource(kinds.CLAIMS, "PersistentVolumeClaim")
+_SERVICES = kinds.core_resource(kinds.SERVICES, "Service")
+_AUTOSCALERS = ApiResource(
+    group="autoscaling",
+    version="v1",
+    plural="horizontalpodautoscalers",
+    kind="HorizontalPodAutoscaler",
+    namespaced=True,
+)
 
 
 class RestorePlans(ActivityGroup):
@@ -75,6 +79,7 @@ class RestorePlans(ActivityGroup):
             objects=lists.write(attempt_prefix(request, "plan"), planned),
             source_answers=other_cluster and self._source_answers(request, entry),
             shared_resources=run.planner.shared_resources if other_cluster else None,
+            warnings=tuple(group_warnings(run.warned, limit=1)[:MAX_SAMPLES]),
         )
         return StoredPlan(plan=plan, steps=steps)
 
@@ -99,7 +104,8 @@ class _Run:
         self._request, self._cluster, self._dump = request, cluster, dump
         selection = resolve_selection(request, dump.resources)
         survey = survey_objects(selection, dump.resources, dump.objects)
-        self._resources = {*survey.resources, *kinds.DEPENDENCIES}
+        self._resources = {*survey.resources, *kinds.DEPENDENCIES, *(ref.resource for ref in survey.needs)}
+        self._served = {resource.name: resource for resource in dump.resources}
         old = map(Volume.of, (item for _, item in dump.objects([kinds.VOLUMES]))) if survey.claims else ()
         volumes = {volume.name: volume for volume in old}
         live = cluster.try_read(partial(self._observe, survey))
@@ -113,6 +119,7 @@ class _Run:
         )
         self.counts = Counter[Action]()
         self.samples: tuple[list[str], ...] = ([], [], [])
+        self.warned: list[PlannedObject] = []
 
     def plan(self) -> Iterator[RestoreStep]:
         for resources in group_by_rank(self._resources):
@@ -155,7 +162,36 @@ class _Run:
             claims=set(map(kinds.key_of, claims)),
             # The API server rejects what is taken in any case.
             allocations={} if isinstance(taken, str) else taken,
+            related=dict(self._read_related(survey)),
+            autoscaled=self._list_autoscaled(),
+            releases=self._list_releases(survey),
         )
+
+    def _read_related(self, survey: Survey) -> Iterator[tuple[Ref, Json | None]]:
+        request = self._request
+        for ref in survey.related:
+            pause(0)
+            if resource := self._served.get(ref.resource):
+                namespace = request.target_namespace if ref.namespace == request.namespace else ref.namespace
+                path = kinds.object_path(resource, (namespace, ref.name))
+                if not isinstance(
+                    found := self._cluster.try_read(partial(self._cluster.api.read, path)), str
+                ):
+                    yield ref, found
+
+    def _list_autoscaled(self) -> set[tuple[str, Key]]:
+        items = self._list(_AUTOSCALERS, self._request.target_namespace) if self._request.overwrite else ()
+        targets = ((kinds.key_of(item)[0], item["spec"]["scaleTargetRef"]) for item in items)
+        return {(target["kind"], (namespace, target["name"])) for namespace, target in targets}
+
+    def _list_releases(self, survey: Survey) -> dict[Key, list[int]]:
+        releases: dict[Key, list[int]] = {}
+        for resource in survey.release_resources:
+            path = kinds.collection_path(self._served[resource], self._request.target_namespace)
+            records = self._cluster.api.iterate_metadata(path, "owner=helm")
+            for release, revision in filter(None, map(find_release, records)):
+                releases.setdefault(release, []).append(revision)
+        return releases
 
     def _list_taken(self) -> dict[Allocation, Key]:
         services = self._list(_SERVICES)
@@ -166,6 +202,8 @@ class _Run:
 
     def _count(self, planned: PlannedObject) -> None:
         self.counts[planned.action] += 1
+        if planned.warnings:
+            self.warned.append(planned)
         samples = self.samples[0 if planned.action is Action.OVERWRITE else 1 if planned.message else 2]
         if not planned.routine and len(samples) < MAX_SAMPLES:
             samples.append(

@@ -115,7 +115,7 @@ class ObjectSearches(ActivityGroup):
         if survey.withheld:
             notes.append(
                 f"objects that are left out unless you name them: {survey.withheld} (of kube-system, "
-                "MasterSet, NodePools, webhooks and admission policies)"
+                "MasterSet, NodePools, webhooks, admission policies and the pod network's allocations)"
             )
         if not request.namespace and selection.resources == {kinds.NAMESPACES}:
             notes.append("only the Namespace itself is selected; for the objects in it, use --namespace")

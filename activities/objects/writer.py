@@ -2,8 +2,10 @@
 
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import TypeVar
+from urllib.parse import quote
 
 from temporalio import activity
 
@@ -17,15 +19,18 @@ from wdrip.models.observation.refusal import find_refusal
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.cleaning import clean
 from wdrip.planning.objects.comparison import digest
-from wdrip.planning.objects.exclusions import is_plain_default_account
 from wdrip.planning.objects.kinds import Json
 from wdrip.planning.objects.plan import TERMINATING
+from wdrip.planning.objects.rules.cluster import is_plain_default_account
 from wdrip.planning.objects.services import describe_given_up, find_rejected, give_up
 from wdrip.planning.objects.volumes import Volume, describe_unavailable, reserve
 from wdrip.planning.objects.writes import build_replacement, hide_values, plan_links
 
 SETTLE_SECONDS = 10.0
 """How long controllers and the other API servers get to notice a new namespace or CRD."""
+
+CONTROLLER_SECONDS = 60.0
+"""How long a write waits for a controller that must act first. It outlasts an election of their leader."""
 
 _PAUSE_SECONDS = 0.3
 _MIN_TRIES = 3
@@ -46,6 +51,7 @@ class ObjectWriter:
         self._cluster, self._api = cluster, cluster.api
         # One limit for the batch: many objects that fail alike must not each wait for it.
         self._settled = time.monotonic() + SETTLE_SECONDS
+        self._patience = CONTROLLER_SECONDS
 
     def restore(self, step: RestoreStep) -> RestoredObject:
         """Write the object without its owners, which may not exist yet."""
@@ -57,12 +63,18 @@ class ObjectWriter:
         write = self._overwrite if planned.action is Action.OVERWRITE else self._create
         try:
             live = self._retry(partial(write, step))
+            if step.first_spec:
+                self._retry(partial(self._complete_spec, step))
         except _NotRestoredError as error:
             return _report(step, error.outcome, str(error))
         if step.resource == kinds.CRDS:
             self._await_established(step)
         replaced = ("overwritten",) if planned.action is Action.OVERWRITE else ()
-        notes = (*replaced, *step.notes, *describe_given_up(step.allocations, live))
+        notes = (
+            *replaced,
+            *(self._restore_status(step, live) or step.notes),
+            *describe_given_up(step.allocations, live),
+        )
         return _report(step, Outcome.RESTORED, "; ".join(notes))
 
     def link(self, step: RestoreStep, result: RestoredObject) -> RestoredObject:
@@ -79,8 +91,11 @@ class ObjectWriter:
     def _create(self, step: RestoreStep) -> Json:
         if step.binding and self._api.read(step.path) is None:
             self._reserve_volume(step, step.binding)
+        if step.account:
+            self._await_account(step)
+        content = step.content | ({"spec": step.first_spec} if step.first_spec else {})
         try:
-            return self._send(self._api.create, step, step.content)
+            return self._send(self._api.create, step, content)
         except RejectedError:
             # Admission and allocation come first, so any refusal can hide that the object exists.
             live = self._api.read(step.path)
@@ -94,15 +109,61 @@ class ObjectWriter:
             raise _NotRestoredError(Outcome.SKIPPED, "it was created after the plan was made")
         return live
 
+    def _await_account(self, step: RestoreStep) -> None:
+        """Require a token's ServiceAccount. A controller makes `default` soon after the namespace."""
+        path = f"/api/v1/namespaces/{step.planned.namespace}/{kinds.ACCOUNTS}/{quote(step.account, safe='')}"
+        if not (self._await(path, bool) if step.account == "default" else self._api.read(path)):
+            raise _NotRestoredError(Outcome.SKIPPED, f"its ServiceAccount {step.account} does not exist")
+
+    def _complete_spec(self, step: RestoreStep) -> None:
+        """Replace the first spec once the controller has seen it, unless an earlier attempt has done so."""
+        live = self._await(step.path, lambda found: found["spec"]["replicas"] or kinds.is_observed(found))
+        if live is None:
+            problem = "it has no replicas, because its controller did not act; restore it with --overwrite"
+            raise _NotRestoredError(Outcome.REFUSED, problem)
+        if not live["spec"]["replicas"]:
+            self._api.replace(step.path, build_replacement(step.resource, step.content, live))
+
+    def _await(self, path: str, is_done: Callable[[Json], bool]) -> Json | None:
+        """Return the object once a controller has acted on it. After one timeout, the batch waits no more."""
+        started = time.monotonic()
+        while not ((found := self._api.read(path)) and is_done(found)):
+            if time.monotonic() - started >= self._patience:
+                self._patience = 0
+                return None
+            pause(_PAUSE_SECONDS / 3)
+        return found
+
+    def _restore_status(self, step: RestoreStep, created: Json) -> list[str]:
+        """Write the status subresource. Return notes unless it went as planned."""
+        writers = _list_status_writers(created)
+        if not step.status or FIELD_MANAGER in writers:
+            return []
+        write, patch = partial(self._api.merge, f"{step.path}/status"), {"status": step.status}
+        if not writers:
+            with suppress(RejectedError):
+                write(patch | {"metadata": kinds.pick(created["metadata"], "resourceVersion")})
+                return []
+        try:
+            self._retry(partial(write, patch))
+        except _NotRestoredError as error:
+            return [f"without its status: {error}"]
+        return ["its operator may have acted before its status was restored; check the operator's log"]
+
     def _overwrite(self, step: RestoreStep) -> Json:
         live = self._api.read(step.path)
         if live is None or kinds.is_terminating(live):
             raise _NotRestoredError(
                 Outcome.REFUSED, "it was deleted after the plan was made; restore it again"
             )
-        current = digest(step.resource, clean(step.resource, live))
+        content, compared = step.content, live
+        if step.is_autoscaled:
+            planned = content["spec"]["replicas"]
+            content = kinds.with_replicas(content, live["spec"].get("replicas", planned))
+            compared = kinds.with_replicas(live, planned)
+        current = digest(step.resource, clean(step.resource, compared))
         if current == step.shown_digest:
-            return self._send(self._api.replace, step, build_replacement(step.resource, step.content, live))
+            return self._send(self._api.replace, step, build_replacement(step.resource, content, live))
         # Admission may have changed what an earlier attempt wrote.
         is_written = activity.info().attempt > 1 and _last_writer(live) == FIELD_MANAGER
         if current != digest(step.resource, step.content) and not is_written:
@@ -188,6 +249,11 @@ def _is_restored(step: RestoreStep, live: Json) -> bool:
     return FIELD_MANAGER in kinds.managers_of(live) or digest(
         step.resource, clean(step.resource, live)
     ) == digest(step.resource, clean(step.resource, step.content))
+
+
+def _list_status_writers(item: Json) -> set[str]:
+    entries = item["metadata"].get("managedFields") or ()
+    return {entry.get("manager") for entry in entries if entry.get("subresource") == "status"}
 
 
 def _last_writer(item: Json) -> str:

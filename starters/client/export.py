@@ -14,11 +14,10 @@ import yaml
 
 from wdrip.clients.dumps import DumpReader
 from wdrip.errors import InvalidInput
+from wdrip.models.objects.reports import Action, group_warnings
 from wdrip.models.objects.requests import FindRequest
-from wdrip.planning.objects import kinds
-from wdrip.planning.objects.cleaning import clean_for_export
-from wdrip.planning.objects.exclusions import describe_exclusion, describe_maker
-from wdrip.planning.objects.order import group_by_rank
+from wdrip.planning.objects.export import plan_export
+from wdrip.planning.objects.plan import describe_object
 from wdrip.planning.objects.selection import resolve_selection
 
 STANDARD_OUTPUT = "-"
@@ -68,27 +67,21 @@ def create_file(path: str) -> Iterator[IO[str]]:
         ) from error
 
 
-def write_objects(dump: DumpReader, request: FindRequest, file: IO[str]) -> tuple[Counter[str], Counter[str]]:
+def write_objects(
+    dump: DumpReader, request: FindRequest, file: IO[str]
+) -> tuple[Counter[str], Counter[str], list[str]]:
     """Write the selected objects in the order of a restore.
 
-    Return how many were written, by resource, and how many were left out, by reason.
+    Return how many were written, by resource; how many were left out, by reason; and the warnings.
     """
     selection = resolve_selection(request, dump.resources)
-    namespaces = (item for _, item in dump.objects([kinds.NAMESPACES]))
-    terminating = {item["metadata"]["name"] for item in namespaces if kinds.is_terminating(item)}
-    written, omitted = Counter[str](), Counter[str]()
-    for resources in group_by_rank(found.name for found in dump.resources if selection.covers(found)):
-        for resource, item in dump.objects(resources):
-            if not selection.matches(resource, item) or selection.withholds(resource, item):
-                continue
-            if describe_maker(resource.name, item):
-                omitted["a controller makes it"] += 1
-            elif kinds.key_of(item)[0] in terminating:
-                omitted["its namespace was being deleted at the backup"] += 1
-            elif reason := describe_exclusion(resource.name, item):
-                omitted[reason] += 1
-            else:
-                content = clean_for_export(resource.name, item)
-                yaml.dump(content, file, _Dumper, explicit_start=True, allow_unicode=True, width=2**30)
-                written[resource.name] += 1
-    return written, omitted
+    written, omitted, warned = Counter[str](), Counter[str](), []
+    for resource, draft in plan_export(selection, dump.resources, dump.objects):
+        if draft.omission:
+            omitted[draft.omission[1]] += 1
+            continue
+        yaml.dump(draft.content, file, _Dumper, explicit_start=True, allow_unicode=True, width=2**30)
+        written[resource.name] += 1
+        if draft.warnings:
+            warned.append(describe_object(resource, draft.key, Action.CREATE, "", warnings=draft.warnings))
+    return written, omitted, group_warnings(warned)

@@ -19,6 +19,7 @@ from wdrip.models.objects.reports import (
     RestorePlan,
     RestoreResult,
     describe_counts,
+    group_warnings,
 )
 from wdrip.planning.backup.schedule import format_duration
 
@@ -52,6 +53,8 @@ def print_plan(plan: RestorePlan, objects: Sequence[PlannedObject], output: str)
 
 def print_plan_table(plan: RestorePlan, objects: Sequence[PlannedObject], output: str, file: TextIO) -> None:
     _print_rows("ACTION", [(found, found.action, found.routine) for found in objects], output, file)
+    for warning in group_warnings(objects, sys.maxsize if output == "wide" else 3):
+        _say(f"warning: {warning}", file)
     counts = ", ".join(f"{action} {plan.counts[action]}" for action in Action if plan.counts[action])
     _say(f"plan from {_describe_backup(plan)}: {counts}", file)
     if plan.counts[Action.OVERWRITE]:
@@ -64,20 +67,26 @@ def print_plan_table(plan: RestorePlan, objects: Sequence[PlannedObject], output
         _say(f"if {plan.source} runs again, both clusters will act on {shared}", file)
 
 
-def print_result(result: RestoreResult, objects: Sequence[RestoredObject], output: str) -> None:
+def print_result(
+    result: RestoreResult, objects: Sequence[RestoredObject], unready: Sequence[ListedObject], output: str
+) -> None:
     plan, counts = result.plan, result.applied.counts if result.applied else {}
     if output not in TABLES:
-        head = plan.model_dump(mode="json", include={"source", "backup", "taken_at", "notes"})
-        print(
-            _format(
-                "Restore", head | {"backup_before": result.backup_before, "counts": counts}, objects, output
-            )
-        )
+        head = plan.model_dump(mode="json", include={"source", "backup", "taken_at", "notes", "warnings"})
+        head |= {"backup_before": result.backup_before, "counts": counts, "workloads": None}
+        if result.workloads:
+            listed = {"not_ready": [found.model_dump(mode="json") for found in unready]}
+            head["workloads"] = result.workloads.model_dump(include={"total", "ready"}) | listed
+        print(_format("Restore", head, objects, output))
         return
     _print_rows("RESULT", [(found, found.outcome, found.routine) for found in objects], output, sys.stdout)
     _say(f"from {_describe_backup(plan)}: {describe_counts(counts)}")
     if result.backup_before:
         _say(f"what was overwritten is in backup {result.backup_before}")
+    for found in unready:
+        _say(f"not Ready: {found.full_name}: {found.message}")
+    if result.workloads and result.workloads.total and not unready:
+        _say(result.describe_workloads())
 
 
 def _print_rows(

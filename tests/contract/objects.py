@@ -9,7 +9,14 @@ from tests.contract import current
 
 _PART = "wdrip/lists/stand-in/000000"
 _OBJECT = {"namespace": "a-b", "group": "a.b", "kind": "Kind1", "name": "a-b", "message": "a message"}
-_LINE = {**_OBJECT, "action": "create", "outcome": "restored", "change": "changed", "fields": ["spec.a"]}
+_LINE = {
+    **_OBJECT,
+    "action": "create",
+    "outcome": "restored",
+    "change": "changed",
+    "fields": ["spec.a"],
+    "warnings": ["a warning"],
+}
 _REPORT = {
     "source": "a-b",
     "backup": "20240102-0304",
@@ -21,6 +28,7 @@ _SAMPLE = {"count": 1, "names": ["a/b"]}
 _PLAN = {
     **_REPORT,
     "id": "a.1",
+    "warnings": ["a warning"],
     "counts": {"create": 1, "overwrite": 0, "skip": 0, "refuse": 0},
     "shared_resources": {"load_balancers": _SAMPLE, "volumes": _SAMPLE, "cron_jobs": _SAMPLE},
 }
@@ -38,7 +46,8 @@ class RestoreStandIn:
     @workflow.run
     async def run(self, request):
         applied = {"counts": {"restored": 1, "skipped": 0, "refused": 0}, "objects": _REPORT["objects"]}
-        return {"plan": _PLAN, "applied": applied, "backup_before": "20240102-0305"}
+        workloads = {"total": 2, "ready": 1, "objects": _REPORT["objects"]}
+        return {"plan": _PLAN, "applied": applied, "workloads": workloads, "backup_before": "20240102-0305"}
 
 
 STAND_INS = (DiffStandIn, RestoreStandIn)

@@ -12,6 +12,7 @@ from tests.e2e.leftovers import assert_nothing_left
 from tests.e2e.live_cluster import LiveCluster
 from tests.e2e.serving import back_up
 from tests.e2e.stack import BIN
+from tests.objects.held import assert_still_held, hold_rollouts, list_images
 from tests.objects.shop import PASSWORD, assert_child_is_owned, await_bound, open_shop
 from tests.world.examples import with_version
 from wdrip import names
@@ -165,3 +166,35 @@ def test_overwriting_takes_a_backup_first(cluster):
     before = json.loads(cluster.stack.wdrip(*RESTORE, "deployment/web", "--overwrite").out)["backupBefore"]
     assert before > date
     assert cluster.get("-n", "shop", "deployment", "web")["spec"]["replicas"] == 1
+
+
+def test_the_same_pods_run_with_the_same_images_after_a_restore(cluster):
+    (node,) = cluster.get("nodes")["items"]
+    pause = next(name for image in node["status"]["images"] for name in image["names"] if "/pause:" in name)
+    images = hold_rollouts(cluster, "held", IMAGE, pause)
+    cluster.kubectl(
+        "-n", "held", "wait", "sts/db", "--for=jsonpath={.status.readyReplicas}=3", "--timeout=180s"
+    )
+    back_up(cluster)
+    cluster.kubectl("delete", "namespace/held", "priorityclass/held")
+    restore = ("restore", NAME, "--namespace", "held", "--yes", "--wait", "-o", "json")
+
+    # Without its Secret, the Deployment's pod cannot start.
+    partial = cluster.stack.wdrip(*restore, "deployment/web", "--timeout", "60", fails=1)
+    (unready,) = json.loads(partial.out)["workloads"]["notReady"]
+    assert 'secret "robot-token" not found' in unready["message"]
+    cluster.kubectl("delete", "namespace/held", "priorityclass/held")
+    printed = cluster.stack.wdrip(*restore)
+
+    assert json.loads(printed.out)["workloads"] == {"total": 2, "ready": 2, "notReady": []}
+    assert {pod["status"]["phase"] for pod in cluster.get("-n", "held", "pods")["items"]} == {"Running"}
+    assert list_images(cluster, "held") == images
+    token = cluster.kubectl(
+        "-n", "held", "exec", "deployment/web", "--", "/bin/busybox", "cat", "/robot/token"
+    )
+    review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
+    user = cluster.kubectl(
+        "create", "-f", "-", "-o", "jsonpath={.status.user.username}", stdin=json.dumps(review)
+    )
+    assert user == "system:serviceaccount:held:robot"
+    assert_still_held(cluster, "held", images)

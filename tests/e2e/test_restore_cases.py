@@ -7,6 +7,7 @@ import pytest
 import yaml
 
 from tests.objects.control_plane import run_control_plane
+from tests.objects.held import assert_still_held, await_images, hold_rollouts
 from tests.objects.lab import open_lab
 from tests.objects.shop import PASSWORD, assert_child_is_owned, await_bound, cart, open_shop
 from wdrip.security.bundle import SecretsBundle
@@ -289,6 +290,52 @@ def test_kubectl_applies_an_export_and_every_text_stays_as_it_was(plane, cluster
     plane.kubectl("delete", "namespace", shop)
     plane.kubectl("apply", "-f", str(path))
     assert plane.get("-n", shop, "configmap", "texts")["data"] == data
+
+
+def test_held_rollouts_a_token_and_a_status_come_back(plane, cluster):
+    images = hold_rollouts(plane, "held", "old", "new")
+    cluster.back_up()
+    plane.kubectl("delete", "namespace/held", "priorityclass/held")
+
+    found = cluster.restore("--namespace", "held", "--yes", *JSON).objects
+
+    assert found["Cart/db"]["message"] == "its status is restored too"
+    assert_still_held(plane, "held", images)
+    plane.kubectl("-n", "held", "wait", "secret/robot-token", "--for=jsonpath={.data.token}", "--timeout=60s")
+    assert cluster.diff("--namespace", "held", *JSON).objects == {}
+    exported = cluster.export("--namespace", "held", "deploy/web", "-w", "-").out
+    plane.kubectl("-n", "held", "delete", "deploy/web", "--cascade=foreground")
+    plane.kubectl("apply", "-f", "-", stdin=exported)
+    await_images(plane, "held", images)
+
+
+def test_overwriting_agrees_with_server_side_apply_an_autoscaler_and_helm(plane, cluster, namespace):
+    def deploy(number):
+        pod = {
+            "metadata": {"labels": {"a": "b"}},
+            "spec": {"containers": [{"name": "a", "image": f"v{number}"}]},
+        }
+        spec = {"selector": {"matchLabels": {"a": "b"}}, "template": pod}
+        create(plane, namespace, "apps/v1", "Deployment", "web", "--server-side", verb="apply", spec=spec)
+        labels = {"owner": "helm", "name": "web", "version": str(number), "status": "deployed"}
+        create(plane, namespace, "v1", "Secret", "", metadata={"name": f"v{number}", "labels": labels})
+
+    deploy(1)
+    plane.kubectl("-n", namespace, "autoscale", "deploy/web", "--max=9")
+    cluster.back_up()
+    deploy(2)
+    plane.kubectl("-n", namespace, "label", "secret/v1", "status=superseded", "--overwrite")
+    plane.kubectl("-n", namespace, "scale", "deploy/web", "--replicas=8")
+
+    assert (
+        "newer revisions of web (2)" in cluster.restore("--namespace", namespace, "--overwrite", "--yes").out
+    )
+
+    web = plane.get("-n", namespace, "deploy/web")["spec"]
+    assert (web["replicas"], web["template"]["spec"]["containers"][0]["image"]) == (8, "v1")
+    assert len(plane.get("-n", namespace, "secrets", "-l", "status=deployed")["items"]) == 1
+    # It would conflict with any other field manager.
+    deploy(3)
 
 
 def test_a_cluster_that_has_not_changed_has_no_differences_and_needs_no_restore(plane, cluster):

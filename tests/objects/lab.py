@@ -203,6 +203,8 @@ class Lab(ConfiguredClients):
 def open_lab(folder: Path, secrets: SecretsBundle) -> Iterator[Lab]:
     with cloud_at(folder / "cloud") as cloud, Backend() as backend, pytest.MonkeyPatch.context() as patch:
         lab = Lab(make_user(backend, cloud, folder, patch), secrets)
+        # Without machines, no pod would start in that time.
+        patch.setattr("workflows.objects.restore.GRACE_SECONDS", 0)
         own = [lab.request_dump, lab.close_sandbox, lab.take_backup, lab.retain_backups]
         real = [
             method for method in activities(lab) if method.__name__ not in {fake.__name__ for fake in own}

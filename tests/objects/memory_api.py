@@ -49,7 +49,10 @@ class MemoryApi:
                 return 409, {"reason": "AlreadyExists", "message": "already exists"}
             body = body | {"metadata": body["metadata"] | {"uid": uuid4().hex, "resourceVersion": "1"}}
         elif method == "PATCH":
-            body = self.objects[path] | {"metadata": self.objects[path]["metadata"] | body["metadata"]}
+            old, metadata = self.objects[path.removesuffix("/status")], body.get("metadata", {})
+            if metadata.get("resourceVersion") not in (None, old["metadata"]["resourceVersion"]):
+                return 409, {"reason": "Conflict", "message": "the object has been modified"}
+            body = old | body | {"metadata": old["metadata"] | metadata}
         self.put(body)
         self.writes.append(f"{method} {body['kind']}/{body['metadata']['name']}")
         return 200, body

@@ -12,7 +12,7 @@ import yaml
 from temporalio.client import WorkflowFailureError, WorkflowUpdateFailedError
 
 from starters import cli
-from tests.objects.items import TERMINATING, item, owned_by
+from tests.objects.items import TERMINATING, item, owned_by, token
 from tests.objects.lab import open_lab
 from tests.objects.memory_api import MemoryApi
 from tests.starters.errors import assert_invalid, error_line
@@ -21,6 +21,7 @@ from wdrip import names
 from wdrip.errors import InvalidInput, UnreachableError
 from wdrip.models.backup.index import BackupIndex, Quality
 from wdrip.models.cluster.record import Phase
+from wdrip.models.objects.requests import RestoreRequest
 from wdrip.planning.sandbox.backups import bad_backup_error
 from wdrip.security.bundle import SecretsBundle
 
@@ -145,6 +146,7 @@ def test_a_sandbox_that_cannot_open_ends_the_search(cluster, field, problem):
         ("restore c -A --backup yesterday --yes", "--backup"),
         ("restore c -A -f c --yes", "--from"),
         ("restore c -A --allow-shared-resources --yes", "--allow-shared-resources"),
+        ("restore c -A --wait --timeout 7h --yes", "--timeout"),
         ("restore c secret/a/b --yes", "KIND[/NAME]"),
         ("restore c -l a=b=c --yes", "--selector"),
         ("backup diff c --namespace ../x", "--namespace"),
@@ -172,6 +174,65 @@ def test_a_dry_run_and_a_no_change_nothing(cluster, api, answer):
     printed = cluster.restore(*SHOP)
     assert ["create", "shop", "secret/db"] in [line.split() for line in printed.out.splitlines()]
     assert api.writes == []
+
+
+def test_the_plan_and_an_export_list_their_warnings(cluster, api, answer):
+    api.put(token("a"), token("b"))
+    cluster.back_up()
+    api.delete(token("a"), token("b"))
+    answer(lambda: False)
+    warning = "warning: secret/a in shop, secret/b in shop: its token is new"
+    assert warning in cluster.restore(*SHOP).out
+    assert warning in cluster.export(*SHOP, "-w", "-").err
+
+
+def report_status(api, statuses):
+    """Give the Deployment, once it exists, the next of these statuses whenever it is read."""
+
+    def intercept(method, path, respond):
+        if path.endswith("/deployments/web") and api.find(WEB) and statuses:
+            api.put(api.find(WEB) | {"status": {"observedGeneration": 1, **statuses.pop(0)}})
+        return respond()
+
+    api.intercept = intercept
+
+
+def test_a_workload_that_is_not_ready_is_reported_and_fails_only_a_wait(lab, cluster, api):
+    cluster.back_up()
+    api.delete(WEB)
+    report_status(
+        api, [{"conditions": [{"type": "ReplicaFailure", "status": "True", "message": "no quota"}]}]
+    )
+    reason = "0 of 2 pods are Ready; no quota"
+
+    assert f"not Ready: deployment/web in shop: {reason}" in cluster.restore(*SHOP, "--yes").out
+    printed = cluster.restore(*SHOP, "--yes", "--wait", "--timeout", "0", *JSON, fails=1)
+
+    assert "0 of 1 workloads are Ready" in printed.error
+    assert [found["message"] for found in json.loads(printed.out)["workloads"]["notReady"]] == [reason]
+    handle = lab.temporal.get_workflow_handle(re.search(r"workflow \[(\S+)\]", printed.err)[1])
+    assert not any(
+        b"no quota" in event.SerializeToString() for event in lab.run(handle.fetch_history()).events
+    )
+
+
+def test_a_wait_ends_when_the_workloads_are_ready(cluster, api):
+    cluster.back_up()
+    api.delete(WEB)
+    report_status(api, [{"readyReplicas": 1}, {"readyReplicas": 2}])
+    assert "1 of 1 workloads are Ready" in cluster.restore(*SHOP, "--yes", "--wait").out
+
+
+@slow
+def test_a_workload_that_cannot_be_read_does_not_count_as_ready(cluster, api):
+    cluster.back_up()
+    api.delete(WEB)
+    api.intercept = lambda _, path, respond: (403, {}) if api.writes and path.endswith("/web") else respond()
+    assert "deployment/web in shop: its state is unknown" in cluster.restore(*SHOP, "--yes").out
+
+
+def test_a_request_that_does_not_wait_has_no_field_that_an_older_worker_rejects():
+    assert "wait_seconds" not in RestoreRequest(cluster="c").model_dump_json()
 
 
 def test_consent_covers_only_what_the_plan_showed(cluster, api, answer):

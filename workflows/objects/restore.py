@@ -17,8 +17,10 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.matching import find_mismatch, find_missing_field
     from wdrip.models.objects.reports import (
         Action,
+        AppliedPlan,
         ObjectsState,
         Outcome,
+        Readiness,
         RestorePlan,
         RestoreResult,
         describe_counts,
@@ -32,7 +34,7 @@ with workflow.unsafe.imports_passed_through():
         RestoreDecision,
         RestoreRequest,
     )
-    from wdrip.models.objects.tasks import ApplyTask, PlanTask, StoredPlan
+    from wdrip.models.objects.tasks import ApplyTask, PlanTask, ReadinessTask, StoredPlan
     from wdrip.names import Queue
 from workflows.backup.workflow import Backup
 from workflows.common.details import show_text
@@ -44,6 +46,9 @@ from workflows.objects.search import CHECK_DEADLINE, READ_DEADLINE, ObjectsRun
 from workflows.sandbox.requests import close_sandbox
 
 APPROVAL_DEADLINE = timedelta(minutes=30)
+
+GRACE_SECONDS = 5.0
+"""How long a restore that does not wait gives controllers to start pods, or to say why they cannot."""
 
 _APPLY_DEADLINE = timedelta(hours=6)
 """Like a plan's parts in the bucket, it outlasts an outage of the worker or the API server."""
@@ -155,7 +160,9 @@ class RestoreObjects:
             refused = (
                 f"{counts}: {result.applied.refusals[0]}" if result.applied.counts[Outcome.REFUSED] else ""
             )
-            await self._record(plan, started, refused, counts)
+            is_late = request.wait_seconds and not result.is_ready
+            late = f"{counts}, but {result.describe_workloads()}" if is_late else ""
+            await self._record(plan, started, refused or late, counts)
         return result
 
     async def _await_approval(self) -> bool:
@@ -172,7 +179,26 @@ class RestoreObjects:
         self._run.show("the objects to be restored")
         task = ApplyTask(request=self._request, steps=stored.steps, backup_before=before)
         applied = await run_activity(Restores.restore_objects, task, "Restore the objects", _APPLY_DEADLINE)
-        return RestoreResult(plan=stored.plan, applied=applied, backup_before=before)
+        workloads = await self._check_workloads(stored, applied)
+        return RestoreResult(plan=stored.plan, applied=applied, backup_before=before, workloads=workloads)
+
+    async def _check_workloads(self, stored: StoredPlan, applied: AppliedPlan) -> Readiness | None:
+        """Return None if the check fails. The objects are restored all the same."""
+        if not workflow.patched("check-restored-workloads"):
+            return None
+        # The user should hear of a refusal at once, and it may be why a workload never gets Ready.
+        seconds = 0 if applied.counts[Outcome.REFUSED] else self._request.wait_seconds
+        self._run.show("the workloads to be " + ("Ready" if seconds else "checked"))
+        seconds = seconds or (GRACE_SECONDS if applied.counts[Outcome.RESTORED] else 0)
+        task = ReadinessTask(
+            request=self._request, steps=stored.steps, results=applied.objects, seconds=seconds
+        )
+        deadline = timedelta(seconds=seconds) + CHECK_DEADLINE
+        with suppress(FailureError):
+            return await run_activity(
+                Restores.check_restored_workloads, task, "Check the workloads", deadline
+            )
+        return None
 
     async def _back_up(self) -> BackupEntry:
         """Take a backup. One that is already running may lack the latest changes, so it does not count."""

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Self
+from urllib.parse import quote
 
 from wdrip.clients.errors import NotFoundError, translate_errors
 from wdrip.clients.kubernetes.api import WEBHOOK_SECONDS
@@ -12,6 +13,7 @@ from wdrip.models.objects.steps import FIELD_MANAGER
 from wdrip.models.sandbox.dump import ApiResource
 
 _API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
+_METADATA_LIST = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"
 
 
 @dataclass
@@ -68,6 +70,11 @@ class ObjectsApi(ApiTransport):
             yield from self.iterate(path, resource)
         except NotFoundError:
             return
+
+    def iterate_metadata(self, path: str, labels: str) -> Iterator[Json]:
+        """Yield a collection's objects that match a label selector, without their content."""
+        for page in self._pages(path, f"list {path}", f"labelSelector={quote(labels)}", _METADATA_LIST):
+            yield from page["items"] or ()
 
     def read(self, path: str) -> Json | None:
         return self._read(path, f"read {'/'.join(path.split('/')[-2:])}")

@@ -1,13 +1,13 @@
 """Plans and results. A workflow's history has their counts; the lists of objects are in the bucket."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import StrEnum
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict
 
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.shared_resources import SharedResources
-from wdrip.models.base.text import Text
+from wdrip.models.base.text import Text, abbreviate_list
 from wdrip.models.recovery.plan import ALLOW_SHARED_RESOURCES
 from wdrip.models.sandbox.dump import ObjectDump
 
@@ -73,6 +73,8 @@ class PlannedObject(ListedObject):
     action: Action
     routine: bool = False
     """True if it is skipped for a reason that needs no attention: it exists, or a controller makes it."""
+    warnings: tuple[str, ...] = ()
+    """What the user should know of it before approving the plan."""
 
 
 class RestoredObject(ListedObject):
@@ -123,6 +125,8 @@ class RestorePlan(_Report):
     """True if the backup is another cluster's, whose API server responded when this was planned."""
     shared_resources: SharedResources | None = None
     """For another cluster's backup: those of the planned objects that both clusters would act on."""
+    warnings: tuple[Text, ...] = ()
+    """The first warnings, each with the objects to which it applies."""
 
     @property
     def changes(self) -> int:
@@ -150,6 +154,19 @@ class AppliedPlan(_Model):
     objects: StoredList
 
 
+class Readiness(_Model):
+    """The selected workloads after a restore. `objects` lists those that are not Ready, with the reasons."""
+
+    total: int
+    ready: int
+    samples: tuple[Text, ...] = ()
+    """The names of the first that are not Ready. Their reasons may quote them, so only the list has those."""
+    objects: StoredList
+
+    def describe(self) -> str:
+        return f"{self.ready} of {self.total} workloads are Ready"
+
+
 class RestoreResult(_Model):
     """The result of the `RestoreObjects` workflow."""
 
@@ -158,6 +175,15 @@ class RestoreResult(_Model):
     """None after a dry run, and if the plan was withdrawn or not approved in time."""
     backup_before: str = ""
     """The date of the backup that was taken before objects were overwritten."""
+    workloads: Readiness | None = None
+    """None if the plan was not carried out, or the workloads could not be checked."""
+
+    @property
+    def is_ready(self) -> bool:
+        return self.workloads is not None and self.workloads.ready == self.workloads.total
+
+    def describe_workloads(self) -> str:
+        return self.workloads.describe() if self.workloads else "the workloads could not be checked"
 
 
 class ObjectsState(_Model):
@@ -172,3 +198,12 @@ class ObjectsState(_Model):
 def describe_counts(counts: Mapping[Change, int] | Mapping[Outcome, int]) -> str:
     """Return e.g. `12 restored, 3 skipped, 0 refused`."""
     return ", ".join(f"{counts[state]} {state}" for state in (*Change, *Outcome) if state in counts)
+
+
+def group_warnings(objects: Iterable[PlannedObject], limit: int = 3) -> list[str]:
+    """Return each warning once, after the names of its first `limit` objects."""
+    names: dict[str, list[str]] = {}
+    for found in objects:
+        for warning in found.warnings:
+            names.setdefault(warning, []).append(found.full_name)
+    return [f"{abbreviate_list(subjects, limit)}: {warning}" for warning, subjects in names.items()]

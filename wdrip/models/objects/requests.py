@@ -9,6 +9,9 @@ from wdrip.models.cluster.reference import ClusterRef
 
 FIND_WORKFLOW, DIFF_WORKFLOW, RESTORE_WORKFLOW = "FindObjects", "DiffBackup", "RestoreObjects"
 
+MAX_WAIT_SECONDS = 6 * 3600
+"""A restore must end within the day for which its lists stay in the bucket."""
+
 KIND_FIELD = "KIND[/NAME]"
 """How errors name `FindRequest.resources`."""
 
@@ -72,6 +75,9 @@ class RestoreRequest(FindRequest):
     allow_shared_resources: bool = False
     """Restore load balancers and cloud volumes of a `source` that still runs."""
     requested_by: Text = ""
+    # It is sent only if it is set, because an older worker rejects unknown fields.
+    wait_seconds: float = Field(0, exclude_if=lambda seconds: not seconds)
+    """How long to wait for the selected workloads to become Ready. With 0, they are only checked."""
 
     @property
     def target_namespace(self) -> str:

@@ -89,3 +89,11 @@ class ApplyTask(_Model):
     request: RestoreRequest
     steps: StoredList
     backup_before: str = ""
+
+
+class ReadinessTask(_Model):
+    request: RestoreRequest
+    steps: StoredList
+    results: StoredList
+    seconds: float
+    """How long to wait for workloads that are not Ready."""

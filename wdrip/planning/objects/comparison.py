@@ -8,8 +8,9 @@ from wdrip.models.objects.reports import Change, ChangedObject
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.cleaning import clean, without_last_applied
-from wdrip.planning.objects.exclusions import NEVER, NODES, describe_maker, is_lease
+from wdrip.planning.objects.exclusions import NEVER, NODES, describe_maker
 from wdrip.planning.objects.kinds import Json, Key
+from wdrip.planning.objects.rules.state import is_lease
 from wdrip.planning.objects.services import give_up, list_allocations
 
 _DIGEST_BYTES = 8

@@ -1,7 +1,7 @@
 """The resources that need special treatment, by the names that kubectl gives them, and access to metadata."""
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Collection, Mapping
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from wdrip.models.sandbox.dump import ApiResource
@@ -9,6 +9,18 @@ from wdrip.models.sandbox.dump import ApiResource
 Json = dict[str, Any]
 Key = tuple[str, str]
 """An object's namespace, which may be empty, and its name."""
+
+
+class Ref(NamedTuple):
+    """An object by its place in the backup."""
+
+    resource: str
+    namespace: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.resource.partition('.')[0]}/{self.name}"
+
 
 NAMESPACES = "namespaces"
 CRDS = "customresourcedefinitions.apiextensions.k8s.io"
@@ -23,8 +35,21 @@ JOBS = "jobs.batch"
 CRON_JOBS = "cronjobs.batch"
 ROLE_BINDINGS = "rolebindings.rbac.authorization.k8s.io"
 CLUSTER_ROLES = "clusterroles.rbac.authorization.k8s.io"
+CLUSTER_ROLE_BINDINGS = "clusterrolebindings.rbac.authorization.k8s.io"
+ENDPOINTS = "endpoints"
+DEPLOYMENTS = "deployments.apps"
+REPLICA_SETS = "replicasets.apps"
+STATEFUL_SETS = "statefulsets.apps"
+DAEMON_SETS = "daemonsets.apps"
+REVISIONS = "controllerrevisions.apps"
+STORAGE_CLASSES = "storageclasses.storage.k8s.io"
+PRIORITY_CLASSES = "priorityclasses.scheduling.k8s.io"
+RUNTIME_CLASSES = "runtimeclasses.node.k8s.io"
+INGRESS_CLASSES = "ingressclasses.networking.k8s.io"
 
-DEPENDENCIES = (NAMESPACES, VOLUMES, CRDS)
+CLASSES = (STORAGE_CLASSES, PRIORITY_CLASSES, RUNTIME_CLASSES, INGRESS_CLASSES)
+
+DEPENDENCIES = (NAMESPACES, VOLUMES, CRDS, *CLASSES, CLUSTER_ROLE_BINDINGS)
 """The cluster-scoped resources that the objects of a namespace may need."""
 
 NOISE = ("events", "events.events.k8s.io", "leases.coordination.k8s.io", "componentstatuses")
@@ -32,6 +57,37 @@ NOISE = ("events", "events.events.k8s.io", "leases.coordination.k8s.io", "compon
 
 OLD_INGRESSES = "ingresses.extensions"
 """Before Kubernetes 1.22, the same objects as `ingresses.networking.k8s.io`."""
+
+
+def core_resource(plural: str, kind: str, *, namespaced: bool = True) -> ApiResource:
+    return ApiResource(version="v1", plural=plural, kind=kind, namespaced=namespaced)
+
+
+def is_custom(resource: str) -> bool:
+    """True if the resource's group does not belong to Kubernetes."""
+    group = resource.partition(".")[2]
+    return "." in group and not group.endswith(".k8s.io")
+
+
+def nested(item: object, *path: str) -> Json:
+    """Return the map at this path, or an empty one. A custom resource can have any type in any field."""
+    for field in path:
+        item = item.get(field) if isinstance(item, dict) else None
+    return item if isinstance(item, dict) else {}
+
+
+def pick(source: Mapping[str, Any], *fields: str) -> Json:
+    return {field: source[field] for field in fields if field in source}
+
+
+def without(source: Mapping[str, Any] | None, fields: Collection[str]) -> Json:
+    return {field: value for field, value in (source or {}).items() if field not in fields}
+
+
+def drop_metadata(content: Json, field: str, keys: Collection[str]) -> None:
+    """Remove `labels` or `annotations` from a cleaned object."""
+    if remaining := without(content["metadata"].pop(field, None), keys):
+        content["metadata"][field] = remaining
 
 
 def key_of(item: Json) -> Key:
@@ -48,6 +104,34 @@ def annotations_of(item: Json) -> Mapping[str, str]:
 
 def owners_of(item: Json) -> list[Json]:
     return item["metadata"].get("ownerReferences") or []
+
+
+def controller_of(item: Json) -> Json:
+    """Return the reference to the owner that controls the object; empty if there is none."""
+    return next((owner for owner in owners_of(item) if owner.get("controller")), {})
+
+
+def conditions_of(item: Json) -> list[Json]:
+    conditions = nested(item, "status").get("conditions")
+    return list(map(nested, conditions)) if isinstance(conditions, list) else []
+
+
+def true_conditions(item: Json) -> set[str]:
+    return {str(found.get("type")) for found in conditions_of(item) if str(found.get("status")) == "True"}
+
+
+def is_observed(workload: Json) -> bool:
+    """True if the workload's status describes its present spec."""
+    observed: int = nested(workload, "status").get("observedGeneration", 0)
+    return observed >= int(workload["metadata"].get("generation", 1))
+
+
+def partition_of(workload: Json) -> int:
+    return int(nested(workload, "spec", "updateStrategy", "rollingUpdate").get("partition", 0))
+
+
+def with_replicas(workload: Json, replicas: int) -> Json:
+    return workload | {"spec": nested(workload, "spec") | {"replicas": replicas}}
 
 
 def managers_of(item: Json) -> set[str]:

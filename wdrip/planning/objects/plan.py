@@ -1,32 +1,36 @@
 """Decides for each selected object whether a restore creates, overwrites, skips or refuses it."""
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Any, Self
+from dataclasses import dataclass
+from typing import Self
 
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.shared_resources import ObjectSample, SharedResources
 from wdrip.models.objects.reports import Action, PlannedObject
 from wdrip.models.objects.requests import RestoreRequest
-from wdrip.models.objects.steps import FIELD_MANAGER, Binding, Owner, RestoreStep
+from wdrip.models.objects.steps import FIELD_MANAGER, Owner, RestoreStep
 from wdrip.models.sandbox.dump import ApiResource
-from wdrip.planning.objects import kinds, side_effects
+from wdrip.planning.objects import kinds
 from wdrip.planning.objects.cleaning import clean, move
 from wdrip.planning.objects.comparison import digest
-from wdrip.planning.objects.exclusions import describe_exclusion, describe_maker, is_plain_default_account
-from wdrip.planning.objects.kinds import Json, Key
+from wdrip.planning.objects.exclusions import describe_exclusion, describe_maker
+from wdrip.planning.objects.kinds import Json, Key, Ref
+from wdrip.planning.objects.rules.base import Context, Draft, LiveCluster
+from wdrip.planning.objects.rules.cluster import is_plain_default_account
+from wdrip.planning.objects.rules.table import rule_for
 from wdrip.planning.objects.search import Survey
 from wdrip.planning.objects.selection import Selection
-from wdrip.planning.objects.services import Allocation, describe_allocation, give_up, list_allocations
+from wdrip.planning.objects.services import (
+    is_balancer,
+)
 from wdrip.planning.objects.volumes import (
     Volume,
     describe_lost_storage,
-    describe_unavailable,
-    prepare_volume,
-    without_volume,
 )
 
 TERMINATING = "it is being deleted; restore it again when it is gone"
+
+_LIVE_FIELDS = ("replicas", "ordinals", "type", "volumeName")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,10 +43,8 @@ class LiveObject:
     """True if a controller made it in place of the backup's."""
     restored_owners: tuple[tuple[str, str], ...] | None
     """Kind and name of its owners if a restore wrote it, else None."""
-    volume: str
-    ordinals: range
-    """Those of a StatefulSet's pods."""
-    is_balancer: bool
+    spec: Json
+    """Only the fields in `_LIVE_FIELDS`, because all objects of a resource are in memory at once."""
 
     @classmethod
     def of(cls, resource: str, item: Json) -> Self:
@@ -54,22 +56,8 @@ class LiveObject:
             terminating=kinds.is_terminating(item),
             is_placeholder=is_plain_default_account(resource, item),
             restored_owners=owners if FIELD_MANAGER in managers else None,
-            volume=item["spec"].get("volumeName", "") if resource == kinds.CLAIMS else "",
-            ordinals=side_effects.list_ordinals(item) if resource == side_effects.STATEFUL_SETS else range(0),
-            is_balancer=_is_balancer(resource, item),
+            spec=kinds.pick(kinds.nested(item, "spec"), *_LIVE_FIELDS),
         )
-
-
-@dataclass(frozen=True)
-class LiveCluster:
-    """What else in the cluster affects the selected objects."""
-
-    terminating_namespaces: Collection[str] = ()
-    volumes: Mapping[str, Volume] = field(default_factory=dict)
-    claims: Collection[Key] = ()
-    allocations: Mapping[Allocation, Key] = field(default_factory=dict)
-    """The Service that has each cluster IP and node port."""
-    active_namespaces: Collection[str] = ()
 
 
 def terminating_error(request: RestoreRequest) -> InvalidInput:
@@ -98,13 +86,23 @@ class Planner:
     ) -> None:
         """served, old_volumes: the backup's resources and PersistentVolumes."""
         self._request, self._selection, self._survey = request, selection, survey
-        self._old_volumes, self._cluster, self._other_cluster = old_volumes, cluster, other_cluster
+        self._cluster, self._other_cluster = cluster, other_cluster
         self._by_kind = {(resource.group, resource.kind): resource for resource in served}
-        self._claims_by_volume = {
+        claims_by_volume = {
             volume: self._move(key)
             for key, volume in survey.claims.items()
             if volume and self._move(key) not in cluster.claims
         }
+        is_moved = request.target_namespace != request.namespace
+        self._context = Context(
+            backup=survey.backup,
+            old_volumes=old_volumes,
+            cluster=cluster,
+            selected=survey.selected,
+            other_cluster=other_cluster,
+            is_copy=is_moved and request.namespace in cluster.active_namespaces,
+            claims_by_volume=claims_by_volume,
+        )
         self._shared: dict[str, list[str]] = {kinds.SERVICES: [], kinds.VOLUMES: [], kinds.CRON_JOBS: []}
 
     @property
@@ -115,7 +113,7 @@ class Planner:
 
     def wants(self, resource: ApiResource, item: Json) -> bool:
         """True if the object is selected, or a selected one needs it."""
-        return self._is_selected(resource, item) or self._is_needed(resource, item["metadata"]["name"])
+        return self._selection.includes(resource, item) or self._is_needed(resource, item)
 
     def target_key(self, resource: ApiResource, item: Json) -> Key:
         """Return where the object will be."""
@@ -134,129 +132,102 @@ class Planner:
         unknown: why it is not known whether the object exists.
         """
         key = self.target_key(resource, item)
-        if live and not live.terminating and not self._is_selected(resource, item):
+        if live and not live.terminating and not self._selection.includes(resource, item):
             return None
-        if maker := describe_maker(resource.name, item):
+        maker = describe_maker(resource.name, item)
+        if maker and (live or not self._is_needed(resource, item)):
             return _omit(resource, key, Action.SKIP, maker, routine=True)
         if reason := self._describe_exclusion(resource, item, live):
             # A claim says what became of its volume.
-            return _omit(resource, key, Action.SKIP, reason) if self._is_selected(resource, item) else None
+            return (
+                _omit(resource, key, Action.SKIP, reason)
+                if self._selection.includes(resource, item)
+                else None
+            )
         if unknown or key[0] in self._cluster.terminating_namespaces:
             return _omit(resource, key, Action.REFUSE, unknown or "its namespace is still Terminating")
         content = clean(resource.name, item)
         if self._request.to_namespace:
             content = move(resource.name, content, self._request.namespace, self._request.to_namespace)
+        is_selected, is_named = (
+            self._selection.includes(resource, item),
+            self._selection.is_named(resource.name, item),
+        )
+        draft = Draft(resource.name, item, content, is_selected=is_selected, is_named=is_named)
         if live is None or live.is_placeholder:
-            return self._plan_write(resource, item, content)
-        return self._decide_existing(resource, item, content, live)
+            step = self._plan_write(resource, draft)
+        else:
+            step = self._decide_existing(resource, draft, live)
+        # A workload that exists is checked too, so that a repeated `--wait` does not succeed too early.
+        if (live or step.path) and (expected := rule_for(resource.name).expect(item, self._survey.backup)):
+            return step.model_copy(update={"expected": expected, "path": kinds.object_path(resource, key)})
+        return step
 
-    def _decide_existing(
-        self, resource: ApiResource, item: Json, content: Json, live: LiveObject
-    ) -> RestoreStep:
-        key = kinds.key_of(content)
+    def _decide_existing(self, resource: ApiResource, draft: Draft, live: LiveObject) -> RestoreStep:
+        item, key = draft.item, draft.key
         if live.terminating:
             return _omit(resource, key, Action.REFUSE, TERMINATING)
-        differs = digest(resource.name, content) != live.digest
+        volume = item["spec"].get("volumeName") if resource.name == kinds.CLAIMS else None
+        if volume and volume == live.spec.get("volumeName"):
+            self._context.has_data[key[0]] = True
+        # An autoscaler does not scale up from zero.
+        if (resource.kind, key) in self._cluster.autoscaled and (replicas := live.spec.get("replicas")):
+            draft.content, draft.step["is_autoscaled"] = kinds.with_replicas(draft.content, replicas), True
+            draft.notes.append("its replica count is left to its HorizontalPodAutoscaler")
+        differs = digest(resource.name, draft.content) != live.digest
         if differs and self._request.overwrite:
-            return self._plan_write(resource, item, content, live)
+            return self._plan_write(resource, draft, live)
         if self._lacks_owners(item, live):
-            planned = _describe(resource, key, Action.CREATE, "an earlier restore left it without its owners")
+            planned = describe_object(
+                resource, key, Action.CREATE, "an earlier restore left it without its owners"
+            )
             path, owners = kinds.object_path(resource, key), self._list_owners(item, key)
             return RestoreStep(
-                resource=resource.name, planned=planned, path=path, content=content, owners=owners
+                resource=resource.name, planned=planned, path=path, content=draft.content, owners=owners
             )
-        if resource.name == kinds.CLAIMS and (old := item["spec"].get("volumeName", "")) not in (
-            "",
-            live.volume,
-        ):
-            return _omit(resource, key, Action.SKIP, f"it exists, but is not bound to its volume {old}")
+        if volume and volume != live.spec.get("volumeName"):
+            return _omit(resource, key, Action.SKIP, f"it exists, but is not bound to its volume {volume}")
         if differs:
             return _omit(resource, key, Action.SKIP, "it exists and differs; --overwrite replaces it")
         return _omit(resource, key, Action.SKIP, "it exists", routine=True)
 
-    def _plan_write(
-        self, resource: ApiResource, item: Json, content: Json, live: LiveObject | None = None
-    ) -> RestoreStep:
-        key, name = kinds.key_of(content), resource.name
-        if omitted := self._omit_harmful(resource, item, key, live):
-            return omitted
-        warnings, notes, extras = list[str](), list[str](), dict[str, Any]()
-        if name == kinds.SERVICES:
-            own = [found for found in list_allocations(content) if live is None or isinstance(found, int)]
-            taken = {
-                found: user for found in own if (user := self._cluster.allocations.get(found, key)) != key
-            }
-            warnings += [
-                f"gives up {describe_allocation(found)}: {'/'.join(taken[found])} has it" for found in taken
-            ]
-            if live and live.is_balancer and not _is_balancer(name, content):
-                warnings.append("loses its load balancer and that address")
-            content, extras["allocations"] = give_up(content, taken), own
-        if live is None:
-            content, note, extras["binding"] = self._prepare_creation(name, item, content)
-            notes += filter(None, (note,))
-            extras["managed_fields"] = _list_appliers(item)
-            # The API server ignores it unless the CRD has no status subresource. Then it is the only record
-            # of what an operator has done already.
-            if _is_custom(resource) and "status" in item:
-                content = content | {"status": item["status"]}
-        if self._other_cluster and _is_shared(name, content):
+    def _plan_write(self, resource: ApiResource, draft: Draft, live: LiveObject | None = None) -> RestoreStep:
+        key, name = draft.key, resource.name
+        self._apply_rule(draft, live)
+        if draft.omission:
+            planned = describe_object(resource, key, *draft.omission, warnings=draft.warnings)
+            return RestoreStep(resource=name, planned=planned)
+        if self._other_cluster and _is_shared(name, draft.content):
             self._shared[name].append("/".join(filter(None, key)))
-        action = Action.OVERWRITE if live else Action.CREATE
+        action, message = (
+            Action.OVERWRITE if live else Action.CREATE,
+            "; ".join(draft.notes or draft.warnings),
+        )
         return RestoreStep(
             resource=name,
-            planned=_describe(resource, key, action, "; ".join((*warnings, *notes))),
+            planned=describe_object(resource, key, action, message, warnings=draft.warnings),
             path=kinds.object_path(resource, key),
-            content=content,
-            notes=tuple(notes),
+            content=draft.content,
+            notes=tuple(draft.notes),
             shown_digest=live.digest if live else "",
-            owners=self._list_owners(item, key),
-            **extras,
+            owners=self._list_owners(draft.item, key),
+            managed_fields=_list_managers(draft, overwrites=live is not None),
+            **draft.step,
         )
 
-    def _omit_harmful(
-        self, resource: ApiResource, item: Json, key: Key, live: LiveObject | None
-    ) -> RestoreStep | None:
-        """Return the step for an object whose controller would do harm with it, else None."""
-        name, original = resource.name, self._request.namespace
-        if live and live.ordinals and (problem := side_effects.describe_claim_deletion(item, live.ordinals)):
-            return _omit(resource, key, Action.REFUSE, problem)
-        if name in self._selection.resources:
-            return None
-        effect = "" if live else side_effects.describe_repetition(name, item)
-        if key[0] not in ("", original) and original in self._cluster.active_namespaces:
-            effect = effect or side_effects.describe_rivalry(name, item)
-        return _omit(resource, key, Action.SKIP, f"{effect}; name it to restore it") if effect else None
-
-    def _prepare_creation(self, resource: str, item: Json, content: Json) -> tuple[Json, str, Binding | None]:
-        """Return the object as it is created, a note for the user, and the volume that it gets."""
-        if resource == kinds.JOBS or (
-            resource == kinds.PODS and item["spec"].get("restartPolicy") in ("Never", "OnFailure")
-        ):
-            return content, "it had not finished, and starts again", None
-        if resource == kinds.VOLUMES:
-            claim = self._claims_by_volume.get(item["metadata"]["name"])
-            note = "created with reclaim policy Retain; check that its storage still exists"
-            return prepare_volume(content, claim), note, None
-        if resource != kinds.CLAIMS or not (name := item["spec"].get("volumeName")):
-            return content, "", None
-        old, live = self._old_volumes.get(name), self._cluster.volumes.get(name)
-        known = old or live
-        if known is None:
-            problem = f"volume {name} is gone"
-        elif live is None:
-            problem = describe_lost_storage(known, self._cluster.volumes, other_cluster=self._other_cluster)
+    def _apply_rule(self, draft: Draft, live: LiveObject | None) -> None:
+        rule = rule_for(draft.resource)
+        harm = "" if live else rule.describe_repetition(draft.item, self._survey.backup)
+        if self._context.is_copy and draft.key[0]:
+            harm = harm or rule.describe_rivalry(draft.item)
+        if harm and draft.resource not in self._selection.resources:
+            draft.omission = Action.SKIP, f"{harm}; name it to restore it"
+            return
+        draft.warnings += filter(None, [harm])
+        if live:
+            rule.overwrite(draft, live.spec, self._context)
         else:
-            problem = describe_unavailable(live, known.storage, kinds.key_of(item), kinds.key_of(content))
-        if problem or known is None:
-            return without_volume(content), f"without its data: {problem}", None
-        binding = Binding(
-            path=f"/api/v1/{kinds.VOLUMES}/{name}", storage=known.storage, old_claim=kinds.key_of(item)
-        )
-        note = f"with its volume {name}" + ("" if live else ", which was gone")
-        if kinds.key_of(content) != kinds.key_of(item) and not self._other_cluster:
-            note += f"; a later restore of {self._request.namespace} does not get it"
-        return content, note, binding
+            rule.create(draft, self._context)
 
     def _describe_exclusion(self, resource: ApiResource, item: Json, live: LiveObject | None) -> str:
         if self._survey.namespaces.get(kinds.key_of(item)[0]):
@@ -264,17 +235,18 @@ class Planner:
         if resource.name == kinds.VOLUMES and live is None:
             volumes = self._cluster.volumes
             return describe_lost_storage(Volume.of(item), volumes, other_cluster=self._other_cluster)
-        return describe_exclusion(resource.name, item, other_cluster=self._other_cluster)
+        is_named = self._selection.is_named(resource.name, item)
+        return describe_exclusion(resource.name, item, is_named=is_named, other_cluster=self._other_cluster)
 
-    def _is_selected(self, resource: ApiResource, item: Json) -> bool:
-        return self._selection.matches(resource, item) and not self._selection.withholds(resource, item)
-
-    def _is_needed(self, resource: ApiResource, name: str) -> bool:
+    def _is_needed(self, resource: ApiResource, item: Json) -> bool:
+        namespace, name = kinds.key_of(item)
+        if Ref(resource.name, namespace, name) in self._survey.needs:
+            return rule_for(resource.name).can_be_added(item, self._context)
         needed: Mapping[str, Collection[str]] = {
             kinds.NAMESPACES: self._survey.needed_namespaces,
             # A CRD is named after its resource.
             kinds.CRDS: self._survey.needed_resources,
-            kinds.VOLUMES: self._claims_by_volume,
+            kinds.VOLUMES: self._context.claims_by_volume,
         }
         is_missing = resource.name != kinds.VOLUMES or name not in self._cluster.volumes
         return is_missing and name in needed.get(resource.name, ())
@@ -299,8 +271,14 @@ class Planner:
         return (key[0] and (self._request.to_namespace or key[0])), key[1]
 
 
-def _describe(
-    resource: ApiResource, key: Key, action: Action, message: str, *, routine: bool = False
+def describe_object(
+    resource: ApiResource,
+    key: Key,
+    action: Action,
+    message: str,
+    *,
+    routine: bool = False,
+    warnings: Sequence[str] = (),
 ) -> PlannedObject:
     return PlannedObject(
         namespace=key[0],
@@ -310,6 +288,7 @@ def _describe(
         action=action,
         message=message,
         routine=routine,
+        warnings=tuple(warnings),
     )
 
 
@@ -317,27 +296,24 @@ def _omit(
     resource: ApiResource, key: Key, action: Action, message: str, *, routine: bool = False
 ) -> RestoreStep:
     return RestoreStep(
-        resource=resource.name, planned=_describe(resource, key, action, message, routine=routine)
+        resource=resource.name, planned=describe_object(resource, key, action, message, routine=routine)
     )
 
 
-def _is_custom(resource: ApiResource) -> bool:
-    return "." in resource.group and not resource.group.endswith(".k8s.io")
-
-
-def _is_balancer(resource: str, item: Json) -> bool:
-    return resource == kinds.SERVICES and item["spec"].get("type") == "LoadBalancer"
-
-
 def _is_shared(resource: str, content: Json) -> bool:
-    if _is_balancer(resource, content):
-        return True
+    if resource == kinds.SERVICES:
+        return is_balancer(content["spec"])
     if resource == kinds.VOLUMES:
         return not Volume.of(content).is_local
     return resource == kinds.CRON_JOBS and not content["spec"].get("suspend")
 
 
-def _list_appliers(item: Json) -> list[Json]:
-    """Without these entries, the next server-side apply would conflict with the restore."""
-    entries = [entry for entry in item["metadata"].get("managedFields") or () if not entry.get("subresource")]
-    return entries if any(entry.get("operation") == "Apply" for entry in entries) else []
+def _list_managers(draft: Draft, *, overwrites: bool) -> tuple[Json, ...]:
+    """Return the field managers to put back, so that a server-side apply does not conflict with the restore.
+
+    That takes another request, so a new object gets them only if one of them has used server-side apply.
+    """
+    written = ("", "status") if "status" in draft.step else ("",)
+    recorded = draft.item["metadata"].get("managedFields") or ()
+    entries = tuple(entry for entry in recorded if entry.get("subresource", "") in written)
+    return entries if overwrites or any(entry.get("operation") == "Apply" for entry in entries) else ()

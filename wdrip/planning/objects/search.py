@@ -10,9 +10,11 @@ from wdrip.models.base.text import abbreviate_list
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.exclusions import describe_exclusion, describe_maker
-from wdrip.planning.objects.kinds import Json, Key
+from wdrip.planning.objects.kinds import Json, Key, Ref
+from wdrip.planning.objects.rules.base import BackupFacts
+from wdrip.planning.objects.rules.state import find_release
+from wdrip.planning.objects.rules.table import REMEMBERED, rule_for
 from wdrip.planning.objects.selection import Selection
-from wdrip.planning.objects.side_effects import describe_repetition
 
 ReadObjects = Callable[[Collection[str]], Iterable[tuple[ApiResource, Json]]]
 """Returns a backup's objects of these resources."""
@@ -22,6 +24,7 @@ ReadObjects = Callable[[Collection[str]], Iterable[tuple[ApiResource, Json]]]
 class Survey:
     """What a backup has of a selection. It grows with the number of objects by their uids only."""
 
+    backup: BackupFacts
     namespaces: dict[str, bool] = field(default_factory=dict)
     """Every namespace of the backup, and whether it was terminating."""
     resources: set[str] = field(default_factory=set)
@@ -37,6 +40,13 @@ class Survey:
     """The namespaces and resources of those."""
     claims: dict[Key, str] = field(default_factory=dict)
     """The claims among them, with the names of their volumes."""
+    selected: set[Ref] = field(default_factory=set)
+    """Those among them that have no namespace."""
+    needs: set[Ref] = field(default_factory=set)
+    related: set[Ref] = field(default_factory=set)
+    """What their rules want to have restored with them, and to have read from the cluster."""
+    release_resources: set[str] = field(default_factory=set)
+    """The resources of those that record a Helm release."""
     withheld: int = 0
     """How many objects match, but would have to be named."""
     excluded: str = ""
@@ -44,7 +54,7 @@ class Survey:
 
 
 def survey_objects(selection: Selection, served: Sequence[ApiResource], read: ReadObjects) -> Survey:
-    survey = Survey()
+    survey = Survey(_gather_facts(served, read))
     others = {resource.name for resource in served if selection.covers(resource)} - {kinds.NAMESPACES}
     for resource, item in chain(read([kinds.NAMESPACES]), read(others)):
         namespace, name = kinds.key_of(item)
@@ -60,12 +70,7 @@ def survey_objects(selection: Selection, served: Sequence[ApiResource], read: Re
             continue
         if (resource.name, name) in selection.named and not kinds.is_terminating(item):
             survey.present.add((resource.name, name))
-        repeats = "" if resource.name in selection.resources else describe_repetition(resource.name, item)
-        if (
-            reason := describe_maker(resource.name, item)
-            or describe_exclusion(resource.name, item)
-            or repeats
-        ):
+        if reason := describe_omission(selection, survey.backup, resource.name, item):
             survey.excluded = survey.excluded or f"{resource.kind} {name}: {reason}"
             continue
         survey.restorable.add(item["metadata"]["uid"])
@@ -74,7 +79,29 @@ def survey_objects(selection: Selection, served: Sequence[ApiResource], read: Re
         survey.needed_resources.add(resource.name)
         if resource.name == kinds.CLAIMS:
             survey.claims[namespace, name] = item["spec"].get("volumeName", "")
+        if find_release(item):
+            survey.release_resources.add(resource.name)
+        if not namespace:
+            survey.selected.add(Ref(resource.name, "", name))
+        survey.needs.update(rule_for(resource.name).list_needs(item, survey.backup))
+        survey.related.update(rule_for(resource.name).list_related(item, survey.backup))
     return survey
+
+
+def describe_omission(selection: Selection, backup: BackupFacts, resource: str, item: Json) -> str:
+    """Return why a selected object is not created in any cluster; empty if it can be."""
+    return (
+        describe_maker(resource, item)
+        or describe_exclusion(resource, item, is_named=selection.is_named(resource, item))
+        or ("" if resource in selection.resources else rule_for(resource).describe_repetition(item, backup))
+    )
+
+
+def _gather_facts(served: Sequence[ApiResource], read: ReadObjects) -> BackupFacts:
+    backup = BackupFacts({(resource.group, resource.kind): resource.name for resource in served})
+    for resource, item in chain.from_iterable(map(read, REMEMBERED)):
+        rule_for(resource.name).remember(resource.name, item, backup)
+    return backup
 
 
 def describe_lack(selection: Selection, survey: Survey, unreadable: Mapping[str, str]) -> str:

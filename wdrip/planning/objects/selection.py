@@ -8,7 +8,7 @@ from difflib import get_close_matches
 from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.base.patterns import DNS_LABEL, LABEL_KEY, LABEL_VALUE
-from wdrip.models.objects.requests import KIND_FIELD, FindRequest, RestoreRequest
+from wdrip.models.objects.requests import KIND_FIELD, MAX_WAIT_SECONDS, FindRequest, RestoreRequest
 from wdrip.models.observation.workload import Requirement, Selector
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
@@ -78,6 +78,12 @@ class Selection:
             and selects(self.selector, kinds.labels_of(item))
         )
 
+    def includes(self, resource: ApiResource, item: Json) -> bool:
+        return self.matches(resource, item) and not self.withholds(resource, item)
+
+    def is_named(self, resource: str, item: Json) -> bool:
+        return (resource, item["metadata"]["name"]) in self.named
+
     def withholds(self, resource: ApiResource, item: Json) -> bool:
         """True if a matching object is left out because the user did not name it."""
         namespace, name = kinds.key_of(item)
@@ -124,6 +130,8 @@ def _check_restore(request: RestoreRequest) -> None:
             "name a namespace, kinds or labels, or add --all-namespaces; to turn the whole cluster back, use "
             "`wdrip recover`",
         )
+    if not 0 <= request.wait_seconds <= MAX_WAIT_SECONDS:
+        raise InvalidInput("--timeout", "is out of range", f"write at most {MAX_WAIT_SECONDS} seconds")
     if request.allow_shared_resources and not request.source:
         raise InvalidInput("--allow-shared-resources", "applies only with --from", "leave it out")
 

@@ -12,6 +12,10 @@ _ADDRESS_FIELDS = ("clusterIP", "clusterIPs")
 _HEALTH_PORT = "healthCheckNodePort"
 
 
+def is_balancer(spec: Json) -> bool:
+    return spec.get("type") == "LoadBalancer"
+
+
 def list_allocations(service: Json) -> list[Allocation]:
     spec = service.get("spec") or {}
     addresses = spec.get("clusterIPs") or [spec.get("clusterIP")]

@@ -101,9 +101,5 @@ def prepare_volume(volume: Json, claim: Key | None) -> Json:
     }
 
 
-def without_volume(claim: Json) -> Json:
-    return claim | {"spec": {field: value for field, value in claim["spec"].items() if field != "volumeName"}}
-
-
 def _refer_to(claim: Key) -> Json:
     return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": claim[0], "name": claim[1]}

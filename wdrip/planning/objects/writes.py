@@ -4,11 +4,11 @@ import base64
 import json
 from collections.abc import Sequence
 
-from wdrip.models.objects.steps import Owner, RestoreStep
+from wdrip.models.objects.steps import FIELD_MANAGER, Owner, RestoreStep
 from wdrip.planning.objects import kinds
-from wdrip.planning.objects.cleaning import GENERATED_ANNOTATIONS, clean
-from wdrip.planning.objects.kinds import Json
-from wdrip.planning.objects.services import keep_addresses
+from wdrip.planning.objects.cleaning import GENERATED_ANNOTATIONS
+from wdrip.planning.objects.kinds import Json, pick
+from wdrip.planning.objects.rules.table import rule_for
 
 _MIN_SECRET_LENGTH = 4
 """A shorter value would also hide ordinary words."""
@@ -21,23 +21,9 @@ def build_replacement(resource: str, content: Json, live: Json) -> Json:
         key: value for key, value in kinds.annotations_of(live).items() if key in GENERATED_ANNOTATIONS
     }
     metadata = {name: value for name, value in content["metadata"].items() if name != "finalizers"}
-    metadata |= _pick(current, "uid", "resourceVersion", "finalizers", "ownerReferences")
+    metadata |= pick(current, "uid", "resourceVersion", "finalizers", "ownerReferences")
     metadata["annotations"] = {**kinds.annotations_of(content), **generated}
-    replacement = content | _pick(live, "status") | {"metadata": metadata}
-    if resource == kinds.SERVICES:
-        return keep_addresses(replacement, live)
-    if resource in (kinds.CLAIMS, kinds.VOLUMES) or (
-        resource in (kinds.PODS, kinds.JOBS) and clean(resource, live)["spec"] == content["spec"]
-    ):
-        return replacement | _pick(live, "spec")
-    if resource == kinds.JOBS and not content["spec"].get("manualSelector"):
-        template = content["spec"]["template"] | _pick(live["spec"]["template"], "metadata")
-        return replacement | {
-            "spec": content["spec"] | _pick(live["spec"], "selector") | {"template": template}
-        }
-    if resource == kinds.ACCOUNTS:
-        return _pick(live, "secrets") | replacement
-    return _pick(live, "rules") | replacement if "aggregationRule" in content else replacement
+    return rule_for(resource).keep(content | pick(live, "status") | {"metadata": metadata}, live)
 
 
 def plan_links(step: RestoreStep, live: Json, owners: Sequence[Json | None]) -> tuple[Json | None, list[str]]:
@@ -55,8 +41,8 @@ def plan_links(step: RestoreStep, live: Json, owners: Sequence[Json | None]) -> 
     changes: Json = {"ownerReferences": references} if references != kinds.owners_of(live) else {}
     # Until it has its owners, the restore's own entry must stay: the next restore looks for it.
     if step.managed_fields and not notes:
-        changes["managedFields"] = list(step.managed_fields)
-    return {"metadata": changes | _pick(live["metadata"], "resourceVersion")} if changes else None, notes
+        changes["managedFields"] = [*step.managed_fields, *_list_later_managers(step, live)]
+    return {"metadata": changes | pick(live["metadata"], "resourceVersion")} if changes else None, notes
 
 
 def hide_values(step: RestoreStep, message: str) -> str:
@@ -71,9 +57,12 @@ def hide_values(step: RestoreStep, message: str) -> str:
     return message
 
 
+def _list_later_managers(step: RestoreStep, live: Json) -> list[Json]:
+    """Return the entries of the controllers that write the object's status or scale."""
+    known = {FIELD_MANAGER, *(one.get("manager") for one in step.managed_fields if one.get("subresource"))}
+    entries = live["metadata"].get("managedFields") or ()
+    return [entry for entry in entries if entry.get("subresource") and entry.get("manager") not in known]
+
+
 def _describe_owner(owner: Owner) -> str:
     return f"{owner.reference['kind']} {owner.reference['name']}"
-
-
-def _pick(source: Json, *fields: str) -> Json:
-    return {field: source[field] for field in fields if field in source}

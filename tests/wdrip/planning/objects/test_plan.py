@@ -2,54 +2,8 @@
 
 import pytest
 
-from tests.objects.items import RESOURCES, TERMINATING, item, owned_by
-from wdrip.models.objects.requests import RestoreRequest
-from wdrip.planning.objects import kinds
-from wdrip.planning.objects.order import rank
-from wdrip.planning.objects.plan import LiveCluster, LiveObject, Planner
-from wdrip.planning.objects.search import survey_objects
-from wdrip.planning.objects.selection import resolve_selection
-from wdrip.planning.objects.services import list_allocations
-from wdrip.planning.objects.volumes import Volume
-
-SERVED = list(RESOURCES.values())
-SHOP = item("Namespace", "shop")
-
-
-def plan(backup, live=(), other_cluster=False, **fields):
-    """Return the steps by `Kind/name`, in order."""
-    request = RestoreRequest(cluster="c", **fields)
-    pairs = sorted(
-        ((RESOURCES[found["kind"]], found) for found in backup), key=lambda pair: rank(pair[0].name)
-    )
-    selection = resolve_selection(request, SERVED)
-    survey = survey_objects(selection, SERVED, lambda only: [pair for pair in pairs if pair[0].name in only])
-
-    def of(kind, items=live):
-        return [found for found in items if found["kind"] == kind]
-
-    old, new = (
-        {found["metadata"]["name"]: Volume.of(found) for found in of("PersistentVolume", side)}
-        for side in (backup, live)
-    )
-    cluster = LiveCluster(
-        [found["metadata"]["name"] for found in of("Namespace") if kinds.is_terminating(found)],
-        new,
-        [kinds.key_of(found) for found in of("PersistentVolumeClaim")],
-        {taken: kinds.key_of(found) for found in of("Service") for taken in list_allocations(found)},
-        [found["metadata"]["name"] for found in of("Namespace") if not kinds.is_terminating(found)],
-    )
-    planner = Planner(request, selection, survey, SERVED, old, cluster, other_cluster=other_cluster)
-    steps = {}
-    for resource, found in (pair for pair in pairs if planner.wants(*pair)):
-        existing = {kinds.key_of(one): LiveObject.of(resource.name, one) for one in of(resource.kind)}
-        if step := planner.decide(resource, found, existing.get(planner.target_key(resource, found))):
-            steps[f"{resource.kind}/{step.planned.name}"] = step
-    return steps
-
-
-def actions(steps):
-    return {name: str(step.planned.action) for name, step in steps.items()}
+from tests.objects.items import TERMINATING, item, owned_by
+from tests.objects.plans import JOB, SHOP, actions, plan
 
 
 def test_what_is_needed_comes_first_and_is_never_overwritten():
@@ -102,10 +56,6 @@ def test_the_cluster_itself_is_restored_only_when_named(fields, expected):
     )
 
 
-JOB = {
-    "template": {"metadata": {"labels": {"controller-uid": "old", "job-name": "j"}}},
-    "selector": {"a": "old"},
-}
 CART = item("Cart", "operated")
 
 

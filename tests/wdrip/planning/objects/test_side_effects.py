@@ -2,11 +2,12 @@
 
 import pytest
 
-from tests.objects.items import TERMINATING, item, owned_by
-from tests.wdrip.planning.objects.test_plan import JOB, SHOP, plan
+from tests.objects.items import TERMINATING, annotated, item, owned_by
+from tests.objects.plans import JOB, SHOP, export, plan
 from wdrip.planning.objects.refusals import without_quotes
-from wdrip.planning.objects.side_effects import describe_missing_claim
+from wdrip.planning.objects.rules.rollouts import describe_missing_claim
 
+FINALIZER = {"finalizers": ["example.com/clean-up"]}
 BALANCER = {"annotations": {"service.beta.kubernetes.io/alibaba-cloud-loadbalancer-id": "lb-1"}}
 
 
@@ -30,6 +31,17 @@ def stateful_set(replicas, when_scaled="Delete", **spec):
         item("CronJob", "invoices", spec={}),
         item("Job", "migrate", spec=JOB),
         item("Secret", "release", type="helm.sh/release.v1"),
+        item(
+            "Service",
+            "web",
+            metadata=annotated({"external-dns.alpha.kubernetes.io/hostname": "a.b"}),
+            spec={},
+        ),
+        item("IngressRoute", "web"),
+        item("Cart", "bucket", metadata=annotated({"crossplane.io/external-name": "b"}) | FINALIZER),
+        item("Cart", "bucket", metadata=FINALIZER, spec={"externalName": "b"}),
+        item("Endpoints", "db", subsets=[{"addresses": [{"targetRef": {"kind": "Pod"}}]}]),
+        item("EndpointSlice", "db", endpoints=[{"targetRef": {"kind": "Pod"}}]),
     ],
 )
 def test_a_copy_does_not_compete_with_its_original_unless_named(found):
@@ -44,11 +56,19 @@ def test_a_copy_does_not_compete_with_its_original_unless_named(found):
     "found",
     [
         item("Cart", "load-dump", status={"completionTime": "2026-01-01T00:00:00Z"}),
+        item("Cart", "load-dump", status={"conditions": [{"type": "Complete", "status": "True"}]}),
+        item("Cart", "load-dump", status={"finished": True}),
+        item("Cart", "load-dump", status={"phase": "Succeeded"}),
+        item("Cart", "load-dump", status={"state": "completed"}),
+        item("CartRestore", "load-dump", status={"state": "ready"}),
+        item("CertificateRequest", "by-hand", status={"certificate": "x"}),
         item("VolumeSnapshot", "monday", spec={"source": {"persistentVolumeClaimName": "data"}}),
     ],
 )
 def test_an_operators_finished_task_runs_again_only_if_named(found):
     assert planned(found).action == "skip"
+    assert export([found]) == {}
+    assert planned(found, resources=[found["kind"]]).warnings
     assert planned(found, resources=[f"{found['kind']}/{found['metadata']['name']}"]).action == "create"
 
 
@@ -58,9 +78,32 @@ def test_a_repeated_restore_does_not_wait_for_an_owner_that_is_left_out():
     assert plan(backup, [item("Secret", "log")], namespace="shop")["Secret/log"].planned.action == "skip"
 
 
-@pytest.mark.parametrize("status", [{"phase": "Failed"}, {"completed": 3}, {"finishedAt": None}, "ready"])
+@pytest.mark.parametrize(
+    "status",
+    [
+        {"phase": "Failed"},
+        {"completed": 3},
+        {"finishedAt": None},
+        "ready",
+        {"finished": False},
+        {"conditions": [{"type": "Complete", "status": "False"}, "odd"], "state": {}},
+    ],
+)
 def test_a_custom_resource_without_an_end_time_is_restored(status):
     assert planned(item("Cart", "db", status=status)).action == "create"
+
+
+def test_an_installed_database_and_a_schedule_are_not_finished_tasks():
+    database = item("Cart", "db", status={"status": "Completed"})
+    nightly = item("Cart", "nightly", spec={"schedule": "@daily"}, status={"phase": "Succeeded"})
+    backup = [database, nightly, item("StatefulSet", "db", metadata=owned_by(database), spec={})]
+    assert {step.planned.action for step in plan(backup, namespace="shop").values()} == {"create"}
+
+
+def test_the_plan_warns_of_a_copy_with_a_finalizer():
+    found = item("Cart", "topic", metadata=FINALIZER)
+    assert "finalizer" in planned(found, [SHOP], to_namespace="copy").warnings[0]
+    assert planned(found, [SHOP]).warnings == ()
 
 
 def test_the_plan_says_that_a_pod_with_a_task_starts_again():

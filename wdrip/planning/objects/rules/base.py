@@ -1,0 +1,171 @@
+"""What a rule can decide, and what it knows of the backup and the cluster."""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from wdrip.models.objects.reports import Action
+from wdrip.models.objects.steps import Expectation
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.kinds import Json, Key, Ref
+from wdrip.planning.objects.services import Allocation
+from wdrip.planning.objects.volumes import Volume
+
+
+@dataclass
+class BackupFacts:
+    """What rules need to know of a backup's other objects, whether those are selected or not."""
+
+    resources: dict[tuple[str, str], str] = field(default_factory=dict)
+    """The name of each resource, by group and kind."""
+    status_subresources: set[str] = field(default_factory=set)
+    classes: set[Ref] = field(default_factory=set)
+    cluster_bindings: dict[Key, list[Ref]] = field(default_factory=dict)
+    """The ClusterRoleBindings of each ServiceAccount."""
+    workload_owners: set[str] = field(default_factory=set)
+    """The uids of the objects that own a Deployment, StatefulSet, DaemonSet or CronJob."""
+    ready_pods: Counter[str] = field(default_factory=Counter)
+    """By the uid of their owner."""
+    replica_sets: dict[str, list[Ref]] = field(default_factory=dict)
+    """Those that have pods, by the uid of their Deployment."""
+    held_templates: dict[Key, Json | None] = field(default_factory=dict)
+    """The pod templates on which partitions hold pods, by their ControllerRevision."""
+
+
+@dataclass(frozen=True)
+class LiveCluster:
+    """What else in the cluster affects the selected objects."""
+
+    terminating_namespaces: Collection[str] = ()
+    volumes: Mapping[str, Volume] = field(default_factory=dict)
+    claims: Collection[Key] = ()
+    allocations: Mapping[Allocation, Key] = field(default_factory=dict)
+    """The Service that has each cluster IP and node port."""
+    active_namespaces: Collection[str] = ()
+    related: Mapping[Ref, Json | None] = field(default_factory=dict)
+    """The objects of `Rule.list_related`, or None if they do not exist. Unreadable ones have no entry."""
+    autoscaled: Collection[tuple[str, Key]] = ()
+    """Kind and key of the targets of HorizontalPodAutoscalers."""
+    releases: Mapping[Key, Collection[int]] = field(default_factory=dict)
+    """The revisions of each Helm release."""
+
+    def lacks(self, ref: Ref) -> bool:
+        """True if a related object is known not to exist."""
+        return ref in self.related and self.related[ref] is None
+
+
+@dataclass(frozen=True)
+class Context:
+    """One restore or export. An export knows nothing of the cluster."""
+
+    backup: BackupFacts
+    old_volumes: Mapping[str, Volume]
+    cluster: LiveCluster = field(default_factory=LiveCluster)
+    selected: Collection[Ref] = ()
+    """The selected objects that have no namespace."""
+    other_cluster: bool = False
+    is_copy: bool = False
+    """True if the objects go to another namespace while their own still exists."""
+    claims_by_volume: Mapping[str, Key] = field(default_factory=dict)
+    """The claims to be created. In an export, only those whose volumes are exported too."""
+    has_data: dict[str, bool] = field(default_factory=dict)
+    """For each namespace with claims in the plan so far: whether any of them has its old volume."""
+
+    def starts_empty(self, namespace: str) -> bool:
+        """True if records of the applications' earlier state would not be true in this namespace."""
+        return self.is_copy or not self.has_data.get(namespace, True)
+
+
+@dataclass
+class Draft:
+    """An object that is about to be written. Rules change it."""
+
+    resource: str
+    item: Json
+    """As it is in the backup."""
+    content: Json
+    """As it will be written. It shares parts with `item`, so replace a part instead of changing it."""
+    is_selected: bool = True
+    """False if it is written only because a selected object needs it."""
+    is_named: bool = False
+    """True if it was selected as `KIND/NAME`."""
+    notes: list[str] = field(default_factory=list)
+    """What the plan and the result say beside the object."""
+    warnings: list[str] = field(default_factory=list)
+    """What the user should know before approving. Workflow histories have them: never quote a value."""
+    step: dict[str, Any] = field(default_factory=dict)
+    """Further fields of the `RestoreStep`."""
+    omission: tuple[Action, str] | None = None
+    """Set if the object must not be written after all."""
+
+    @property
+    def key(self) -> Key:
+        return kinds.key_of(self.content)
+
+    def skip_unless_named(self, reason: str) -> None:
+        if self.is_named:
+            self.warnings.append(reason)
+        else:
+            self.omission = Action.SKIP, f"{reason}; name it to restore it"
+
+
+class Rule:
+    """The treatment of a kind that needs no care. Other rules override only what differs.
+
+    `item` is always the backup's object. A `describe_` method returns an empty string if it does not apply.
+    """
+
+    only_when_named = False
+    """True if the kind is not even listed in a plan unless the user names it."""
+
+    def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        """Record what other rules need to know. Called for the resources in `table.REMEMBERED`."""
+
+    def clean(self, content: Json) -> None:
+        """Remove what the cluster generated. Comparisons ignore it too."""
+
+    def describe_maker(self, item: Json) -> str:
+        """Return who makes the object again, so that it is not restored."""
+        return ""
+
+    def describe_exclusion(self, item: Json, *, is_named: bool) -> str:
+        """Return why the object is not restored, although nothing makes it again."""
+        return ""
+
+    def describe_repetition(self, item: Json, backup: BackupFacts) -> str:
+        """Return what would happen a second time if the object were created. It then has to be named."""
+        return ""
+
+    def describe_rivalry(self, item: Json) -> str:
+        """Return how a copy would interfere with its original. It then has to be named."""
+        return ""
+
+    def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        """Return the objects that are restored with this one if they are missing."""
+        return ()
+
+    def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        """Return the objects to read from the cluster, for `LiveCluster.related`."""
+        return ()
+
+    def can_be_added(self, item: Json, context: Context) -> bool:
+        """True if the object may be restored because another one needs it."""
+        return True
+
+    def create(self, draft: Draft, context: Context) -> None:
+        """Prepare an object that does not exist."""
+
+    def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
+        """Prepare an object that exists and differs. live_spec: see `LiveObject.spec`."""
+
+    def export(self, draft: Draft, context: Context) -> None:
+        """Prepare an object for `kubectl apply`."""
+
+    def keep(self, replacement: Json, live: Json) -> Json:
+        """Return the replacement with those parts of the existing object that must not change."""
+        return replacement
+
+    def expect(self, item: Json, backup: BackupFacts) -> Expectation | None:
+        """Return what to check after the restore, or None if the object is not a workload."""
+        return None

@@ -1,0 +1,109 @@
+"""Namespaces, classes and RBAC: how the objects of a namespace depend on those of the whole cluster."""
+
+from collections.abc import Iterable
+
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.kinds import Json, Key, Ref, pick
+from wdrip.planning.objects.rules.base import BackupFacts, Context, Draft, Rule
+
+
+class Namespace(Rule):
+    def clean(self, content: Json) -> None:
+        kinds.drop_metadata(content, "labels", ("kubernetes.io/metadata.name",))
+        content.pop("spec", None)
+
+
+class Class(Rule):
+    """A class that is added for a few objects must not become the default for all others."""
+
+    def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        backup.classes.add(Ref(resource, *kinds.key_of(item)))
+
+    def create(self, draft: Draft, context: Context) -> None:
+        if draft.is_selected:
+            return
+        draft.notes.append("selected objects need it")
+        annotations = kinds.annotations_of(draft.item).items()
+        marks = [key for key, value in annotations if key.endswith("/is-default-class") and value == "true"]
+        if draft.content.pop("globalDefault", False) or marks:
+            kinds.drop_metadata(draft.content, "annotations", marks)
+            draft.notes.append("it is no longer the default")
+
+
+class ServiceAccount(Rule):
+    def clean(self, content: Json) -> None:
+        """Remove the name of the token that a controller added before Kubernetes 1.24."""
+        token, secrets = f"{content['metadata']['name']}-token-", content.pop("secrets", None) or ()
+        if remaining := [found for found in secrets if not found.get("name", "").startswith(token)]:
+            content["secrets"] = remaining
+
+    def describe_maker(self, item: Json) -> str:
+        return "Kubernetes" if is_plain_default_account(kinds.ACCOUNTS, item) else ""
+
+    def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        return backup.cluster_bindings.get(kinds.key_of(item), ())
+
+    def create(self, draft: Draft, context: Context) -> None:
+        warn_of_lost_bindings(draft, draft.key[1], context)
+
+    def can_be_added(self, item: Json, context: Context) -> bool:
+        return not self.describe_maker(item)
+
+    def keep(self, replacement: Json, live: Json) -> Json:
+        return pick(live, "secrets") | replacement
+
+
+class RoleBinding(Rule):
+    def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        if (role := kinds.nested(item, "roleRef")).get("kind") == "ClusterRole":
+            yield Ref(kinds.CLUSTER_ROLES, "", role["name"])
+
+    def create(self, draft: Draft, context: Context) -> None:
+        for role in self.list_related(draft.item, context.backup):
+            if context.cluster.lacks(role) and role not in context.selected:
+                draft.warnings.append(f"the cluster lacks clusterrole/{role.name}; name it to restore it")
+
+
+class ClusterRoleBinding(RoleBinding):
+    def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        for account in _list_accounts(item):
+            backup.cluster_bindings.setdefault(account, []).append(Ref(resource, *kinds.key_of(item)))
+
+
+class ClusterRole(Rule):
+    """A controller fills in the rules of an aggregated role."""
+
+    def clean(self, content: Json) -> None:
+        if "aggregationRule" in content:
+            content.pop("rules", None)
+
+    def keep(self, replacement: Json, live: Json) -> Json:
+        return pick(live, "rules") | replacement if "aggregationRule" in replacement else replacement
+
+
+def warn_of_lost_bindings(draft: Draft, account: str, context: Context) -> None:
+    """Name the ClusterRoleBindings that a ServiceAccount in the draft's namespace had, and will not have.
+
+    They are never added unasked, because they may have been revoked on purpose.
+    """
+    for ref in context.backup.cluster_bindings.get((kinds.key_of(draft.item)[0], account), ()):
+        live, binding = context.cluster.related.get(ref), f"clusterrolebinding/{ref.name}"
+        if context.cluster.lacks(ref) and ref not in context.selected:
+            draft.warnings.append(f"the cluster lacks {binding} of account {account}; name it to restore it")
+        elif live and (draft.key[0], account) not in _list_accounts(live):
+            draft.warnings.append(f"account {account} is not among the subjects of {binding}")
+
+
+def is_plain_default_account(resource: str, item: Json) -> bool:
+    """True for the ServiceAccount `default` as its controller makes it."""
+    return (
+        resource == kinds.ACCOUNTS
+        and item["metadata"]["name"] == "default"
+        and not (kinds.labels_of(item) or kinds.annotations_of(item) or item.get("imagePullSecrets"))
+        and "automountServiceAccountToken" not in item
+    )
+
+
+def _list_accounts(binding: Json) -> set[Key]:
+    subjects = binding.get("subjects") or ()
+    return {(one.get("namespace", ""), one["name"]) for one in subjects if one["kind"] == "ServiceAccount"}

@@ -1,0 +1,106 @@
+"""Services, routes, and the addresses of a pod network."""
+
+import json
+import re
+from collections.abc import Iterable
+
+from wdrip.models.objects.steps import Expectation
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.kinds import Json, Ref
+from wdrip.planning.objects.rules.base import BackupFacts, Context, Draft, Rule
+from wdrip.planning.objects.rules.operators import CustomResource
+from wdrip.planning.objects.services import (
+    Allocation,
+    describe_allocation,
+    give_up,
+    is_balancer,
+    keep_addresses,
+    list_allocations,
+)
+
+_BALANCER_LABELS = ("service.beta.kubernetes.io/hash", "service.k8s.alibaba/loadbalancer-id")
+_BALANCER_ID = re.compile(r"service\.beta\.kubernetes\.io/(alibaba-cloud|alicloud)-loadbalancer-id")
+_DNS_NAME = re.compile(r"external-dns\.(alpha\.)?kubernetes\.io/(internal-)?hostname")
+
+
+class Service(Rule):
+    """Alibaba's controller manager neither creates nor updates a load balancer while its hash is current."""
+
+    def clean(self, content: Json) -> None:
+        kinds.drop_metadata(content, "labels", _BALANCER_LABELS)
+
+    def describe_rivalry(self, item: Json) -> str:
+        spec, keys = item["spec"], kinds.annotations_of(item)
+        if spec.get("externalIPs") or spec.get("loadBalancerIP") or any(map(_BALANCER_ID.fullmatch, keys)):
+            return "it would compete for the original's load balancer or external IP"
+        return "it would compete for the original's DNS name" if any(map(_DNS_NAME.fullmatch, keys)) else ""
+
+    def create(self, draft: Draft, context: Context) -> None:
+        _give_up_taken(draft, list_allocations(draft.content), context)
+        if _has_address(draft.item) and not any(
+            map(_BALANCER_ID.fullmatch, kinds.annotations_of(draft.item))
+        ):
+            draft.warnings.append("it gets a new load balancer, whose address may differ")
+
+    def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
+        ports: list[Allocation] = [one for one in list_allocations(draft.content) if isinstance(one, int)]
+        _give_up_taken(draft, ports, context)
+        if is_balancer(live_spec) and not is_balancer(draft.content["spec"]):
+            draft.warnings.append("loses its load balancer and that address")
+
+    def export(self, draft: Draft, context: Context) -> None:
+        # The API server allocates after it has recorded who wrote which field.
+        is_chosen = 'nodeport"' in json.dumps(draft.item["metadata"].get("managedFields")).lower()
+        own = list_allocations(draft.content)
+        draft.content = give_up(
+            draft.content, [one for one in own if not (is_chosen and isinstance(one, int))]
+        )
+
+    def keep(self, replacement: Json, live: Json) -> Json:
+        return keep_addresses(replacement, live)
+
+    def expect(self, item: Json, backup: BackupFacts) -> Expectation | None:
+        return Expectation() if _has_address(item) else None
+
+
+class Route(Rule):
+    """An object that claims a host name. Its controller computes the status again."""
+
+    def describe_rivalry(self, item: Json) -> str:
+        return "it would compete for the original's requests"
+
+
+class Ingress(Route):
+    """An Ingress, or the AlbConfig that describes its load balancer."""
+
+    def clean(self, content: Json) -> None:
+        """Remove the hash by which Alibaba's ALB controller recognizes what it has applied."""
+        kinds.drop_metadata(content, "labels", ("alb.ingress.kubernetes.io/hash",))
+
+    def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        if name := kinds.nested(item, "spec").get("ingressClassName"):
+            yield Ref(kinds.INGRESS_CLASSES, "", name)
+
+
+class PodAddresses(CustomResource):
+    """A pod network's record of the addresses and identities that are in use."""
+
+    only_when_named = True
+
+    def create(self, draft: Draft, context: Context) -> None:
+        super().create(draft, context)
+        self.overwrite(draft, {}, context)
+
+    def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
+        draft.warnings.append("the pod network may give out addresses that running pods have")
+
+
+def _has_address(service: Json) -> bool:
+    return is_balancer(service["spec"]) and "ingress" in kinds.nested(service, "status", "loadBalancer")
+
+
+def _give_up_taken(draft: Draft, own: list[Allocation], context: Context) -> None:
+    users = context.cluster.allocations
+    taken = [found for found in own if users.get(found, draft.key) != draft.key]
+    draft.warnings += [f"gives up {describe_allocation(one)}: {'/'.join(users[one])} has it" for one in taken]
+    draft.content, draft.step["allocations"] = give_up(draft.content, taken), own

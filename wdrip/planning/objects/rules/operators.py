@@ -1,0 +1,101 @@
+"""Custom resources, whose operators wdrip does not know, and those of cert-manager."""
+
+import re
+
+from wdrip.models.objects.steps import Expectation
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.kinds import Json, nested, pick
+from wdrip.planning.objects.rules.base import BackupFacts, Context, Draft, Rule
+
+_END_TIMES = ("completionTime", "completionTimestamp", "completedAt", "completed", "finishedAt")
+_ENDS = frozenset({"complete", "completed", "done", "finished", "succeeded"})
+"""The words with which a condition, a phase or a boolean field says that a task has ended."""
+
+_RESTORE_KIND = re.compile(r".*Restore(Job|Session|Task)?")
+_EXTERNAL_NAME = re.compile(r"(.+/)?(external-?(name|id)|resource-?id)", re.IGNORECASE)
+
+_RUNS_AGAIN = "it had finished, and its operator may run it again"
+
+
+class Definition(Rule):
+    def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        if any("status" in nested(one, "subresources") for one in nested(item, "spec").get("versions") or ()):
+            backup.status_subresources.add(item["metadata"]["name"])
+
+
+class CustomResource(Rule):
+    """The status may be the only record of what an operator has done, such as initializing a database."""
+
+    def describe_repetition(self, item: Json, backup: BackupFacts) -> str:
+        status, uid = nested(item, "status"), item["metadata"]["uid"]
+        if any(isinstance(time, str) and time for time in pick(status, *_END_TIMES).values()):
+            return _RUNS_AGAIN
+        # Some operators use the same words for a database that is installed, or for a schedule's last run.
+        lasts = (
+            uid in backup.workload_owners or backup.ready_pods[uid] or nested(item, "spec").get("schedule")
+        )
+        if _says_finished(item) and not lasts:
+            return _RUNS_AGAIN
+        if status and _RESTORE_KIND.fullmatch(item["kind"]):
+            return "its operator may restore old data over the present data"
+        return ""
+
+    def describe_rivalry(self, item: Json) -> str:
+        fields = (*kinds.annotations_of(item), *nested(item, "spec"))
+        if item["metadata"].get("finalizers") and any(map(_EXTERNAL_NAME.fullmatch, fields)):
+            return "deleting the copy could delete the original's external resource"
+        return ""
+
+    def create(self, draft: Draft, context: Context) -> None:
+        if context.is_copy and draft.content["metadata"].get("finalizers"):
+            draft.warnings.append("it has a finalizer; check that it manages nothing that the original does")
+        if not (status := draft.item.get("status")):
+            return
+        if draft.resource not in context.backup.status_subresources:
+            draft.content["status"] = status
+        elif context.is_copy:
+            draft.warnings.append("its status is left out, because that describes the original")
+        elif context.starts_empty(draft.key[0]) and not draft.is_named:
+            draft.warnings.append("its status is left out, because no claim has its data; name it to keep it")
+        else:
+            draft.step["status"] = _as_unobserved(nested(draft.item, "status"))
+            draft.notes.append("its status is restored too")
+            draft.warnings.append(
+                "a running operator may act on it before its status is back; to rule that out, scale the "
+                "operator to 0 until the restore has ended"
+            )
+
+    def export(self, draft: Draft, context: Context) -> None:
+        if draft.item.get("status"):
+            draft.warnings.append("its status is left out; if its operator needs it, use `wdrip restore`")
+
+    def expect(self, item: Json, backup: BackupFacts) -> Expectation | None:
+        """Count its pods, because a restored status says nothing about the present."""
+        pods = backup.ready_pods[item["metadata"]["uid"]]
+        return Expectation(pods=pods) if pods else None
+
+
+class Issuance(Rule):
+    """One of cert-manager's steps towards a certificate. An old one can block the next renewal."""
+
+    def describe_maker(self, item: Json) -> str:
+        is_managed = kinds.owners_of(item) or "cert-manager.io/certificate-name" in kinds.annotations_of(item)
+        return "cert-manager" if is_managed else ""
+
+    def describe_repetition(self, item: Json, backup: BackupFacts) -> str:
+        return _RUNS_AGAIN if nested(item, "status").get("certificate") else ""
+
+
+def _says_finished(item: Json) -> bool:
+    status = nested(item, "status")
+    flags = (field for field, value in status.items() if value is True)
+    words = (*flags, *pick(status, "phase", "state", "status").values(), *kinds.true_conditions(item))
+    return any(str(word).lower() in _ENDS for word in words)
+
+
+def _as_unobserved(status: Json) -> Json:
+    """Reset the observed generation. The new object counts from 1, and its operator must not skip it."""
+    reset: Json = {"observedGeneration": 0} if isinstance(status.get("observedGeneration"), int) else {}
+    if isinstance(conditions := status.get("conditions"), list):
+        reset["conditions"] = [_as_unobserved(one) if isinstance(one, dict) else one for one in conditions]
+    return status | reset

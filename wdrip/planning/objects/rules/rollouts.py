@@ -1,0 +1,183 @@
+"""Deployments, StatefulSets and DaemonSets. During a rollout, their template is not what their pods run."""
+
+from collections.abc import Iterable
+
+from wdrip.models.objects.reports import Action
+from wdrip.models.objects.steps import Expectation
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.kinds import Json, Key, Ref, nested, pick, without
+from wdrip.planning.objects.rules.base import BackupFacts, Context, Draft, Rule
+from wdrip.planning.objects.rules.pods import Workload
+
+_RETENTION = "persistentVolumeClaimRetentionPolicy"
+_NEWEST_TEMPLATE = "some of its pods ran an earlier template, but all new pods get the newest one"
+
+
+class Deployment(Workload):
+    """A paused Deployment makes no ReplicaSet, and one in a rollout makes only the newest.
+
+    So its ReplicaSets are created first, and it adopts them.
+    """
+
+    def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        return *super().list_needs(item, backup), *_list_held_replica_sets(item, backup)
+
+    def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        yield from super().list_related(item, backup)
+        if _list_held_replica_sets(item, backup):
+            yield Ref(kinds.DEPLOYMENTS, *kinds.key_of(item))
+
+    def create(self, draft: Draft, context: Context) -> None:
+        super().create(draft, context)
+        if draft.item["spec"].get("paused") and not _list_held_replica_sets(draft.item, context.backup):
+            draft.warnings.append("it is paused, and gets no pods until `kubectl rollout resume`")
+
+    def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
+        if draft.item["spec"].get("paused"):
+            draft.warnings.append("it is paused, so its pods keep the template that they have now")
+
+    def expect(self, item: Json, backup: BackupFacts) -> Expectation | None:
+        return Expectation(rolled_out=not _list_held_replica_sets(item, backup))
+
+
+class ReplicaSet(Workload):
+    def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        owner = kinds.controller_of(item)
+        if owner and item["spec"].get("replicas") and not kinds.is_terminating(item):
+            backup.replica_sets.setdefault(owner["uid"], []).append(Ref(resource, *kinds.key_of(item)))
+
+    def can_be_added(self, item: Json, context: Context) -> bool:
+        """A Deployment that still exists may have finished its rollout since the backup."""
+        owner = Ref(kinds.DEPLOYMENTS, kinds.key_of(item)[0], kinds.controller_of(item)["name"])
+        return context.cluster.lacks(owner)
+
+    def create(self, draft: Draft, context: Context) -> None:
+        super().create(draft, context)
+        self.export(draft, context)
+        if owner := kinds.controller_of(draft.item):
+            draft.notes.append(f"the rollout of Deployment {owner['name']} was paused or unfinished")
+
+    def export(self, draft: Draft, context: Context) -> None:
+        """Keep the revision, which `kubectl rollout undo` needs."""
+        if revision := pick(kinds.annotations_of(draft.item), "deployment.kubernetes.io/revision"):
+            annotations = {**kinds.annotations_of(draft.content), **revision}
+            draft.content["metadata"] = draft.content["metadata"] | {"annotations": annotations}
+
+    def expect(self, item: Json, backup: BackupFacts) -> Expectation | None:
+        return None if kinds.controller_of(item) else Expectation()
+
+
+class StatefulSet(Workload):
+    """The pods below a partition get the first template that the controller has seen.
+
+    So the StatefulSet is created with their template and no replicas, and gets its real spec afterwards. No
+    pod ever starts on its data with another image than it had.
+    """
+
+    def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        super().remember(resource, item, backup)
+        if revision := _find_held_revision(item):
+            backup.held_templates[revision] = None
+
+    def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        yield from super().list_needs(item, backup)
+        for claim in item["spec"].get("volumeClaimTemplates") or ():
+            if name := nested(claim, "spec").get("storageClassName"):
+                yield Ref(kinds.STORAGE_CLASSES, "", name)
+
+    def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        return *super().list_related(item, backup), *(_list_pods(item) if _find_held_revision(item) else ())
+
+    def create(self, draft: Draft, context: Context) -> None:
+        super().create(draft, context)
+        revision = _find_held_revision(draft.item)
+        template = context.backup.held_templates.get(revision) if revision else None
+        # Without replicas, it would delete the pods that `kubectl delete --cascade=orphan` has left.
+        if template and all(_is_gone(pod, context) for pod in _list_pods(draft.item)):
+            spec = without(draft.content["spec"], (_RETENTION,)) | {"template": template, "replicas": 0}
+            draft.step["first_spec"] = spec
+            draft.notes.append("the pods below its partition keep their earlier template")
+        else:
+            self.export(draft, context)
+
+    def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
+        spec = draft.content["spec"]
+        ordinals = _list_ordinals(spec)
+        removed = sum(ordinal not in ordinals for ordinal in _list_ordinals(live_spec))
+        deletes = spec.get("volumeClaimTemplates") and nested(spec, _RETENTION).get("whenScaled") == "Delete"
+        if removed and deletes:
+            problem = (
+                f"it would delete the claims of {removed} of its pods (whenScaled: Delete), and no backup "
+                f"has their data; scale it to {len(ordinals)} first"
+            )
+            draft.omission = Action.REFUSE, problem
+        elif kinds.partition_of(draft.item):
+            draft.warnings.append("the pods below its partition keep the template that they have now")
+
+    def export(self, draft: Draft, context: Context) -> None:
+        if _has_outdated_pods(draft.item):
+            draft.warnings.append(_NEWEST_TEMPLATE)
+
+
+class ControllerRevision(Rule):
+    def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        if (key := kinds.key_of(item)) in backup.held_templates:
+            backup.held_templates[key] = without(nested(item, "data", "spec", "template"), ("$patch",))
+
+
+class DaemonSet(Workload):
+    def create(self, draft: Draft, context: Context) -> None:
+        super().create(draft, context)
+        self.export(draft, context)
+
+    def export(self, draft: Draft, context: Context) -> None:
+        status = nested(draft.item, "status")
+        if status.get("updatedNumberScheduled", 0) < status.get("currentNumberScheduled", 0):
+            draft.warnings.append(_NEWEST_TEMPLATE)
+
+
+def describe_missing_claim(stateful_set: Json, refused_claims: Iterable[Key]) -> str:
+    """Return why a StatefulSet must wait for one of these claims; empty if none is its own.
+
+    Its controller would make an empty claim of that name, which no later restore replaces.
+    """
+    namespace, name = kinds.key_of(stateful_set)
+    templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
+    prefixes = {f"{template['metadata']['name']}-{name}" for template in templates}
+    for claim in sorted(claim for within, claim in refused_claims if within == namespace):
+        prefix, _, ordinal = claim.rpartition("-")
+        if prefix in prefixes and ordinal.isdigit():
+            return f"its claim {claim} was refused, so it would start on an empty volume"
+    return ""
+
+
+def _list_held_replica_sets(deployment: Json, backup: BackupFacts) -> list[Ref]:
+    active = backup.replica_sets.get(deployment["metadata"]["uid"], [])
+    return active if nested(deployment, "spec").get("paused") or len(active) > 1 else []
+
+
+def _has_outdated_pods(stateful_set: Json) -> bool:
+    status = nested(stateful_set, "status")
+    differs = status.get("currentRevision") != status.get("updateRevision")
+    return bool(differs and status.get("updatedReplicas", 0) < stateful_set["spec"].get("replicas", 1))
+
+
+def _find_held_revision(stateful_set: Json) -> Key | None:
+    if kinds.partition_of(stateful_set) and _has_outdated_pods(stateful_set):
+        return kinds.key_of(stateful_set)[0], stateful_set["status"].get("currentRevision", "")
+    return None
+
+
+def _list_ordinals(spec: Json) -> range:
+    start = nested(spec, "ordinals").get("start", 0)
+    return range(start, start + spec.get("replicas", 1))
+
+
+def _list_pods(stateful_set: Json) -> list[Ref]:
+    namespace, name = kinds.key_of(stateful_set)
+    return [Ref(kinds.PODS, namespace, f"{name}-{number}") for number in _list_ordinals(stateful_set["spec"])]
+
+
+def _is_gone(pod: Ref, context: Context) -> bool:
+    found = context.cluster.related.get(pod)
+    return kinds.is_terminating(found) if found else context.cluster.lacks(pod)

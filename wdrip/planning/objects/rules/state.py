@@ -1,0 +1,196 @@
+"""Secrets, ConfigMaps and Endpoints, in which programs also store tokens, locks and Helm's releases."""
+
+import re
+from collections.abc import Iterable
+
+from wdrip.models.base.text import abbreviate_list
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.kinds import Json, Key, Ref, annotations_of, labels_of, pick, without
+from wdrip.planning.objects.rules.base import BackupFacts, Context, Draft, Rule
+
+LEADER = "control-plane.alpha.kubernetes.io/leader"
+
+_CONTROL_PLANE = frozenset({"kube-controller-manager", "kube-apiserver"})
+_KUBERNETES_KEY = re.compile(r"([^/]+\.)?kubernetes\.io/.+")
+
+_ACCOUNT_NAME, _ACCOUNT_UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"
+_TOKEN_DATA = ("token", "ca.crt", "namespace")
+_TOKEN_LABELS = ("kubernetes.io/legacy-token-last-used", "kubernetes.io/legacy-token-invalid-since")
+
+_UNINSTALL = "`helm uninstall` of the copy could delete the original's objects"
+_ORIGINAL_PODS = "it would send requests to the original's pods"
+
+
+class Secret(Rule):
+    """A token is valid only for its ServiceAccount's old uid. Kubernetes puts a new one into an empty Secret,
+    and deletes the Secret if the account does not exist."""
+
+    def clean(self, content: Json) -> None:
+        if _is_token(content):
+            kinds.drop_metadata(content, "annotations", (_ACCOUNT_UID,))
+            kinds.drop_metadata(content, "labels", _TOKEN_LABELS)
+            # Kubernetes could not fill an immutable Secret.
+            content.pop("immutable", None)
+            if data := without(content.pop("data", None), _TOKEN_DATA):
+                content["data"] = data
+
+    def describe_maker(self, item: Json) -> str:
+        return "cert-manager" if "cert-manager.io/next-private-key" in labels_of(item) else ""
+
+    def describe_exclusion(self, item: Json, *, is_named: bool) -> str:
+        if item.get("type") == "bootstrap.kubernetes.io/token":
+            return "bootstrap tokens are never restored"
+        if _is_token(item) and not _account_of(item):
+            return "the token has no ServiceAccount"
+        if _is_generated_token(item) and not is_named:
+            return "Kubernetes generated this token; name it to restore it"
+        return ""
+
+    def describe_rivalry(self, item: Json) -> str:
+        return _UNINSTALL if item.get("type") == "helm.sh/release.v1" else ""
+
+    def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        if account := _account_of(item):
+            yield Ref(kinds.ACCOUNTS, kinds.key_of(item)[0], account)
+
+    def create(self, draft: Draft, context: Context) -> None:
+        _check_release(draft, context)
+        self.export(draft, context)
+        if account := _account_of(draft.item):
+            draft.notes.append("with a new token")
+            draft.step["account"] = account
+
+    def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
+        _check_release(draft, context)
+
+    def export(self, draft: Draft, context: Context) -> None:
+        if _is_token(draft.item):
+            draft.warnings.append("its token is new; give it to the clients that have a copy of the old one")
+
+    def keep(self, replacement: Json, live: Json) -> Json:
+        if not _is_token(live) or _account_of(live) != _account_of(replacement):
+            return replacement
+        metadata = replacement["metadata"] | {
+            "annotations": {**annotations_of(replacement), **pick(annotations_of(live), _ACCOUNT_UID)},
+            "labels": {**labels_of(replacement), **pick(labels_of(live), *_TOKEN_LABELS)},
+        }
+        data = kinds.nested(replacement, "data") | pick(kinds.nested(live, "data"), *_TOKEN_DATA)
+        return replacement | pick(live, "immutable") | {"metadata": metadata, "data": data}
+
+
+class _Lockable(Rule):
+    """Flink and Patroni store their state in the objects with which they elect a leader."""
+
+    def describe_exclusion(self, item: Json, *, is_named: bool) -> str:
+        return "it is only a lease; name it to restore it" if is_lease(item) and not is_named else ""
+
+    def create(self, draft: Draft, context: Context) -> None:
+        if _is_lock(draft.item) and context.starts_empty(draft.key[0]):
+            draft.skip_unless_named("it has the state of an application that starts without its data")
+
+    def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
+        if _is_lock(draft.item):
+            draft.skip_unless_named("a running application keeps its leader or its state in it")
+
+
+class ConfigMap(_Lockable):
+    def describe_maker(self, item: Json) -> str:
+        return "Kubernetes" if item["metadata"]["name"] == "kube-root-ca.crt" else ""
+
+    def describe_rivalry(self, item: Json) -> str:
+        return _UNINSTALL if find_release(item) else ""
+
+    def create(self, draft: Draft, context: Context) -> None:
+        super().create(draft, context)
+        _check_release(draft, context)
+
+    def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
+        super().overwrite(draft, live_spec, context)
+        _check_release(draft, context)
+
+
+class Endpoints(_Lockable):
+    """Endpoints have no owner. Users and programs write those of a Service without a selector."""
+
+    def describe_maker(self, item: Json) -> str:
+        is_generated = (
+            not (item.get("subsets") or _has_state(item))
+            or "endpoints.kubernetes.io/managed-by" in labels_of(item)
+            or kinds.managers_of(item) & _CONTROL_PLANE
+        )
+        return "Kubernetes" if is_generated and not _is_lock(item) else ""
+
+    def describe_rivalry(self, item: Json) -> str:
+        return _ORIGINAL_PODS if _names_pods(item) else ""
+
+    def create(self, draft: Draft, context: Context) -> None:
+        super().create(draft, context)
+        if _names_pods(draft.item) and not draft.omission:
+            draft.warnings.append("it has the addresses that its pods had at the backup")
+
+
+class EndpointSlice(Endpoints):
+    def describe_maker(self, item: Json) -> str:
+        return ""
+
+
+def is_lease(item: Json) -> bool:
+    """True for a ConfigMap or Endpoints that is used for leader election, and for nothing else."""
+    return LEADER in annotations_of(item) and not _has_state(item)
+
+
+def find_release(item: Json) -> tuple[Key, int] | None:
+    """Return the Helm release and the revision that a Secret or ConfigMap records, if it does."""
+    labels = labels_of(item)
+    if labels.get("owner") == "helm" and labels.get("version", "").isdecimal() and "name" in labels:
+        return (kinds.key_of(item)[0], labels["name"]), int(labels["version"])
+    return None
+
+
+def _check_release(draft: Draft, context: Context) -> None:
+    """Leave out the backup's deployed revision if Helm has newer ones, because only one can be deployed."""
+    found = find_release(draft.content)
+    if found is None or labels_of(draft.item).get("status") != "deployed":
+        return
+    release, revision = found
+    revisions = context.cluster.releases.get(release, ())
+    if newer := [str(number) for number in sorted(revisions) if number > revision]:
+        command = f"helm rollback {release[1]} {revision}" if revision in revisions else "helm upgrade"
+        draft.warnings.append(
+            f"Helm has newer revisions of {release[1]} ({abbreviate_list(newer)}) than the restored objects; "
+            f"run `{command}` afterwards"
+        )
+        draft.skip_unless_named("the release would have two deployed revisions")
+
+
+def _is_token(secret: Json) -> bool:
+    return secret.get("type") == "kubernetes.io/service-account-token"
+
+
+def _account_of(secret: Json) -> str:
+    return annotations_of(secret).get(_ACCOUNT_NAME, "") if _is_token(secret) else ""
+
+
+def _is_generated_token(secret: Json) -> bool:
+    """Before Kubernetes 1.24, every ServiceAccount got one. A generated suffix has no vowels."""
+    prefix = f"{_account_of(secret)}-token-"[:58]
+    is_random = re.fullmatch(rf"{re.escape(prefix)}[^aeiou.-]{{5}}", secret["metadata"]["name"])
+    return bool(is_random) and kinds.managers_of(secret) <= _CONTROL_PLANE
+
+
+def _is_lock(item: Json) -> bool:
+    """The keys without a prefix are Patroni's."""
+    return bool(annotations_of(item).keys() & {LEADER, "initialize", "renewTime", "sync_standby"})
+
+
+def _has_state(item: Json) -> bool:
+    has_data = item.get("data") or item.get("binaryData")
+    return bool(has_data) or not all(map(_KUBERNETES_KEY.fullmatch, annotations_of(item)))
+
+
+def _names_pods(item: Json) -> bool:
+    addresses = list(item.get("endpoints") or ())
+    for subset in item.get("subsets") or ():
+        for found in pick(kinds.nested(subset), "addresses", "notReadyAddresses").values():
+            addresses += found
+    return any(kinds.nested(address, "targetRef").get("kind") == "Pod" for address in addresses)

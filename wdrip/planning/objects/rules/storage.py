@@ -1,0 +1,115 @@
+"""Claims, volumes and snapshots."""
+
+from collections.abc import Iterable
+
+from wdrip.models.objects.steps import Binding
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.kinds import Json, Ref, pick, without
+from wdrip.planning.objects.rules.base import BackupFacts, Context, Draft, Rule
+from wdrip.planning.objects.volumes import describe_lost_storage, describe_unavailable, prepare_volume
+
+_SOURCES = ("dataSourceRef", "dataSource")
+
+
+class Claim(Rule):
+    """A claim stays Pending if it names a volume or a data source that is gone."""
+
+    def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        if name := item["spec"].get("storageClassName"):
+            yield Ref(kinds.STORAGE_CLASSES, "", name)
+
+    def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
+        return *self.list_needs(item, backup), *filter(None, [_find_source(item, backup)])
+
+    def create(self, draft: Draft, context: Context) -> None:
+        name, source = draft.item["spec"].get("volumeName"), _find_source(draft.item, context.backup)
+        if not name:
+            if source and context.cluster.lacks(source):
+                draft.warnings.append(f"it stays Pending until its data source {source} exists")
+        elif problem := _bind(draft, name, context):
+            context.has_data.setdefault(draft.key[0], False)
+            draft.notes.append(f"without its data: {problem}")
+            has_source = source is not None and not context.cluster.lacks(source)
+            _drop(draft, "volumeName", *(() if has_source else _SOURCES))
+            if not self._can_be_provisioned(draft.item, context):
+                draft.warnings.append("it stays Pending until you provide a volume that matches it")
+            else:
+                volume = f"a new volume from {source}" if has_source else "an empty volume"
+                draft.warnings.append(f"it gets {volume}")
+        else:
+            context.has_data[draft.key[0]] = True
+
+    def export(self, draft: Draft, context: Context) -> None:
+        name = draft.item["spec"].get("volumeName")
+        if not name or name in context.claims_by_volume:
+            return
+        old = context.old_volumes.get(name)
+        if old is None or describe_lost_storage(old, {}, other_cluster=False):
+            _drop(draft, "volumeName", *_SOURCES)
+            draft.warnings.append("it gets an empty volume, because its own is not retained")
+        else:
+            draft.warnings.append("if its volume is Released, remove the uid from that volume's claimRef")
+
+    def keep(self, replacement: Json, live: Json) -> Json:
+        return replacement | pick(live, "spec")
+
+    def _can_be_provisioned(self, item: Json, context: Context) -> bool:
+        if item["spec"].get("selector") or item["spec"].get("storageClassName") == "":
+            return False
+        classes = self.list_needs(item, context.backup)
+        return all(ref in context.backup.classes or not context.cluster.lacks(ref) for ref in classes)
+
+
+class PersistentVolume(Rule):
+    def clean(self, content: Json) -> None:
+        """Remove the claim's uid, so that the volume is reserved for a new claim of that name."""
+        if claim := content["spec"].get("claimRef"):
+            content["spec"] = content["spec"] | {"claimRef": without(claim, ("uid", "resourceVersion"))}
+
+    def create(self, draft: Draft, context: Context) -> None:
+        draft.content = prepare_volume(draft.content, context.claims_by_volume.get(draft.key[1]))
+        draft.notes.append("created with reclaim policy Retain; check that its storage still exists")
+
+    def export(self, draft: Draft, context: Context) -> None:
+        if draft.item["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
+            draft.warnings.append("its storage is deleted with its claim; check that it still exists")
+
+    def keep(self, replacement: Json, live: Json) -> Json:
+        return replacement | pick(live, "spec")
+
+
+class VolumeSnapshot(Rule):
+    def describe_repetition(self, item: Json, backup: BackupFacts) -> str:
+        is_of_claim = item["spec"]["source"].get("persistentVolumeClaimName")
+        return "it would become a snapshot of the present data" if is_of_claim else ""
+
+
+def _bind(draft: Draft, name: str, context: Context) -> str:
+    """Give a claim its old volume, or return why it cannot have it."""
+    volumes, old_key = context.cluster.volumes, kinds.key_of(draft.item)
+    live = volumes.get(name)
+    known = context.old_volumes.get(name) or live
+    if known is None:
+        return f"volume {name} is gone"
+    if live is None:
+        problem = describe_lost_storage(known, volumes, other_cluster=context.other_cluster)
+    else:
+        problem = describe_unavailable(live, known.storage, old_key, draft.key)
+    if not problem:
+        path = f"/api/v1/{kinds.VOLUMES}/{name}"
+        draft.step["binding"] = Binding(path=path, storage=known.storage, old_claim=old_key)
+        draft.notes.append(f"with its volume {name}" + ("" if live else ", which was gone"))
+        if draft.key != old_key and not context.other_cluster:
+            draft.notes.append(f"a later restore of {old_key[0]} does not get it")
+    return problem
+
+
+def _find_source(claim: Json, backup: BackupFacts) -> Ref | None:
+    for source in filter(None, pick(claim["spec"], *_SOURCES).values()):
+        if resource := backup.resources.get((source.get("apiGroup") or "", source["kind"])):
+            return Ref(resource, source.get("namespace") or kinds.key_of(claim)[0], source["name"])
+    return None
+
+
+def _drop(draft: Draft, *fields: str) -> None:
+    draft.content["spec"] = without(draft.content["spec"], fields)

@@ -19,7 +19,7 @@ from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.waiting import pause
-from wdrip.clients.errors import extract_refusal
+from wdrip.clients.errors import SUBSCRIPTION_REMEDY, extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.fields import get_map
 from wdrip.clients.kubernetes.objects.nodes import node_state
@@ -39,6 +39,7 @@ from wdrip.planning.workloads.scheduling import needs_eviction
 LOAD_BALANCER_SECONDS = 10.0
 """How long the cloud controller manager gets to take a Node out of load balancers before its pods go."""
 
+_SUBSCRIBED = f"it is a subscription, which ECS does not delete, so it was not drained; {SUBSCRIPTION_REMEDY}"
 _PROTECTED = (
     "its deletion protection is on, so it was not drained; turn that off in the ECS console, or raise the "
     "pool's desiredCapacity"
@@ -62,8 +63,10 @@ def remove_machine(
         return make_attempt(
             task, Outcome.FAILED, "it has lost its tags, so it was not deleted", subject=instance_id
         )
-    if any(instance.protected for instance in ecs.instances(ids=[instance_id])):
-        return make_attempt(task, Outcome.FAILED, _PROTECTED, subject=instance_id, not_deletable=True)
+    for instance in ecs.instances(ids=[instance_id]):
+        if instance.protected or instance.is_subscribed(clock.now()):
+            why = _PROTECTED if instance.protected else _SUBSCRIBED
+            return make_attempt(task, Outcome.FAILED, why, subject=instance_id, not_deletable=True)
     try:
         if pool is None:
             raise PermanentError(f"there is no node pool {machine.node_pool}")

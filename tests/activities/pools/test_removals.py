@@ -58,6 +58,14 @@ def test_machine_with_deletion_protection_is_not_even_drained(cloud: ScriptedClo
     assert cloud.api.changes == []
 
 
+@pytest.mark.usefixtures("node")
+def test_machine_on_a_subscription_is_not_drained(cloud: ScriptedCloud, shrink: Shrink) -> None:
+    cloud.machines.machines["i-w"] = replace(cloud.machines.machines["i-w"], charge_type="PrePaid")
+    attempt = shrink()
+    assert (attempt.not_deletable, cloud.api.changes) == (True, [])
+    assert "subscription" in attempt.detail
+
+
 def test_machine_that_ecs_shows_without_its_address_is_drained_before_it_is_deleted(
     cloud: ScriptedCloud, record: ClusterRecord, node: str, shrink: Shrink
 ) -> None:

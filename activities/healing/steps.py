@@ -9,7 +9,7 @@ from activities.api.session import await_node, cluster_api
 from activities.machine.bootstrap import replace_kubelet_certificate
 from activities.machine.drain import drain
 from activities.machine.join import NodeJoiner
-from activities.machine.local_data import check_local_volumes, read_node_data
+from activities.machine.local_data import check_local_volumes, list_pods_with_data
 from activities.machine.lookup import (
     await_running,
     await_status,
@@ -76,8 +76,8 @@ class MachineSteps:
                 for heir in task.act.target.heirs:
                     carry_over(api, name, heir)
                 # On another Node, a pod would not start, or would start on an empty hostPath directory.
-                volumes = () if task.act.target.ordered else read_node_data(api, name).volumes
-                result = drain(api, name, policy, None, [pod for volume in volumes for pod in volume.pods])
+                keep = () if task.act.target.ordered else list_pods_with_data(api, name)
+                result = drain(api, name, policy, None, keep)
             except WdripError as error:
                 if extract_refusal(error) is None:
                     raise

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from activities.machine.drain import read_pods
 from wdrip import names
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
@@ -52,6 +53,15 @@ def read_node_data(api: ClusterApi, node: str) -> NodeData:
         )
     except WdripError as error:
         return NodeData(unknown=str(error))
+
+
+def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:
+    """Return the Node's pods that use a local volume. If volumes cannot be read, any claim may be one."""
+    data = read_node_data(api, node)
+    if not data.unknown:
+        return [pod for volume in data.volumes for pod in volume.pods]
+    pods = read_pods(api, node)
+    return [] if isinstance(pods, str) else [pod.full_name for pod in pods if pod.claims]
 
 
 def check_local_volumes(api: ClusterApi, machine: MachineState, *, ordered: bool) -> str:

@@ -84,6 +84,7 @@ def test_volume_that_is_bound_during_the_drain_saves_the_machine(cluster, monkey
 
 def test_nothing_is_destroyed_while_volumes_cannot_be_read(cluster, monkeypatch):
     old = cluster.start(2)
+    cluster.add_database(old[0], HOST_PATH, "")
     monkeypatch.setattr(cluster.api, "list_volumes", forbid)
     cluster.apply(2, **EDIT)
     assert cluster.run(2).reason_code == Reason.WORKLOAD_UNREADABLE
@@ -91,6 +92,7 @@ def test_nothing_is_destroyed_while_volumes_cannot_be_read(cluster, monkeypatch)
     cluster.run(12)
     assert (cluster.count(StepKind.REPLACE_SYSTEM_DISK), len(cluster.memory.held)) == (0, 1)
     assert cluster.nodes() > set(old)
+    assert cluster.evictions() == []
 
 
 @pytest.fixture

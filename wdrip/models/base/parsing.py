@@ -184,9 +184,9 @@ def read_with_warnings(
         if (
             problem.line is None
             and problem.problem != "is unknown"
-            and (cause := warnings.get(problem.location))
+            and (warning := warnings.get(problem.location))
         ):
-            found[problem.location] = replace(cause, remedy=cause.remedy.removesuffix(OR_QUOTE))
+            found[problem.location] = replace(warning, remedy=warning.remedy.removesuffix(OR_QUOTE))
     others = [_name_cause(problem, root, model) for problem in problems if problem.location not in found]
     lines = Lines.of(source, is_public)
     raise _to_invalid_input(

@@ -29,7 +29,11 @@ _PATH = re.compile(
 _CONTROLLERS = ("kube-controller-manager", "kube-scheduler")
 _DEFINITIONS = (master_set_crd()["metadata"], node_pool_crd()["metadata"])
 _EMPTY = ("storageclasses", "csinodes")
-_SERVICE = {"metadata": {"name": "web", "namespace": "default"}, "spec": {"type": "LoadBalancer"}}
+_SERVICE = {
+    "metadata": {"name": "web", "namespace": "default"},
+    "spec": {"type": "LoadBalancer"},
+    "status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.2"}]}},
+}
 
 
 @dataclass(frozen=True)

@@ -167,15 +167,21 @@ class Ecs:
         self._scripts = Scripts(cluster, timeline.sleep)
         self._tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
         self._names: dict[str, str] = {}
+        self._added_tags: dict[str, dict[str, str]] = {}
         self._results: list[CommandResult] = []
 
     def instances(self, *, tags: Mapping[str, str] | None = None, ids: Sequence[str] = ()) -> list[Instance]:
+        retired = {
+            key: host.state for key, host in self._cluster.hosts.items() if host.role == names.ROLE_RETIRED
+        }
+        if tags is not None and ids:
+            return [found for found in self.instances(ids=ids) if tags.items() <= found.tags.items()]
         if tags is not None:
-            return list(map(self._instance, self._cluster._listed()))
+            return list(map(self._instance, (*self._cluster._listed(), *retired.values())))
         found = self._cluster._looked_up(ids)
         for why in found.failed.values():
             raise TemporaryError(why)
-        return list(map(self._instance, found.found))
+        return list(map(self._instance, (*found.found, *(retired[key] for key in ids if key in retired))))
 
     def instance(self, instance_id: str) -> Instance | None:
         return next(iter(self.instances(ids=[instance_id])), None)
@@ -183,6 +189,7 @@ class Ecs:
     def _instance(self, machine: MachineState) -> Instance:
         tags = {**self._tags, names.TAG_ROLE: machine.role, names.TAG_NODE_POOL: machine.node_pool}
         tags |= {names.TAG_SPEC: machine.spec} if machine.spec else {}
+        tags |= self._added_tags.get(machine.instance_id, {})
         return Instance(
             instance_id=machine.instance_id,
             name=self._names.get(machine.instance_id, ""),
@@ -224,9 +231,10 @@ class Ecs:
             self._timeline.count_write()
 
     def tag_instances(self, instance_ids: Sequence[str], tags: Mapping[str, str]) -> None:
-        assert tags.keys() == {names.TAG_SPEC}, f"not simulated: the tags {tags}"
         for host in map(self._host, instance_ids):
-            host.spec = tags[names.TAG_SPEC]
+            host.spec, host.role = tags.get(names.TAG_SPEC, host.spec), tags.get(names.TAG_ROLE, host.role)
+            self._added_tags.setdefault(host.id, {}).update(tags)
+        self._timeline.count_write()
 
     def image(self, image_id: str) -> Image:
         return Image(image_id, image_id, "Available", 20)

@@ -139,6 +139,8 @@ class ObjectWriter:
         writers = _list_status_writers(created)
         if not step.status or FIELD_MANAGER in writers:
             return []
+        if (managers := kinds.managers_of(created)) and FIELD_MANAGER not in managers:
+            return ["without its status: it was created after the plan was made"]
         write, patch = partial(self._api.merge, f"{step.path}/status"), {"status": step.status}
         if not writers:
             with suppress(RejectedError):

@@ -74,6 +74,12 @@ def test_the_result_says_that_an_operator_was_faster_than_the_status():
     assert api.find(DATABASE)["status"]["clusterId"] == "c-1"
 
 
+def test_an_object_that_someone_else_created_after_the_plan_keeps_its_status():
+    api = MemoryApi(item("Cart", "db", metadata={"managedFields": [{"manager": "gitops"}]}))
+    assert "without its status" in write(api, plan([DATABASE, CARTS], namespace="shop")["Cart/db"]).message
+    assert api.writes == []
+
+
 def test_the_result_says_that_a_status_was_rejected():
     api = MemoryApi()
     api.intercept = lambda _, path, respond: (422, {"message": "no"}) if "/status" in path else respond()

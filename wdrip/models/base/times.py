@@ -3,6 +3,7 @@
 import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 DURATION_EXAMPLES = "90s, 1h30m or 7d"
 TIME_EXAMPLES = "2026-01-31, 2026-01-31+08:00 or 2026-01-31T08:00+08:00"
@@ -41,7 +42,7 @@ def format_duration(duration: timedelta) -> str:
     return text or "0s"
 
 
-def duration_to_seconds(value: object) -> object:
+def duration_to_seconds(value: Any) -> Any:
     """Convert a duration such as `10m` to seconds, and return any other value unchanged."""
     if isinstance(value, str):
         with suppress(ValueError):

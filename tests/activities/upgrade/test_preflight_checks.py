@@ -386,6 +386,8 @@ def test_budget_with_unhealthy_pods_is_a_warning_and_two_budgets_an_error(cluste
     assert_finds(cluster.upgrade(), ("budgets", "Warning", "unhealthy"))
     add_budget(cluster, "other", allowed=1)
     assert_finds(cluster.upgrade(), ("budgets", "Error", "overlap"))
+    cluster.pool["spec"]["drain"] = {"ignoreBudgets": ["default/web"]}
+    assert_finds(cluster.upgrade(), ("budgets", "Error", "overlap"))
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from wdrip.models.change.findings import Severity
 from wdrip.models.observation.workload import HOSTNAME, BudgetState, NodeCapacity, PodState
 from wdrip.planning.pools.drain import find_blocked_pods
 from wdrip.planning.upgrade.preflight.report import Problem, error_if
-from wdrip.planning.workloads.scheduling import matches_node
+from wdrip.planning.workloads.scheduling import matches_node, selects
 
 _SYSTEM_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", "wdrip/")
 
@@ -85,9 +85,11 @@ def check_budgets(
             continue
         spec = replaced[pod.node].spec
         ignored = spec.drain.ignore_budgets if spec else []
-        enforced = [budget for budget in budgets if budget.full_name not in ignored]
-        for found in find_blocked_pods([pod], enforced):
-            blocked.setdefault(found.budget, []).append(pod)
+        covering = (budget.full_name for budget in budgets if _selects_pod(budget, pod))
+        found = find_blocked_pods([pod], budgets)
+        # A drain deletes a pod only if every budget that covers it is ignored.
+        if found and not all(name in ignored for name in covering):
+            blocked.setdefault(found[0].budget, []).append(pod)
     single = {budget.full_name for budget in budgets}
     for name, held in sorted(blocked.items()):
         names = abbreviate_list([pod.name for pod in held], 2)
@@ -104,6 +106,14 @@ def check_budgets(
         else:
             text = f"PodDisruptionBudget {name} allows no eviction of {names} while it has unhealthy pods"
             yield Problem(text, "make them healthy, or the drain waits for them", Severity.WARNING)
+
+
+def _selects_pod(budget: BudgetState, pod: PodState) -> bool:
+    return (
+        budget.namespace == pod.namespace
+        and budget.selector is not None
+        and selects(budget.selector, pod.labels)
+    )
 
 
 def _advise_on_budget(name: str, *, in_pools: bool) -> str:

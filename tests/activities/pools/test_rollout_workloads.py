@@ -86,6 +86,16 @@ def test_coming_replacement_counts_as_room_with_its_own_size(cluster, monkeypatc
     assert (cluster.evictions(), cluster.ready("web")) == (evictions, 1)
 
 
+def test_replica_that_fails_long_after_the_drain_gets_the_whole_deadline(cluster):
+    old = cluster.start(2)
+    cluster.deploy("web", old)
+    cluster.api.budgets = [budget_item("web", 0, app="web")]
+    edit(cluster, drain={"timeoutSeconds": 60})
+    cluster.run(15)
+    cluster.apps["web"].starts_on = lambda node: node == old[0]
+    assert cluster.run(3).reason_code == Reason.DRAIN_BLOCKED
+
+
 def test_last_ready_replica_is_not_evicted(cluster):
     first, second = cluster.start(2)
     cluster.deploy("web", [first, second], starts_on=lambda node: node == first)

@@ -181,6 +181,8 @@ class PoolMemory(WorkflowState):
     """The most machines that the user wants: `autoscaling.max`, or else `desiredCapacity`."""
     ordered_removals: int | None = None
     """How many machines are above that limit because a user lowered it; None if that is unknown."""
+    unready_since: AwareDatetime | None = Field(None, exclude_if=lambda since: since is None)
+    """Since when evicted workloads have been less Ready than before their drain."""
     stall: Stall | None = Field(None, exclude_if=lambda stall: stall is None)
     """The last one. It stops the rollout even if the pods run again on the old machine."""
 

@@ -263,6 +263,7 @@ def _pool_memory(
         size=before.size if before and pool.spec.autoscaling else None,
         size_limit=limit,
         ordered_removals=_count_ordered_removals(before or PoolMemory(), limit, machines - limit),
+        unready_since=((before.unready_since if before else None) or at) if observed.workload_wait else None,
         stall=_update_stall(before.stall if before else None, pool, observed, at),
     )
 

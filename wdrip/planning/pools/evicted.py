@@ -6,7 +6,7 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import EvictedWorkloads, PoolObservation, UnreadyWorkload, WorkloadWait
 from wdrip.models.reconcile.decision import Wait
-from wdrip.models.reconcile.memory import RETENTION, Outcome, pool_group
+from wdrip.models.reconcile.memory import RETENTION, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.machines import classify_machines
@@ -34,7 +34,9 @@ def with_deadline(
     plane: ControlPlane, pool: NodePoolState, evicted: EvictedWorkloads, unready: UnreadyWorkload
 ) -> WorkloadWait:
     """Return the wait for a workload. Its time counts from when both the pod and its machine exist."""
-    policy, starts = pool.spec.drain, [evicted.since]
+    known = (plane.memory.pools or {}).get(pool.name, PoolMemory())
+    # A replica that fails late in a long drain gets the whole time too.
+    policy, starts = pool.spec.drain, [evicted.since, known.unready_since or plane.at]
     # A pod that is recreated again and again must not move the deadline for ever.
     latest = evicted.since + timedelta(seconds=policy.timeout_seconds)
     starts.append(latest if unready.terminating else min(unready.pod_created or evicted.since, latest))

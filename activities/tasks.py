@@ -203,6 +203,8 @@ class RecoverTask(_Task):
     """The new first master, once there is one."""
     network: Network | None = None
     """The restored cluster's network, once its identity is staged. The record gets it after the recovery."""
+    automatic: bool = Field(default=False, exclude_if=lambda automatic: not automatic)
+    """True if `quorumLoss` has started it, so that no user has accepted the loss of local volumes."""
 
     @property
     def backup(self) -> BackupEntry:
@@ -248,6 +250,8 @@ class RetireTask(_Task):
     instance_ids: tuple[str, ...]
     attempt_id: str
     """That recovery's `RecoverTask.attempt_id`."""
+    automatic: bool = Field(default=False, exclude_if=lambda automatic: not automatic)
+    """See `RecoverTask.automatic`."""
 
 
 class VerifyTask(_Task):

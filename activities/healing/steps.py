@@ -16,6 +16,7 @@ from activities.machine.lookup import (
     cluster_tags,
     delete_and_await,
     find_machine,
+    find_retired,
     is_in_cluster_network,
     require_machine,
     responds_after_boot,
@@ -23,8 +24,10 @@ from activities.machine.lookup import (
 )
 from activities.machine.node_labels import carry_over
 from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
+from activities.masters.drain import drain_working_master
+from activities.masters.held import hold_master, release
 from activities.runtime.attempt_activity import attempt_activity
-from activities.runtime.attempts import make_attempt, run_attempt_on
+from activities.runtime.attempts import make_attempt, run_attempt, run_attempt_on
 from activities.runtime.step_activity import StepCall, step_activity
 from activities.store.memory import read_memory
 from activities.support.clients import Clients
@@ -33,7 +36,7 @@ from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
-from wdrip.errors import PermanentError, WdripError
+from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy, NodePoolSpec
 from wdrip.models.cluster.digests import tag_with_new_disk
 from wdrip.models.observation.cluster import MachineState
@@ -50,7 +53,7 @@ HEALING_DRAIN_SECONDS = 900
 deadline, so that the result can name what blocked the drain."""
 
 MASTER_DRAIN = DrainPolicy(timeout_seconds=300)
-"""A master runs few pods besides its own. Those that a budget still blocks after this are only reported."""
+"""A master runs few pods besides its own. No other step runs during its drain, so that must be short."""
 
 
 class MachineSteps:
@@ -63,6 +66,8 @@ class MachineSteps:
     @step_activity("drain")
     def drain(self, task: StepCall) -> StepResult:
         """Cordon the Node and evict its pods until the deadline. Remaining pods are only reported."""
+        if task.act.target.watched:
+            return run_attempt(task, partial(self._drain_working_master, task))
         name = self._node_name(task)
         if not name:
             return StepResult(attempts=(make_attempt(task, Outcome.DONE, "it has no Node"),))
@@ -184,17 +189,30 @@ class MachineSteps:
 
     @attempt_activity("delete_machine")
     def delete_machine(self, task: StepCall) -> str:
-        """Delete the machine with its disk, and wait until it is gone."""
-        machine = self._find_machine(task)
-        deleted = self._check_local_volumes(task, machine) if machine else ""
-        delete_and_await(self._ecs(task), task.record, task.act.target.instance_id)
+        """Delete the machine with its disk, and wait until it is gone.
+
+        A former master with local volumes is held instead, so that its replacement does not wait for a user.
+        """
+        ecs, target, machine = self._ecs(task), task.act.target, self._find_machine(task)
+        if machine is None:
+            return self._release_held(task)
+        with cluster_api(self._clients, task.record) as api:
+            if target.held_for:
+                return hold_master(ecs, api, machine, target.held_for)
+            try:
+                deleted = check_local_volumes(api, machine, ordered=target.ordered)
+            except WdripError:
+                if machine.role != names.ROLE_MASTER:
+                    raise
+                return hold_master(ecs, api, machine)
+        delete_and_await(ecs, task.record, target.instance_id)
         return deleted
 
     @attempt_activity("delete_node")
     def delete_node(self, task: StepCall) -> None:
         """Delete the Node object, unless its machine exists after all."""
         target = task.act.target
-        if self._find_machine(task) is not None:
+        if self._find_machine(task) or find_retired(self._ecs(task), task.record, [target.instance_id]):
             raise PermanentError(f"machine {target.instance_id} still exists, so its Node was not deleted")
         with cluster_api(self._clients, task.record) as api:
             api.delete_node(target.node_name)
@@ -228,6 +246,24 @@ class MachineSteps:
                 tags |= {names.TAG_SPEC: known.spec} if known and known.spec else {}
         ecs.tag_instances([instance_id], {**cluster_tags(record), **tags})
         return f"tagged as a {role}"
+
+    def _drain_working_master(self, task: StepCall) -> None:
+        machine = self._require_machine(task)
+        with cluster_api(self._clients, task.record) as api:
+            try:
+                drain_working_master(api, machine, task.act.target, MASTER_DRAIN)
+            except TemporaryError as error:
+                # Temporal retries while the server is down. Retrying one list would delay all healing.
+                api.check_health()
+                raise PermanentError(str(error)) from error
+
+    def _release_held(self, task: StepCall) -> str:
+        ecs, target = self._ecs(task), task.act.target
+        for machine in find_retired(ecs, task.record, [target.instance_id]):
+            if machine.hold:
+                with cluster_api(self._clients, task.record) as api:
+                    return release(ecs, api, task.record, machine, ordered=target.ordered)
+        return ""
 
     def _check_local_volumes(self, task: StepCall, machine: MachineState) -> str:
         with cluster_api(self._clients, task.record) as api:

@@ -9,7 +9,7 @@ from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
-from wdrip.models.observation.cluster import Discovery, MachineState
+from wdrip.models.observation.cluster import Discovery, MachineState, RetiredMachine
 from wdrip.planning.machine_inventory import LookupResult
 
 STOPPED_SECONDS = 60
@@ -25,7 +25,19 @@ def cluster_tags(record: ClusterRecord) -> dict[str, str]:
 
 def listed_machines(ecs: EcsClient, record: ClusterRecord) -> tuple[MachineState, ...]:
     """Return the machines with the cluster's tags, except those that a recovery builds or has retired."""
-    return _select_in_service(ecs.instances(tags=cluster_tags(record)), record)
+    return list_by_tags(ecs, record).found
+
+
+def list_by_tags(ecs: EcsClient, record: ClusterRecord) -> LookupResult:
+    """Return all machines with the cluster's tags, in service or not."""
+    return _classify(ecs.instances(tags=cluster_tags(record)), record)
+
+
+def find_retired(
+    ecs: EcsClient, record: ClusterRecord, instance_ids: Sequence[str]
+) -> tuple[RetiredMachine, ...]:
+    """Return those of these machines that are the cluster's and retired."""
+    return _classify(ecs.instances(ids=instance_ids), record).retired
 
 
 def look_up(ecs: EcsClient, record: ClusterRecord, instance_ids: Sequence[str]) -> LookupResult:
@@ -36,10 +48,7 @@ def look_up(ecs: EcsClient, record: ClusterRecord, instance_ids: Sequence[str]) 
         found = ecs.instances(ids=instance_ids)
     except WdripError as error:
         return LookupResult(failed=dict.fromkeys(instance_ids, str(error)))
-    return LookupResult(
-        found=_select_in_service(found, record),
-        foreign=frozenset(instance.instance_id for instance in found if not _is_in_service(instance, record)),
-    )
+    return _classify(found, record)
 
 
 def list_instances(ecs: EcsClient, record: ClusterRecord) -> list[Instance]:
@@ -206,6 +215,22 @@ def _is_foreign(instance: Instance, record: ClusterRecord) -> bool:
     """True if it has another cluster's UID. A name is easily edited and proves nothing, nor does a missing
     UID."""
     return instance.tags.get(names.TAG_CLUSTER_UID, "") not in ("", record.uid)
+
+
+def _classify(found: Sequence[Instance], record: ClusterRecord) -> LookupResult:
+    return LookupResult(
+        found=_select_in_service(found, record),
+        foreign=frozenset(instance.instance_id for instance in found if not _is_in_service(instance, record)),
+        retired=tuple(
+            RetiredMachine(
+                instance_id=instance.instance_id,
+                node_name=instance.private_ip and names.node_name(instance.private_ip, instance.instance_id),
+                hold=instance.tags.get(names.TAG_HELD, ""),
+            )
+            for instance in found
+            if instance.tags.get(names.TAG_ROLE) == names.ROLE_RETIRED and not _is_foreign(instance, record)
+        ),
+    )
 
 
 def _select_in_service(found: Sequence[Instance], record: ClusterRecord) -> tuple[MachineState, ...]:

@@ -9,9 +9,10 @@ from typing import NamedTuple
 
 from activities.api.session import cluster_api
 from activities.machine.etcd_members import MasterReports, Membership, compare_members, query_masters
-from activities.machine.lookup import listed_machines, look_up
+from activities.machine.lookup import list_by_tags, look_up
 from activities.observation.node_data import with_node_data
 from activities.observation.pools import observe_pools
+from activities.observation.retired import with_held_data
 from activities.observation.system_events import read_system_events
 from activities.observation.workload import ApiView, read_api
 from activities.support import clock
@@ -33,6 +34,7 @@ from wdrip.planning.etcd.consistency import needs_comparison
 from wdrip.planning.healing.etcd_health import confirmed_members, must_query_masters
 from wdrip.planning.machine_inventory import MachineInventory
 from wdrip.planning.pools.backoff import find_failed_removals
+from wdrip.planning.topology import with_retired
 
 API_TRIES = 3
 """How many new connections must fail before the API server counts as down. With one unhealthy master of three
@@ -59,12 +61,12 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     Raises TemporaryError only if ECS does not list the machines: nothing can be decided without them.
     """
     ecs = clients.ecs(record.provider)
-    listed = listed_machines(ecs, record)
+    listed = list_by_tags(ecs, record)
     stack = _read_stack(clients, record)
     evidence = MachineInventory(
-        at=clock.now(), record=record, memory=memory, listed=listed, nodes=None, members=None
+        at=clock.now(), record=record, memory=memory, listed=listed.found, nodes=None, members=None
     )
-    looked_up = look_up(ecs, record, evidence.unlisted_ids())
+    looked_up = replace(listed, found=()).merge(look_up(ecs, record, evidence.unlisted_ids()))
     machines = evidence.machines(looked_up)
     unread = certificates_to_read(memory, machines, clock.now())
     must_query = [machine.instance_id for machine in machines] if memory.split else unread
@@ -85,7 +87,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
             else query_etcd(at_once=_is_backend_unlisted(view, stack, machines))
         )
     # Nodes and etcd members may name machines that no other source knows.
-    asked = frozenset(evidence.unlisted_ids())
+    asked = looked_up.foreign.union(evidence.unlisted_ids())
     nodes = view.nodes if view else None
     evidence = replace(evidence, at=at, nodes=nodes, members=etcd.members)
     more = [instance_id for instance_id in evidence.unlisted_ids() if instance_id not in asked]
@@ -122,6 +124,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         system_events=read_system_events(ecs, machines, memory, at) if api is Health.HEALTHY else None,
         stack_failed=find_incomplete_update(stack) if stack else "",
     )
+    observation = with_held_data(clients, record, with_retired(observation, looked_up.retired))
     pools, workload = (
         observe_pools(ecs, record, memory, observation, view) if view and nodes is not None else ({}, None)
     )

@@ -12,7 +12,14 @@ from activities.create.first_master import Bootstrap, kubeadm_yaml
 from activities.delete.resources import delete_instances
 from activities.machine.join import NodeJoiner
 from activities.machine.launch import read_outputs, run_master
-from activities.machine.lookup import await_running, cluster_tags, look_up, to_machine_record
+from activities.machine.lookup import (
+    await_running,
+    cluster_tags,
+    find_retired,
+    list_by_tags,
+    look_up,
+    to_machine_record,
+)
 from activities.machine.run_command import run_operation
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.backup_source import find_backup_bucket
@@ -25,11 +32,13 @@ from wdrip.clients.errors import DeploymentSetFullError, OutOfStockError
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Verification
 from wdrip.models.cluster.record import MachineRecord
+from wdrip.models.observation.cluster import RetiredMachine
 from wdrip.models.recovery.plan import RestoredEtcd
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import operations
 from wdrip.nodes import recovery_operations as recovery
 from wdrip.nodes.launcher import NodeOperation
+from wdrip.planning.masters.held import NODE_LOST
 from wdrip.planning.topology import instance_of, is_orphaned
 
 _NODES_PER_COMMAND = 100
@@ -84,7 +93,7 @@ class RecoveryMasters(ActivityGroup):
         """Delete the restored Nodes whose machines are gone, with their objects. Return their names.
 
         Onto another cluster, all Nodes but the new one are deleted; there may be a thousand, so none is
-        named.
+        named. An automatic recovery preserves the Nodes that may show where local volumes are.
         """
         machine = task.node.machine
         endpoint, network = names.endpoint_name(task.record.name), task.record.config.network
@@ -94,9 +103,11 @@ class RecoveryMasters(ActivityGroup):
             return ()
         nodes = operations.parse_node_names(self._run(task, operations.list_nodes()))
         live = {machine.instance_id: machine.private_ip} | self._find_live_machines(task, nodes)
-        gone = sorted(node for node in nodes if is_orphaned(node, live))
+        retired = self._find_retired(task, nodes) if task.automatic else {}
+        stopped = [node for node in nodes if (old := retired.get(instance_of(node))) and not old.hold]
+        gone = sorted(node for node in nodes if is_orphaned(node, live) and instance_of(node) not in retired)
         for start in range(0, max(len(gone), 1), _NODES_PER_COMMAND):
-            self._run(task, clean(gone[start : start + _NODES_PER_COMMAND]))
+            self._run(task, clean(gone[start : start + _NODES_PER_COMMAND], stopped=stopped))
         return tuple(gone)
 
     @stage_activity("check_restored_node")
@@ -144,6 +155,18 @@ class RecoveryMasters(ActivityGroup):
             except OutOfStockError as error:
                 reasons.append(str(error))
         raise PermanentError("; ".join(reasons))
+
+    def _find_retired(self, task: StageCall, nodes: Sequence[str]) -> dict[str, RetiredMachine]:
+        """Return the retired machines by instance id. Mark the held ones whose Nodes the backup lacks, since
+        that would look as if a user had deleted them."""
+        ecs, ids = self._ecs(task), sorted(set(map(instance_of, nodes)) - {""})
+        # The list by tags may lag.
+        found = (*list_by_tags(ecs, task.record).retired, *find_retired(ecs, task.record, ids))
+        if lost := [
+            machine.instance_id for machine in found if machine.hold and machine.instance_id not in ids
+        ]:
+            ecs.tag_instances(lost, {names.TAG_HELD: NODE_LOST})
+        return {machine.instance_id: machine for machine in found}
 
     def _find_live_machines(self, task: StageCall, nodes: Sequence[str]) -> dict[str, str]:
         """Return the private address by instance id of these Nodes' machines that are still in service.

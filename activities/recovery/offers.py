@@ -1,10 +1,14 @@
 """Plans a recovery and makes its offer, without changing the cluster."""
 
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from temporalio import activity
 
-from activities.machine.lookup import machines_in_service
+from activities.api.session import cluster_api
+from activities.machine.local_data import read_workload
+from activities.machine.lookup import list_by_tags, machines_in_service
 from activities.store.backup_source import find_backup_bucket
 from activities.store.index import parse_uid, read_stored_objects
 from activities.store.packages import read_package_index
@@ -18,11 +22,13 @@ from wdrip import names
 from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import EtcdCheckError, ThrottledError
 from wdrip.clients.keys.master_key import usable_fingerprints
-from wdrip.errors import InvalidInput, PermanentError, TemporaryError
+from wdrip.clients.kubernetes.api import REACH_SECONDS
+from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.workload import LocalVolume
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.recovery.approval import decide_auto_approval
@@ -30,6 +36,7 @@ from wdrip.planning.recovery.plan import (
     plan_recovery,
     require_transfer_target,
     resolve_source,
+    with_local_volumes,
     with_network_of,
 )
 from wdrip.planning.recovery.settings import list_differences
@@ -42,6 +49,8 @@ from wdrip.planning.recovery.versions import (
     plan_settings,
     was_encrypting,
 )
+from wdrip.planning.topology import instance_of
+from wdrip.planning.workloads.removal import assess_removal
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
 
@@ -84,7 +93,35 @@ class RecoveryOffers(ActivityGroup):
         sizes = compare_sizes(task.request.sizes, at_backup, now, task.wanted_masters)
         # Scheduled backups continue until the approval. Retention must not delete the offered backup.
         store.hold(plan.backup.date, "offer")
+        plan = self._add_local_volumes(plan, record)
         return self._add_source_details(plan, record).model_copy(update={"sizes": sizes})
+
+    def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
+        """Add the volumes on the machines that the recovery deletes. No failure delays the offer."""
+        ecs, held, volumes = self._clients.ecs(record.provider), list[str](), None
+        with suppress(WdripError):
+            retired = list_by_tags(ecs, record).retired
+            held = [machine.instance_id for machine in retired if machine.hold]
+            nodes = [machine.node_name for machine in retired if machine.node_name] + [
+                machine.node_name
+                for machine in machines_in_service(ecs, record)
+                if machine.role == names.ROLE_MASTER or not plan.in_place
+            ]
+            if not nodes:
+                return plan
+            # Without a quorum, each request would only wait for its timeout.
+            volumes = None if plan.only_while_lost else self._read_local_volumes(record, nodes)
+        return with_local_volumes(plan, volumes, held)
+
+    def _read_local_volumes(
+        self, record: ClusterRecord, nodes: Sequence[str]
+    ) -> dict[str, tuple[LocalVolume, ...]]:
+        """Return the local volumes on these Nodes by instance id. Raises the client's errors."""
+        with cluster_api(self._clients, record) as api:
+            api.request_seconds = REACH_SECONDS
+            api.check_health()
+            found = assess_removal(read_workload(api), nodes).volumes if api.list_volumes() else {}
+        return {instance_of(node): volumes for node, volumes in found.items()}
 
     def _add_source_details(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
         """Add the settings taken from the backup, and whether the source cluster is still running.

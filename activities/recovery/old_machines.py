@@ -1,9 +1,13 @@
 """Stops the machines that a recovery replaces, restarts them on a rollback, and finally deletes them."""
 
+from contextlib import suppress
+
 from temporalio import activity
 
-from activities.delete.resources import delete_instances, describe_instances
-from activities.machine.lookup import cluster_tags, list_instances
+from activities.api.session import cluster_api
+from activities.delete.resources import describe_instances
+from activities.machine.lookup import cluster_tags, find_retired, list_instances
+from activities.masters.held import delete_retired, hold_if_needed
 from activities.recovery.preflight import require_quorum_lost
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.records import read_record
@@ -12,7 +16,8 @@ from activities.support.waiting import Pending, wait_for
 from activities.tasks import RetireTask
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
-from wdrip.errors import PermanentError
+from wdrip.errors import PermanentError, WdripError
+from wdrip.planning.masters.held import why_still_held
 
 _REMEDY = "check the machines in the ECS console"
 
@@ -26,7 +31,8 @@ class OldMachines(ActivityGroup):
         """Tag the replaced machines as retired and stop them, preserving their disks. Return their ids.
 
         In place these are the other masters; a machine of unknown role may be a worker node, and is left
-        alone. Onto another cluster they are all of the target's machines.
+        alone. Onto another cluster they are all of the target's machines. Held machines are included only
+        if a user has approved the recovery.
 
         Raises QuorumBackError if a lost quorum was the only reason and it has returned before the first
         machine is retired, TakenOverError if another workflow now manages the cluster.
@@ -36,6 +42,7 @@ class OldMachines(ActivityGroup):
         ecs, record = self._clients.ecs(task.record.provider), task.record
         others = _list_other_machines(ecs, task)
         old = [machine for machine in others if not task.plan.in_place or _is_replaced(machine)]
+        old = [machine for machine in old if not (task.automatic and _is_held(machine))]
         ids = [machine.instance_id for machine in old]
         # The previous stage checked this too, but the Temporal worker may have been down since.
         if task.plan.only_while_lost and not any(_is_retired_by(machine, task.attempt_id) for machine in old):
@@ -100,11 +107,27 @@ class OldMachines(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def retire_old_machines(self, task: RetireTask) -> None:
-        """Delete those of the task's machines that are still tagged as retired, and wait for that."""
+        """Delete those of the task's machines that are still tagged as retired, and wait for that.
+
+        After an automatic recovery, those that have or may have local volumes are held instead.
+        """
         record = read_record(self._clients, task.cluster, fresh=True)
         ecs = self._clients.ecs(record.provider)
-        tags = {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED}
-        delete_instances(ecs, "the retired machines", lambda: ecs.instances(ids=task.instance_ids, tags=tags))
+        if not task.automatic:
+            delete_retired(ecs, record, task.instance_ids)
+            return
+        with cluster_api(self._clients, record) as api:
+            # The recovery has deleted their Nodes only if the backup had no volumes.
+            old = [
+                hold_if_needed(ecs, api, one, ordered=True)
+                for one in find_retired(ecs, record, task.instance_ids)
+            ]
+            free = [machine for machine in old if not why_still_held(machine)]
+            delete_retired(ecs, record, tuple(machine.instance_id for machine in free))
+            # Otherwise they look like masters that have vanished. After a failure, healing deletes them.
+            with suppress(WdripError):
+                for machine in free:
+                    api.delete_node(machine.node_name)
 
 
 def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
@@ -115,6 +138,10 @@ def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
         return machine.tags.get(tag) == names.ROLE_MASTER
 
     return [machine for machine in _list_other_machines(ecs, task) if was_master(machine)]
+
+
+def _is_held(instance: Instance) -> bool:
+    return instance.tags.get(names.TAG_ROLE) == names.ROLE_RETIRED and names.TAG_HELD in instance.tags
 
 
 def _is_retired_by(instance: Instance, attempt_id: str) -> bool:

@@ -37,6 +37,7 @@ def describe_plan(plan: RecoveryPlan) -> str:
         f"{what} is recovered from backup {backup.date} of {source} "
         f"({backup.size} bytes, revision {backup.revision}, verified: {backup.quality})",
         f"what is lost: {plan.loss}",
+        *(f"local data that is deleted: {volume}" for volume in plan.local_volumes),
         *plan.refused,
     ]
     if not plan.in_place:

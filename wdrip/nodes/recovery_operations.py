@@ -33,6 +33,7 @@ def clean_after_restore(
     gone: Sequence[str] = (),
     *,
     all_others: bool = False,
+    stopped: Sequence[str] = (),
 ) -> NodeOperation:
     """Delete the restored Nodes whose machines are gone, and assign this Node a pod range.
 
@@ -40,6 +41,9 @@ def clean_after_restore(
     `endpoint_name`, for a recovery onto another cluster. The Nodes' pods, leases and volume attachments are
     deleted too. So is every bootstrap token but this machine's: one revoked after the backup would be valid
     again.
+
+    stopped: Nodes that count as gone only if the cluster has no PersistentVolumes. Otherwise they are
+    cordoned, and only their pods without claims are deleted.
     """
     return render(
         "clean-after-restore",
@@ -49,6 +53,7 @@ def clean_after_restore(
             "POD_CIDR": str(network.podcidr) if network.is_ours else "",
             "NODE_MASK": str(network.net_mask),
             "NODES": " ".join(gone),
+            "STOPPED": " ".join(stopped),
             "ALL_OTHERS": "yes" if all_others else "no",
         },
         parts=_PRIVATE_API,

@@ -23,7 +23,7 @@ from wdrip.planning.etcd.quorum import Change, ChangeKind, Projection, healthy, 
 from wdrip.planning.healing import circuit_breakers, leases, remediation, retries, symptoms
 from wdrip.planning.healing.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER, Remediation
 from wdrip.planning.healing.retries import MAX_TRIES, RECENT
-from wdrip.planning.outdated_masters import OutdatedMasters
+from wdrip.planning.outdated_masters import OutdatedMasters, list_failed_drains
 from wdrip.planning.topology import Master
 from wdrip.planning.workloads.volumes import has_consent, why_held
 
@@ -150,6 +150,24 @@ class ControlPlane:
             return ""
         specs = {pool.name: pool.spec for pool in self.observation.node_pools or ()}
         return "" if has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool)) else held
+
+    def why_master_held(self, master: Master) -> str:
+        """Return why a working master must not be replaced; empty if it may."""
+        return self.why_held(master.machine, planned=master.id in self.outdated.ids)
+
+    @property
+    def is_scaling_down(self) -> bool:
+        """True if there are surplus masters because a user has lowered `replicas`, and not only because
+        wdrip has launched a replacement."""
+        desired = self.desired_masters
+        return desired is not None and desired < min(len(self.masters), self.memory.masters_scaled_from)
+
+    def is_removal_ordered(self, master: Master) -> bool:
+        """True if a user has ordered the removal of a master that is leaving, see `Target.ordered`."""
+        deleted = self.was_node_deleted(master.machine) and not self.has_lost_master_nodes
+        return (
+            deleted or self.is_scaling_down or (self.change_ignores_nodes and master.id in self.outdated.ids)
+        )
 
     # --- symptoms and attempts ---
 
@@ -335,13 +353,7 @@ class ControlPlane:
     def to_replace(self) -> dict[str, str]:
         """Why each master must be replaced, by instance id, oldest first. Empty if the Nodes or the etcd
         members could not be read."""
-        if not self.nodes_readable or self.observation.members is None:
-            return {}
-        reasons = {
-            master.id: self.outdated.failed.get(master.id) or self._why_replace(master)
-            for master in self.masters
-            if master.machine.is_confirmed and not self.is_paused(master.id)
-        }
+        reasons = dict(self._faults)
         if not any(reasons.values()):
             reasons |= self._replace_working_master(reasons.keys())
         exempt = {*self.outdated.failed, *(id_ for id_, why in reasons.items() if why == _OUTDATED)}
@@ -351,9 +363,23 @@ class ControlPlane:
             if reasons.get(master.id) and (master.id in exempt or self.master_throttled_until(master) is None)
         }
 
+    @cached_property
+    def _faults(self) -> dict[str, str]:
+        """Why healing replaces each master that it may touch, by instance id; empty for a working one."""
+        if not self.nodes_readable or self.observation.members is None:
+            return {}
+        return {
+            master.id: self.outdated.failed.get(master.id) or self._why_replace(master)
+            for master in self.masters
+            if master.machine.is_confirmed and not self.is_paused(master.id)
+        }
+
     def _replace_working_master(self, candidates: Collection[str]) -> dict[str, str]:
         """Return one master that is outdated or due for maintenance; none during healing or scaling."""
         surplus = len(self.masters) - (self.desired_masters or 0)
+        # One failed read must not undo a replacement that has begun: its drain reads the volumes again.
+        held = (one for one in self.masters if surplus == 0 or self.node_data(one.machine).volumes)
+        candidates = set(candidates) - {master.id for master in held if self.why_master_held(master)}
         if surplus == 0 and len(self.serving_masters) == len(self.masters):
             events = system_events.find_due(self.memory, candidates, self.config.maintenance_windows, self.at)
         elif surplus == 1 and not self.unhealthy_masters:
@@ -361,10 +387,15 @@ class ControlPlane:
             events = system_events.find_near(self.memory, candidates, self.at)
         else:
             return {}
-        if events:
-            return {events[0].instance_id: events[0].describe()}
+        for event in events:
+            if len(list_failed_drains(self.memory, event.instance_id)) < MAX_TRIES:
+                return {event.instance_id: event.describe()}
         outdated = self.outdated.choose(candidates)
         return {outdated.id: _OUTDATED} if outdated else {}
+
+    def is_replacement_planned(self, master: Master) -> bool:
+        """True if the master works, and is replaced for a change or before the cloud's maintenance."""
+        return master.id in self.to_replace and not self._faults[master.id]
 
     def is_replaced_as_outdated(self, master: Master) -> bool:
         """True if a change replaces the master although nothing is wrong with it."""
@@ -392,8 +423,8 @@ class ControlPlane:
 
     def _is_broken(self, master: Master) -> bool:
         """True unless it is a healthy voter that wdrip has not given up joining to the control plane."""
-        if master.id in self.outdated.failed or self.is_replaced_as_outdated(master):
-            # For an outdated master one bad observation is not enough: healing decides.
+        if master.id in self.outdated.failed or self.is_replacement_planned(master):
+            # For a planned replacement one bad observation is not enough: healing decides.
             return master.id in self.outdated.failed
         registered = master.node is not None and not self._has_failed_join(master)
         joined = registered or not self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE)
@@ -407,8 +438,9 @@ class ControlPlane:
         return until if until > self.at else None
 
     def next_remediation(self, master: Master) -> Remediation:
-        """Return the next remediation for an unhealthy master, skipping those that would break the quorum."""
-        skipped: set[StepKind] = set()
+        """Return the next remediation for an unhealthy master, skipping those that would break the quorum or
+        wipe local volumes."""
+        skipped = {StepKind.REPLACE_SYSTEM_DISK} if self.why_held(master.machine) else set()
         if master.member is not None:
             if not self.project_change(ChangeKind.INTERRUPT, master.member.id).safe:
                 skipped = {StepKind.REBOOT, StepKind.REPLACE_SYSTEM_DISK}
@@ -419,7 +451,12 @@ class ControlPlane:
 
     def awaits_new_disk(self, master: Master) -> bool:
         """True if the master was removed from etcd to get a new system disk, and does not have it yet."""
-        if master.member is not None or master.node is None or not master.running:
+        if (
+            master.member is not None
+            or master.node is None
+            or not master.running
+            or self.why_held(master.machine)
+        ):
             return False
         last = self.memory.last(
             master.id, StepKind.REMOVE_MEMBER, StepKind.JOIN_ETCD, StepKind.REPLACE_SYSTEM_DISK
@@ -430,7 +467,7 @@ class ControlPlane:
         return removed_for_disk and not tried and needed and master.id not in self.outdated.failed
 
     def has_left_etcd(self, master: Master) -> bool:
-        """True if the machine was a master and is no etcd member now. Its data is useless, so it is deleted.
+        """True if the machine was a master and is no etcd member now. It is then deleted, or held.
 
         False once it has a new system disk: then it joins again.
         """
@@ -441,7 +478,8 @@ class ControlPlane:
         )
         if last is None:
             return master.id in self.memory.joined
-        return last.step is StepKind.REMOVE_MEMBER
+        refused_disk = last.step is StepKind.REPLACE_SYSTEM_DISK and last.outcome is Outcome.FAILED
+        return last.step is StepKind.REMOVE_MEMBER or (refused_disk and bool(self.why_held(master.machine)))
 
     def _needs_remediation(self, master: Master) -> bool:
         return not self.is_paused(master.id) and self._is_unhealthy_for_long(master)

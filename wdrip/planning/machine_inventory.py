@@ -4,7 +4,7 @@ A machine that is known from memory, from the record, from a Node or from an etc
 not list by the cluster's tags, is looked up by id before it counts as gone:
 
 * found: it exists. Its role and pool come from its tags or else from memory;
-* found with another cluster's UID, or retired by a recovery: it is gone from this cluster;
+* found with another cluster's UID, or retired: it is gone from this cluster;
 * not found: it is gone, unless its Node or its etcd member still responds. The Node of a machine that wdrip
   has just deleted does not count: it stays Ready for up to a minute;
 * lookup failed: nothing is known.
@@ -21,7 +21,13 @@ from typing import Any
 
 from wdrip import names
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.observation.cluster import UNKNOWN_STATUS, Discovery, MachineState, NodeState
+from wdrip.models.observation.cluster import (
+    UNKNOWN_STATUS,
+    Discovery,
+    MachineState,
+    NodeState,
+    RetiredMachine,
+)
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import KnownMachine, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
@@ -48,10 +54,16 @@ class LookupResult:
     """Ids of machines that have another cluster's UID, or that a recovery is building or has retired."""
     failed: Mapping[str, str] = field(default_factory=dict)
     """The error for each instance id that could not be looked up."""
+    retired: tuple[RetiredMachine, ...] = ()
+    """Those of `foreign` that are this cluster's retired machines."""
 
     def merge(self, other: "LookupResult") -> "LookupResult":
+        retired = {machine.instance_id: machine for machine in (*self.retired, *other.retired)}
         return LookupResult(
-            (*self.found, *other.found), self.foreign | other.foreign, {**self.failed, **other.failed}
+            (*self.found, *other.found),
+            self.foreign | other.foreign,
+            {**self.failed, **other.failed},
+            tuple(retired.values()),
         )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
+from itertools import takewhile
 
 from wdrip import names
 from wdrip.models.change.change import StageKind
@@ -21,6 +22,12 @@ has an even number of voters."""
 _PROOFS = (StepKind.JOIN_CONTROL_PLANE, StepKind.CHECK_MASTER)
 _JOINS = (StepKind.START_MACHINE, StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER, *_PROOFS)
 _REMOVALS = tuple(kind for kind in StepKind if kind.traits.replaces)
+
+
+def list_failed_drains(memory: Memory, instance_id: str, since: datetime | None = None) -> list[Attempt]:
+    """Return the drains of the machine that have failed since its last successful one, the latest first."""
+    drains = reversed(memory.tried(instance_id, (StepKind.DRAIN,), since))
+    return list(takewhile(lambda drain: drain.outcome is Outcome.FAILED, drains))
 
 
 @dataclass(frozen=True)
@@ -70,7 +77,7 @@ class OutdatedMasters:
         replaced = sorted(instance for instance in self._new if self._was_replaced(instance))
         if len(replaced) >= MAX_FAILURES:
             return f"the new masters {', '.join(replaced)} became unhealthy and had to be replaced"
-        return self._why_no_launch()
+        return self._why_not_drained() or self._why_no_launch()
 
     def choose(self, candidates: Collection[str]) -> Master | None:
         """Return the next master to replace: one whose removal has begun, else the oldest, the leader last.
@@ -141,6 +148,15 @@ class OutdatedMasters:
         last = self.memory.last(master.id, *_PROOFS)
         has_failed = last is not None and last.outcome is Outcome.FAILED
         return not master.is_backend and (has_failed or master.id not in self.memory.joined)
+
+    def _why_not_drained(self) -> str:
+        """Return what keeps the pods on an outdated master, once its drain has failed often enough."""
+        for master in self.voters if self._began else ():
+            # The drains before a remediation have a group, and block nothing.
+            failed = [one for one in list_failed_drains(self.memory, master.id, self._began) if not one.group]
+            if len(failed) >= MAX_TRIES:
+                return f"master {master.id} stays: {failed[0].detail}"
+        return ""
 
     def _why_no_launch(self) -> str:
         """Return the cloud's errors if the last launches in every zone have failed."""

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from wdrip import names
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState
+from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState, RetiredMachine
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import MASTERS
@@ -90,6 +90,22 @@ def list_masters(observation: ClusterObservation) -> tuple[Master, ...]:
         )
         for machine in sorted(machines, key=lambda machine: (machine.created, machine.instance_id))
     )
+
+
+def with_retired(observation: ClusterObservation, retired: Sequence[RetiredMachine]) -> ClusterObservation:
+    """Add the retired machines, and move their Nodes to them, so that those do not count as orphans."""
+    if not retired or observation.nodes is None:
+        return observation
+    nodes = {instance_of(node.name): node for node in observation.nodes}
+    matched = tuple(
+        machine.model_copy(update={"node": node, "node_name": node.name})
+        if (node := nodes.get(machine.instance_id))
+        else machine
+        for machine in retired
+    )
+    moved = {machine.node_name for machine in matched}
+    others = tuple(node for node in observation.nodes if node.name not in moved)
+    return observation.model_copy(update={"nodes": others, "retired": matched})
 
 
 def runs_on(member: EtcdMember, machine: MachineState) -> bool:

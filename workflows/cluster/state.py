@@ -181,6 +181,8 @@ class MachinesToRetire(BaseModel):
     instance_ids: tuple[str, ...]
     after: AwareDatetime | None = None
     """The time of the next try, after a failed one."""
+    automatic: bool = Field(default=False, exclude_if=lambda automatic: not automatic)
+    """See `RecoverTask.automatic`."""
 
     def is_due(self, now: datetime) -> bool:
         return self.after is None or now >= self.after

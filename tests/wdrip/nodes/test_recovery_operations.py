@@ -20,6 +20,8 @@ case "$*" in
     *deletionTimestamp*) printf '%s\n' old-1 worker ;;
     *"get nodes"*) printf 'node/%s\n' old-1 old-2 new ;;
     *"get volumeattachments"*) printf '%s\n' 'old-1 csi-1' 'new csi-2' ;;
+    *"get persistentvolumes"*) cat /run/volumes ;;
+    *claimName*) printf '%s\n' 'shop db-0 data logs' 'kube-system coredns-1 ' ;;
     *"get secrets"*) printf '%s\n' bootstrap-token-abcdef bootstrap-token-revoked ;;
     *"get configmap"*) printf '%s\n' ' "config.conf": "server: other",' \
         ' "kubeconfig.conf": "clusters:\n    server: https://old:6443\n  name: default"' ;;
@@ -84,6 +86,16 @@ def test_named_nodes_are_deleted_with_their_dependents(machine):
     expected = {"node old-1", "lease old-1", "pods spec.nodeName=old-1", "volumeattachment csi-1"}
     assert deleted(machine, clean("old-1")) == ALWAYS | expected
     assert not machine.path("/run/proxy.json").exists()
+
+
+def test_stopped_node_stays_with_its_claims_unless_the_cluster_is_known_to_have_no_volumes(machine):
+    operation = recovery.clean_after_restore("new", ENDPOINT, NETWORK, stopped=["old-2"])
+    assert deleted(machine, operation) == ALWAYS | {"pod coredns-1"}
+    machine.path("/run/volumes").write_text("persistentvolume/pv-1\n")
+    assert deleted(machine, operation) == ALWAYS | {"pod coredns-1"}
+    assert machine.path("/run/calls").read_text().count(" cordon old-2") == 2
+    machine.path("/run/volumes").write_text("")
+    assert {"node old-2", "pods spec.nodeName=old-2"} <= deleted(machine, operation)
 
 
 def test_onto_another_cluster_every_other_node_is_deleted(machine):

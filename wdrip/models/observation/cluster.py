@@ -153,6 +153,23 @@ class NodeState(WorkflowState):
         return self.ready is Health.HEALTHY
 
 
+class RetiredMachine(WorkflowState):
+    """A machine that is out of service: a recovery has replaced it, or it is held for its local volumes."""
+
+    instance_id: str
+    node_name: str = ""
+    """Empty if ECS shows no address."""
+    hold: str = ""
+    """Its tag `names.TAG_HELD`; empty unless it is held."""
+    node: NodeState | None = None
+    data: NodeData = NodeData(unknown="its volumes have not been read")
+
+    @property
+    def has_node(self) -> bool:
+        """True if its Node exists and is not being deleted."""
+        return self.node is not None and self.node.deleted is None
+
+
 class MasterSetState(WorkflowState):
     """The MasterSet as the user wrote it."""
 
@@ -219,6 +236,8 @@ class ClusterObservation(WorkflowState):
     machines: tuple[MachineState, ...] = ()
     nodes: tuple[NodeState, ...] | None = None
     """None if they could not be read."""
+    retired: tuple[RetiredMachine, ...] = Field((), exclude_if=lambda retired: not retired)
+    """These are not in `machines`, and their Nodes are not in `nodes`."""
     members: tuple[EtcdMember, ...] | None = None
     """None if no master could list them."""
     members_read: bool = True

@@ -53,6 +53,9 @@ class Target(_Model):
     """True if `instance_ids` are removed only because they are outdated."""
     ordered: bool = Field(False, exclude_if=lambda ordered: not ordered)
     """True if a user has ordered the removal, so that local volumes are deleted without further consent."""
+    held_for: str = Field("", exclude_if=lambda volumes: not volumes)
+    """The `names.TAG_HELD` of a master that must not be deleted. The planner also remembers volumes whose
+    pods are gone, which the step cannot find."""
     watched: bool = Field(False, exclude_if=lambda watched: not watched)
     """True if the removal can wait, so that it goes ahead only as far as the pods run again elsewhere."""
     stage: str = Field("", exclude_if=lambda stage: not stage)

@@ -234,6 +234,8 @@ class Memory(WorkflowState):
     joined: tuple[str, ...] = ()
     """Instance ids of machines that once had a Node, or are older than this memory. If one of them has no
     Node, it has lost it."""
+    masters_scaled_from: int = 0
+    """The MasterSet's highest `replicas` since there last was no surplus master; 0 if unknown."""
     last_members: tuple[EtcdMember, ...] = ()
     """The last membership that could be read."""
     members_read: AwareDatetime | None = None

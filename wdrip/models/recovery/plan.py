@@ -151,6 +151,9 @@ class RecoveryPlan(_Model):
     differences: tuple[Difference, ...] = Field((), exclude_if=lambda differences: not differences)
     source_answers: bool = Field(False, exclude_if=lambda answers: not answers)
     """True if the backup is another cluster's, whose API server responded when this was planned."""
+    local_volumes: tuple[Text, ...] = Field((), exclude_if=lambda volumes: not volumes)
+    """Describes the local volumes that an approval deletes with the old machines. If they could not be read,
+    `loss` says so."""
 
     @property
     def shared_resources(self) -> SharedResources:
@@ -186,7 +189,7 @@ class RecoveryPlan(_Model):
         def summarize(plan: "RecoveryPlan") -> tuple[object, ...]:
             sizes = plan.sizes and (plan.sizes.choice, plan.sizes.masters, plan.sizes.pools)
             origin = plan.source, plan.earlier, plan.source_answers, plan.backup.date
-            return origin, plan.wanted_masters, sizes, plan.settings, plan.steps
+            return origin, plan.wanted_masters, sizes, plan.settings, plan.steps, plan.local_volumes
 
         return summarize(self) == summarize(other)
 

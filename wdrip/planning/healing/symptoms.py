@@ -92,6 +92,7 @@ def refresh_memory(
             "machines": machines,
             "joined": joined,
             "mounted_claims": _update_mounted_claims(memory, observation, machines),
+            "masters_scaled_from": _update_scaled_from(memory, observation),
             "system_events": observation.system_events or memory.system_events,
             "first_seen": first_seen,
             "unelected": leases.find_unelected(memory, first_seen, observation),
@@ -143,6 +144,14 @@ def _update_mounted_claims(
     }
     claims = memory.mounted_claims | observed
     return {node: found for node, found in claims.items() if found and instance_of(node) in machines}
+
+
+def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
+    if observation.master_set is None:
+        return memory.masters_scaled_from
+    desired = observation.master_set.replicas
+    masters = sum(machine.role == names.ROLE_MASTER for machine in observation.machines)
+    return max(memory.masters_scaled_from, desired) if masters > desired else desired
 
 
 def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:

@@ -1,7 +1,7 @@
 """How a master is removed, in the order that preserves the API server and the quorum.
 
 Remove it from the load balancer, drain it, take a backup, move etcd's leadership away, check the quorum
-again, remove the etcd member, and delete the machine.
+again, remove the etcd member, and delete the machine, or hold it for its local volumes.
 """
 
 from wdrip.models.api.conditions import Reason
@@ -10,6 +10,8 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.masters.backup_first import backup_first, is_dead
+from wdrip.planning.masters.held import make_hold_tag
+from wdrip.planning.outdated_masters import list_failed_drains
 from wdrip.planning.topology import Master
 
 MAX_LEADER_MOVES = 2
@@ -28,7 +30,12 @@ def plan_leave(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
     until = plane.pause_until(leaving.id, StepKind.DELETE_MACHINE)
     if until is not None:
         return Wait(message=f"{leaving.id} could not be deleted; the deletion will be retried", until=until)
-    return Act(step=StepKind.DELETE_MACHINE, target=leaving.target, reason=why, group=group)
+    target = leaving.target.model_copy(update={"ordered": plane.is_removal_ordered(leaving)})
+    data, title = plane.node_data(leaving.machine), ""
+    if data.volumes and not target.ordered and plane.why_held(leaving.machine):
+        target = target.model_copy(update={"held_for": make_hold_tag(data)})
+        title = f"Hold {leaving.id} for its local volumes"
+    return Act(step=StepKind.DELETE_MACHINE, target=target, reason=why, group=group, title=title)
 
 
 def leave_etcd(plane: ControlPlane, leaving: Master, why: str, group: str = "") -> Act | Wait | None:
@@ -36,9 +43,7 @@ def leave_etcd(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
     step = _wait_for_quorum(plane, leaving) or _remove_backend(plane, leaving, why)
     if step is not None or leaving.member is None:
         return step
-    has_new_pods = leaving in plane.healthy_masters and not plane.is_left_cordoned(leaving.id)
-    if leaving.node is not None and (has_new_pods or not plane.was_drained(leaving.id)):
-        target = leaving.target.model_copy(update={"heirs": _find_heirs(plane, leaving)})
+    if (target := _plan_drain(plane, leaving)) is not None:
         return Act(step=StepKind.DRAIN, target=target, reason=why, group=group)
     return (
         backup_first(plane, "", f"removing {leaving.id} from etcd", dead=is_dead(plane, leaving))
@@ -69,10 +74,35 @@ def move_leader(plane: ControlPlane, leaving: Master, why: str) -> Act | None:
     return Act(step=StepKind.MOVE_LEADER, target=target, reason=f"{leaving.id} is the etcd leader; {why}")
 
 
+def _plan_drain(plane: ControlPlane, leaving: Master) -> Target | None:
+    """Return the target of the drain that the master still needs; None if it can leave etcd.
+
+    A broken master, and one that a user has scaled away, leaves after one drain, whatever its outcome. A
+    planned replacement needs a drain that has succeeded while it watched the workloads. If wdrip gives that
+    replacement up, the surplus master gets one such drain and then an ordinary one, because etcd must not
+    stay at an even number of voters.
+    """
+    if leaving.node is None:
+        return None
+    is_healthy, is_planned = leaving in plane.healthy_masters, plane.is_replacement_planned(leaving)
+    is_surplus = is_healthy and leaving.id not in plane.to_replace and not plane.is_scaling_down
+    failures = len(list_failed_drains(plane.memory, leaving.id))
+    has_new_pods = (is_healthy or is_planned) and not plane.is_left_cordoned(leaving.id)
+    must_retry = (is_planned and failures > 0) or (is_surplus and failures == 1)
+    if plane.was_drained(leaving.id) and not has_new_pods and not must_retry:
+        return None
+    changes = {
+        "heirs": _find_heirs(plane, leaving),
+        "watched": is_planned or (is_surplus and not failures),
+        "ordered": plane.is_removal_ordered(leaving),
+    }
+    return leaving.target.model_copy(update=changes)
+
+
 def _find_heirs(plane: ControlPlane, leaving: Master) -> tuple[str, ...]:
-    """Return the Node that replaces an outdated master's: that of the newest master."""
+    """Return the Node that replaces a working master's: that of the newest master."""
     others = [master.machine.node_name for master in plane.serving_masters if master is not leaving]
-    return tuple(others[-1:]) if plane.is_replaced_as_outdated(leaving) else ()
+    return tuple(others[-1:]) if plane.is_replacement_planned(leaving) else ()
 
 
 def _wait_for_quorum(plane: ControlPlane, leaving: Master) -> Wait | None:

@@ -1,10 +1,17 @@
-"""How far the replacement of the outdated masters has come.
+"""How far the replacement of the outdated masters has come, and which pods may leave a working master.
 
 Its steps are those that scale up and down: `ControlPlane.to_replace` names one outdated master at a time.
 """
 
+from dataclasses import replace
+
 from wdrip.models.change.rollout import RolloutStatus
+from wdrip.models.observation.workload import Workload
+from wdrip.models.reconcile.decision import Target
 from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.pools.drain import DrainRound
+from wdrip.planning.workloads.readiness import EvictionPlan, plan_evictions
+from wdrip.planning.workloads.removal import assess_removal, count_ready, is_serving
 
 
 def masters_rollout(plane: ControlPlane) -> RolloutStatus:
@@ -13,9 +20,43 @@ def masters_rollout(plane: ControlPlane) -> RolloutStatus:
     desired = plane.desired_masters or 0
     # A member without a machine may be an outdated master that ECS does not list.
     complete = not plane.orphaned_members and 0 < len(plane.serving_masters) == len(masters) <= desired
+    held = [plane.why_master_held(master) for master in outdated.voters]
     return RolloutStatus(
         outdated=tuple(master.id for master in outdated.voters),
         total=desired or len(masters),
         done=complete and not outdated.voters,
         failure="" if any(master.id in outdated.failed for master in masters) else outdated.failure,
+        held=held[0] if held and all(held) else "",
     )
+
+
+def plan_master_evictions(workload: Workload, node: str, target: Target) -> EvictionPlan:
+    """Plan one round of the drain of a working master, whose replacement has joined already."""
+    cost = assess_removal(workload, [node])
+    # A workload with one pod on each master may have more replicas than there are masters. A replica that was
+    # pending has then started on the new master, and the old master's needs no place.
+    joined = {one.name: one.created for one in workload.nodes if one.name in target.heirs and one.created}
+    grown = {
+        pod.workload for pod in workload.pods if is_serving(pod, joined) and pod.created < joined[pod.node]
+    }
+    spare = {one.pod.full_name for one in cost.stranded if one.pod.workload in grown - {""}}
+    others = tuple(pod for pod in workload.pods if pod.full_name not in spare)
+    plan = plan_evictions(workload.model_copy(update={"pods": others}), [node], ordered=target.ordered)
+    # These cannot be Ready again before the master and their volumes are gone.
+    tied = {pod.workload for pod in cost.evicted if pod.full_name in cost.pods_with_volumes}
+    return replace(plan, ready={name: count for name, count in plan.ready.items() if name not in tied})
+
+
+def count_needed_first(workload: Workload, node: str) -> dict[str, int]:
+    """Return the workloads whose only Ready replica is on the Node, with the count that a drain needs."""
+    ready = count_ready(workload.pods, {one.name for one in workload.nodes if one.ready})
+    last = assess_removal(workload, [node]).last_replicas
+    return {pod.workload: 2 for pod in last if ready[pod.workload] == 1}
+
+
+def describe_blocked(last: DrainRound) -> str:
+    """Return why the drain of a master gave up, without the advice that applies only to node pools."""
+    if not last.blocked:
+        return last.message.replace(", or set drain.onTimeout to Delete", "")
+    first = last.blocked[0]
+    return f"PodDisruptionBudget {first.budget} blocks {first.pod}; add a replica, or move the pod yourself"

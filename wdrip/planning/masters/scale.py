@@ -12,9 +12,11 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.quorum import describe_quorum, has_quorum
 from wdrip.planning.machine_guards import guard_step, wait_for_uncertain
+from wdrip.planning.masters.held import plan_held
 from wdrip.planning.masters.join import plan_attempt, plan_join
 from wdrip.planning.masters.leave import plan_leave
 from wdrip.planning.masters.orphans import plan_orphaned_member
+from wdrip.planning.outdated_masters import list_failed_drains
 from wdrip.planning.pause import wait_for_annotation
 from wdrip.planning.topology import Master, describe_masters
 
@@ -37,9 +39,12 @@ def plan_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
     Unfinished work is completed before anything new begins, so `spec.replicas` may change at any time: it
     applies from the next step.
     """
+    # All of these pass the gate, which reports them whatever is chosen.
+    held = [gate(guard_step(plane, step)) for step in plan_held(plane)]
     if (wait := _check_preconditions(plane)) is not None:
         return wait
     decision = first_of(gate(guard_step(plane, step)) for step in _plan(plane) if step is not None)
+    decision = first_of((decision, *held))
     return decision if isinstance(decision, Act | Wait) else Settled()
 
 
@@ -120,7 +125,11 @@ def _remove_master(plane: ControlPlane) -> Act | Wait | None:
         return plan_leave(plane, plane.next_to_remove, plane.to_replace[plane.next_to_remove.id], group)
     if _count_missing(plane) < 0:
         wait = _wait_for_uncertain(plane) or _wait_for_paused_surplus(plane)
-        return wait or plan_leave(plane, _choose_surplus_master(plane), _describe_scaling(plane))
+        surplus = _choose_surplus_master(plane)
+        # Its pods need the master that stays after all.
+        if isinstance(uncordon := _uncordon(plane, besides=surplus), Act):
+            return wait or uncordon
+        return wait or plan_leave(plane, surplus, _describe_scaling(plane))
     return None
 
 
@@ -135,8 +144,9 @@ def _wait_for_paused_surplus(plane: ControlPlane) -> Wait | None:
 
 def _choose_surplus_master(plane: ControlPlane) -> Master:
     """Choose the master to remove. Prefer, in this order: one that is not paused, a non-voter, one with
-    different data, an unhealthy one, an unchecked one, an outdated one, one whose removal has begun, a
-    non-leader, one in the zone with most masters, the newest."""
+    different data, an unhealthy one, an unchecked one, one that its workloads let go, an outdated one, one
+    without local volumes, one whose removal has begun, a non-leader, one in the zone with most masters, the
+    newest."""
     zones = Counter(master.machine.zone_id for master in plane.remaining_masters)
 
     def rank(master: Master) -> tuple[float | str, ...]:
@@ -146,7 +156,9 @@ def _choose_surplus_master(plane: ControlPlane) -> Master:
             not plane.has_different_data(master),
             master in plane.healthy_masters,
             master.id not in plane.outdated.unchecked,
+            _is_needed_by_workloads(plane, master),
             master.id not in plane.outdated.ids,
+            bool(plane.why_held(master.machine)),
             not _is_being_removed(plane, master),
             master.is_leader,
             -zones[master.machine.zone_id],
@@ -155,6 +167,15 @@ def _choose_surplus_master(plane: ControlPlane) -> Master:
         )
 
     return min(plane.remaining_masters, key=rank)
+
+
+def _is_needed_by_workloads(plane: ControlPlane, master: Master) -> bool:
+    """True if it has local volumes, or if its drain has failed and a replacement can go in its place."""
+    if plane.is_scaling_down:
+        return bool(plane.why_held(master.machine))
+    newest = plane.masters[-1]
+    blocked = list_failed_drains(plane.memory, master.id, newest.machine.created)
+    return master is not newest and bool(blocked or plane.why_master_held(master))
 
 
 def _is_being_removed(plane: ControlPlane, master: Master) -> bool:
@@ -195,11 +216,11 @@ def _combine_joins(acts: Sequence[Act]) -> Act:
     )
 
 
-def _uncordon(plane: ControlPlane) -> Act | Wait | None:
+def _uncordon(plane: ControlPlane, besides: Master | None = None) -> Act | Wait | None:
     """Uncordon the masters that were drained but are not being removed."""
     wait: Wait | None = None
     for master in plane.remaining_masters:
-        cordoned = master.node is not None and master.node.unschedulable
+        cordoned = master is not besides and master.node is not None and master.node.unschedulable
         if master not in plane.healthy_masters or not cordoned or not plane.is_left_cordoned(master.id):
             continue
         until = plane.pause_until(master.id, StepKind.UNCORDON)

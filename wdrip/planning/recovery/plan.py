@@ -16,6 +16,7 @@ from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
 from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.observation.workload import LocalVolume
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, SizesChoice
 from wdrip.models.recovery.stages import list_stages
 from wdrip.planning.backup.schedule import format_duration
@@ -23,6 +24,8 @@ from wdrip.planning.backup.versions import Minors, can_read
 
 MAX_LISTED_BACKUPS = 5
 """How many other backups a plan lists. Small, because the plan is part of every stage's input."""
+
+MAX_LISTED_VOLUMES = 10
 
 
 @dataclass(frozen=True)
@@ -247,6 +250,23 @@ def describe_loss(backup: BackupEntry, now: datetime, last_revision: int | None)
         f"every change after {backup.taken_at:%Y-%m-%d %H:%M} UTC, {age} ago, that is after revision "
         f"{backup.revision}{behind}"
     )
+
+
+def with_local_volumes(
+    plan: RecoveryPlan, volumes: Mapping[str, Sequence[LocalVolume]] | None, held: Collection[str]
+) -> RecoveryPlan:
+    """Return the plan with the data that is deleted with the old machines.
+
+    volumes: by instance id; None if they could not be read. held: the instance ids of the held machines.
+    """
+    known = volumes or {}
+    found = [f"the data of the held machine {machine}" for machine in sorted(held) if machine not in known]
+    found += [f"{volume.describe()} on {machine}" for machine in sorted(known) for volume in known[machine]]
+    if more := len(found[MAX_LISTED_VOLUMES:]):
+        found[MAX_LISTED_VOLUMES:] = [f"{more} more volumes"]
+    # Not a field of its own, which an earlier client would reject in every plan after a lost quorum.
+    unknown = ", and any local volumes of the old machines (unknown)" if volumes is None else ""
+    return plan.model_copy(update={"local_volumes": tuple(found), "loss": plan.loss + unknown})
 
 
 def _require_usable(

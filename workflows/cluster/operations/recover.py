@@ -68,6 +68,12 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
     def is_queued(self) -> bool:
         return self._offers.is_approved
 
+    @property
+    def _is_automatic(self) -> bool:
+        """True if the cluster's policy has approved the running recovery."""
+        approved = self.state.recovered_by_itself
+        return approved is not None and approved >= self._offer.at
+
     def plan_progress(self) -> Sequence[StepInfo]:
         return describe_stages(self._offer.plan)
 
@@ -82,7 +88,9 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         await self._save_phase(Phase.RECOVERING, "Mark the cluster as being recovered")
         # Any copy will do, because the write above may have failed.
         key = self.cluster.record.key.any_copy
-        task = RecoverTask(cluster=key, plan=plan, attempt_id=workflow.uuid4().hex[:16])
+        task = RecoverTask(
+            cluster=key, plan=plan, attempt_id=workflow.uuid4().hex[:16], automatic=self._is_automatic
+        )
         unwritten_before = self.state.unwritten
         if Stage.WRITE_SIZES in plan.steps:
             # Treat the sizes as unwritten until the child says otherwise. A terminated child never does.
@@ -120,12 +128,16 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         self.state.unwritten = result.unwritten
         # The follow-up backup is due even if no old machine is left.
         if result.old or workflow.patched("back-up-after-every-recovery"):
-            self.state.retiring = MachinesToRetire(attempt_id=attempt_id, instance_ids=result.old)
+            self.state.retiring = MachinesToRetire(
+                attempt_id=attempt_id, instance_ids=result.old, automatic=self._is_automatic
+            )
         self.cluster.update_record(machines=[result.machine])
         self.cluster.add_notes(f"{RECOVERED_FROM} {plan.backup.date} of {plan.source}", *notes)
         self.state.record = plan.apply_settings(self.cluster.record).with_network(result.network)
         self._settle_change()
         await self._save_phase(Phase.RUNNING, "Record the recovered cluster in the index")
+        if plan.local_volumes and not self._is_automatic:
+            notes = (f"deleted with the old machines: {', '.join(plan.local_volumes)}", *notes)
         self._log(started, note="; ".join(notes))
         self.state.reach(Phase.RUNNING)
 
@@ -157,7 +169,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         if failure_type(error) in _ROLLED_BACK:
             # If the quorum is still lost, offer again at once, and restart the policy's waiting time.
             self.state.lost_since = self._offers.next_automatic_offer = None
-            if self.state.recovered_by_itself and self.state.recovered_by_itself >= self._offer.at:
+            if self._is_automatic:
                 self.state.recovered_by_itself = None
         await self._save_phase(Phase.RUNNING, "Record that the recovery failed")
         self.state.fail(failure, Phase.RUNNING)

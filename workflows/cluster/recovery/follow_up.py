@@ -88,13 +88,20 @@ async def retire_old_machines(cluster: ManagedCluster) -> bool:
         )
         failure = describe_failure(error)
     why = "the recovered cluster is complete and backed up"
+    if machines.automatic:
+        why += "; machines with local volumes are held"
     cluster.log_operation("retire", _describe(machines), why, started, failure)
     return True
 
 
 async def _retire(cluster: ManagedCluster, machines: MachinesToRetire) -> None:
     key = cluster.record.key
-    task = RetireTask(cluster=key, instance_ids=machines.instance_ids, attempt_id=machines.attempt_id)
+    task = RetireTask(
+        cluster=key,
+        instance_ids=machines.instance_ids,
+        attempt_id=machines.attempt_id,
+        automatic=machines.automatic,
+    )
     async with cluster.tracker.step(RETIRE_OLD_MACHINES):
         summary = f"Delete {_describe(machines)}"[:MAX_SUMMARY_LENGTH]
         await run_activity(OldMachines.retire_old_machines, task, summary, RETIRE_OLD_MACHINES.deadline)

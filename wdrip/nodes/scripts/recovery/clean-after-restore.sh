@@ -17,6 +17,17 @@ delete_pods_where() {
     kubectl delete pods --all-namespaces --field-selector "$1" --force --grace-period=0 --wait=false
 }
 
+# The Node's labels and its pods with claims show which volumes are on the machine.
+preserve_for_volumes() {
+    kubectl cordon "$1"
+    kubectl get pods --all-namespaces --field-selector "spec.nodeName=$1" \
+        --output 'jsonpath={range .items[*]}{.metadata.namespace} {.metadata.name} {.spec.volumes[*].persistentVolumeClaim.claimName}{"\n"}{end}' |
+        while read -r namespace pod claims; do
+            [[ -z $pod || -n $claims ]] ||
+                kubectl delete pod "$pod" --namespace "$namespace" --ignore-not-found --force --grace-period=0 --wait=false
+        done
+}
+
 # Only its owner may remove a finalizer. Until then the scheduler must not use the Node.
 cordon_terminating() {
     kubectl get nodes --output 'jsonpath={range .items[?(@.metadata.deletionTimestamp)]}{.metadata.name}{"\n"}{end}' |
@@ -56,6 +67,13 @@ assign_pod_range() {
 start_private_api
 await_private_api
 nodes=$WDRIP_NODES
+if [[ -n $WDRIP_STOPPED ]] && volumes=$(kubectl get persistentvolumes --output=name) && [[ -z $volumes ]]; then
+    nodes+=" $WDRIP_STOPPED"
+else
+    for node in $WDRIP_STOPPED; do
+        preserve_for_volumes "$node"
+    done
+fi
 if [[ $WDRIP_ALL_OTHERS == yes ]]; then
     nodes=$(kubectl get nodes --output=name | sed 's,^node/,,' | grep --fixed-strings --line-regexp --invert-match "$WDRIP_NODE_NAME" || true)
 fi

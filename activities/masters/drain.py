@@ -1,0 +1,90 @@
+"""Draining a working master without taking its workloads down."""
+
+import json
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+
+from pydantic import TypeAdapter, ValidationError
+from temporalio import activity
+
+from activities.machine.drain import drain
+from activities.machine.evicted import read_unready
+from activities.machine.local_data import check_local_volumes, read_workload
+from activities.machine.node_labels import carry_over
+from activities.support.waiting import WaitHeartbeat, pause
+from wdrip import names
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.fields import get_map
+from wdrip.clients.kubernetes.objects.nodes import node_state
+from wdrip.errors import PermanentError
+from wdrip.models.api.node_pool import DrainPolicy
+from wdrip.models.observation.cluster import MachineState
+from wdrip.models.observation.workload import Workload
+from wdrip.models.reconcile.decision import Target
+from wdrip.planning.masters.rollout import count_needed_first, describe_blocked, plan_master_evictions
+from wdrip.planning.pools.drain import DrainOutcome
+
+POLL_SECONDS = 1.0
+
+_MAX_ROUNDS = 3
+"""Two suffice: one for all but the last replicas, and one for those. A list of pods may be stale once."""
+
+_COUNTS = TypeAdapter(dict[str, int])
+
+
+def drain_working_master(api: ClusterApi, machine: MachineState, target: Target, policy: DrainPolicy) -> None:
+    """Evict the master's pods, and wait until their workloads are as Ready as before.
+
+    Raises PermanentError if the master must stay.
+    """
+    node = machine.node_name
+    check_local_volumes(api, machine, ordered=target.ordered)
+    for heir in target.heirs:
+        carry_over(api, node, heir)
+    for _ in range(_MAX_ROUNDS):
+        workload = read_workload(api)
+        plan = plan_master_evictions(workload, node, target)
+        if plan.blocker and (needed := count_needed_first(workload, node)):
+            # For example, a CoreDNS pod was moved to the new master a moment ago.
+            _await_ready(api, workload, needed, policy)
+            continue
+        if plan.blocker:
+            break
+        expected = _remember(api, node, plan.ready)
+        result = drain(api, node, policy, None, plan.keep)
+        if result.outcome is not DrainOutcome.EMPTY:
+            raise PermanentError(describe_blocked(result))
+        _await_ready(api, workload, expected, policy)
+        if not plan.keep:
+            return
+    raise PermanentError(plan.blocker or f"pod {min(plan.keep)} has no Ready replica on another Node")
+
+
+def _await_ready(
+    api: ClusterApi, workload: Workload, expected: Mapping[str, int], policy: DrainPolicy
+) -> None:
+    """Wait until each workload has so many Ready pods. Raises PermanentError at the drain's deadline."""
+    since = activity.info().scheduled_time
+    until = since + timedelta(seconds=policy.timeout_seconds)
+    nodes = {node.name for node in workload.nodes if node.ready}
+    while unready := read_unready(api, expected, nodes):
+        if datetime.now(UTC) >= until:
+            raise PermanentError(unready.message)
+        what = "the master's workloads to be Ready on other Nodes"
+        activity.heartbeat(WaitHeartbeat(waiting_for=what, since=since, until=until, seen=unready.message))
+        pause(POLL_SECONDS)
+
+
+def _remember(api: ClusterApi, name: str, expected: Mapping[str, int]) -> Mapping[str, int]:
+    """Store the counts on the Node. Return them with those of an unfinished drain, whose pods have left."""
+    node = api.node_object(name)
+    if node is None:
+        return expected
+    stored = get_map(node, "metadata", "annotations").get(names.ANNOTATION_READY_BEFORE_DRAIN, "{}")
+    if node_state(node).unschedulable:
+        with suppress(ValidationError):
+            expected = {**expected, **_COUNTS.validate_json(stored)}
+    if (text := json.dumps(expected, sort_keys=True)) != stored:
+        api.change_node(name, {"metadata": {"annotations": {names.ANNOTATION_READY_BEFORE_DRAIN: text}}})
+    return expected

@@ -1,0 +1,58 @@
+"""Holding the machine of a former master for its local volumes, and deleting it once it is released."""
+
+from activities.delete.resources import delete_instances
+from activities.machine.local_data import read_node_data
+from activities.machine.lookup import cluster_tags
+from activities.observation.retired import with_data
+from wdrip import names
+from wdrip.clients.ecs import EcsClient
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.errors import PermanentError
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import MachineState, RetiredMachine
+from wdrip.planning.masters.held import NODE_LOST, make_hold_tag, why_still_held
+from wdrip.planning.workloads.volumes import describe_deleted, why_held
+
+
+def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for: str = "") -> str:
+    """Take a master that has left etcd out of service without deleting it. Return a note for the history."""
+    if not machine.is_confirmed:
+        raise PermanentError(f"machine {machine.instance_id} has lost its tags, so it was left unchanged")
+    data = read_node_data(api, machine.node_name)
+    roles = {names.TAG_ROLE: names.ROLE_RETIRED, names.TAG_FORMER_ROLE: names.ROLE_MASTER}
+    ecs.tag_instances([machine.instance_id], {**roles, names.TAG_HELD: held_for or make_hold_tag(data)})
+    return why_held(machine.instance_id, machine.node_name, data) or "it is held, not deleted"
+
+
+def hold_if_needed(
+    ecs: EcsClient, api: ClusterApi, machine: RetiredMachine, *, ordered: bool
+) -> RetiredMachine:
+    """Read the Node and the volumes again, and tag the machine if it must stay. Return what was found.
+
+    ordered: if its Node is gone, a user has deleted it. Raises the client's errors.
+    """
+    if not machine.node_name:
+        raise PermanentError(f"ECS shows no address of {machine.instance_id}, so its volumes are unknown")
+    found = with_data(api, machine).model_copy(update={"node": api.node(machine.node_name)})
+    if not found.has_node and not ordered:
+        found = found.model_copy(update={"hold": NODE_LOST})
+    if why_still_held(found):
+        ecs.tag_instances([machine.instance_id], {names.TAG_HELD: found.hold or make_hold_tag(found.data)})
+    return found
+
+
+def release(
+    ecs: EcsClient, api: ClusterApi, record: ClusterRecord, machine: RetiredMachine, *, ordered: bool
+) -> str:
+    """Delete a held machine unless it must stay after all. Return a note for the history."""
+    found = hold_if_needed(ecs, api, machine, ordered=ordered)
+    if why := why_still_held(found):
+        return why
+    delete_retired(ecs, record, (machine.instance_id,))
+    return describe_deleted(found.data)
+
+
+def delete_retired(ecs: EcsClient, record: ClusterRecord, instance_ids: tuple[str, ...]) -> None:
+    """Delete those of the machines that are still tagged as retired, and wait until they are gone."""
+    tags = {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED}
+    delete_instances(ecs, "the retired machines", lambda: ecs.instances(ids=instance_ids, tags=tags))

@@ -1,0 +1,143 @@
+"""The drain of a working master takes no workload down."""
+
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from activities.healing.steps import MachineSteps
+from tests.activities.masters.databases import NODE, add_database, fail_to_list, give_consent
+from tests.activities.scripted import Json, ScriptedApi, budget_item, node_item, pod_item
+from tests.activities.step_helpers import cloud, masters, record, task
+from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+
+__all__ = ["cloud", "record"]
+
+HEIR = "192.168.0.2.i-m2"
+PULLING = {"phase": "Pending", "containerStatuses": [{"state": {"waiting": {"reason": "ImagePullBackOff"}}}]}
+
+
+@dataclass
+class ReplacingApi(ScriptedApi):
+    """Replaces an evicted pod on the new master, where it starts during the next pause if `starts` is set."""
+
+    starts: bool = True
+    ready_after_evictions: list[int] = field(default_factory=list)
+
+    def add(self, name: str, node: str = NODE, status: Json | None = None) -> Json:
+        pod = pod_item(name, node, app="web")
+        pod["metadata"]["ownerReferences"][0]["name"] = "web"
+        pod["status"] = status or pod["status"]
+        self.pods.append(pod)
+        return pod
+
+    def evict(self, namespace: str, pod: str) -> str:
+        super().evict(namespace, pod)
+        self.add(f"{pod}-new", HEIR, PULLING)
+        self.ready_after_evictions.append(sum(one["status"] != PULLING for one in self.pods))
+        return ""
+
+    def list_namespace_pods(self, namespace: str) -> list[Json]:
+        return [pod for pod in self.pods if pod["metadata"]["namespace"] == namespace]
+
+
+@pytest.fixture
+def api(cloud, record) -> ReplacingApi:
+    masters(cloud, record)
+    cloud.api = ReplacingApi(node_items={name: node_item(name) for name in (NODE, HEIR)})
+    for node in cloud.api.node_items.values():
+        node["status"]["allocatable"]["pods"] = "110"
+    return cloud.api
+
+
+@pytest.fixture
+def drain(api, cloud, record, run, monkeypatch):
+    """Run the step on a clock that only its pauses advance, by a minute each."""
+    pauses = []
+
+    class Clock:
+        @staticmethod
+        def now(_zone: object) -> datetime:
+            return began + timedelta(minutes=len(pauses))
+
+    def pause(seconds: float) -> None:
+        pauses.append(seconds)
+        for pod in api.pods if api.starts else ():
+            pod["status"] = {"phase": "Running"}
+
+    def run_step(*, ordered: bool = False) -> Attempt:
+        pauses.clear()
+        step = task(record, StepKind.DRAIN, instance_id="i-m1", heirs=(HEIR,), watched=True, ordered=ordered)
+        return run(MachineSteps(cloud.clients()).drain, step).attempts[0]
+
+    began = datetime.now(UTC)
+    for module in ("activities.machine.drain", "activities.masters.drain"):
+        monkeypatch.setattr(f"{module}.datetime", Clock)
+        monkeypatch.setattr(f"{module}.pause", pause)
+    return run_step
+
+
+def failure(attempt: Attempt) -> str:
+    return attempt.detail if attempt.outcome is Outcome.FAILED else ""
+
+
+@pytest.mark.parametrize("second", [(NODE, None), (HEIR, PULLING)], ids=["beside it", "starting"])
+def test_last_replica_leaves_once_another_is_ready(api, drain, second):
+    api.add("web-1")
+    api.add("web-2", *second)
+    assert failure(drain()) == ""
+    assert (set(api.ready_after_evictions), api.list_pods(NODE)) == ({1}, [])
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_every_try_fails_while_an_evicted_pod_does_not_start(api, drain, replicas):
+    for number in range(replicas):
+        api.add(f"web-{number}")
+    api.starts = False
+    for _ in range(2):
+        assert "-new: ImagePullBackOff" in failure(drain())
+    assert api.ready_after_evictions == [replicas - 1]
+    api.starts = True
+    assert failure(drain()) == ""
+
+
+def test_workload_that_was_broken_before_blocks_nothing(api, drain):
+    api.add("web-1", NODE, PULLING)
+    api.starts = False
+    assert (failure(drain()), api.list_pods(NODE)) == ("", [])
+
+
+def test_budget_is_not_overridden_even_by_an_order(api, drain):
+    api.add("web-1")
+    api.budgets.append(budget_item("web", 0, app="web"))
+    detail = failure(drain(ordered=True))
+    assert "PodDisruptionBudget default/web blocks default/web-1" in detail
+    assert "onTimeout" not in detail
+
+
+def test_pod_that_fits_nowhere_stays_unless_a_pending_replica_has_taken_its_place(api, drain):
+    api.add("web-1")["spec"]["containers"] = [{"resources": {"requests": {"cpu": "3"}}}]
+    api.add("web-2", HEIR)
+    heir = api.node_items[HEIR]
+    heir["status"]["allocatable"]["cpu"], api.starts = "2", False
+    heir["metadata"]["creationTimestamp"] = "2025-12-31T00:00:00Z"
+    assert "pod default/web-1 fits on no other Node" in failure(drain())
+    assert api.changes == []
+    heir["metadata"]["creationTimestamp"] = "2026-01-02T00:00:00Z"
+    assert failure(drain()) == ""
+
+
+def test_replica_of_a_database_leaves_only_after_consent_and_is_not_waited_for(api, drain):
+    add_database(api)
+    api.pods[0]["metadata"]["ownerReferences"][0]["name"], api.starts = "web", False
+    api.add("db-1", HEIR)
+    assert "claim default/data of pod db-0" in failure(drain())
+    assert api.changes == []
+    give_consent(api)
+    assert (failure(drain()), api.list_pods(NODE)) == ("", [])
+
+
+def test_list_that_fails_ends_the_step_instead_of_delaying_all_others(api, drain, monkeypatch):
+    monkeypatch.setattr(api, "list_volumes", fail_to_list)
+    assert failure(drain(ordered=True)) == "cannot list the volumes"

@@ -1,0 +1,99 @@
+"""Masters that stay because of their local volumes, and the machines of former masters that do.
+
+A former master is tagged as retired, so that no other planner sees it. Its Node stays, because that is where
+the volumes are located and where a user gives consent.
+"""
+
+import hashlib
+from collections.abc import Iterable, Iterator
+
+from wdrip import names
+from wdrip.models.api.conditions import Reason
+from wdrip.models.observation.cluster import RetiredMachine
+from wdrip.models.observation.workload import LocalVolume, NodeData, VolumeState
+from wdrip.models.reconcile.decision import Act, Target, Wait
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning import system_events
+from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.pause import wait_for_annotation
+from wdrip.planning.workloads.volumes import why_held
+
+UNKNOWN_VOLUMES = "unknown"
+"""The value of `names.TAG_HELD` if the volumes could not be read."""
+NODE_LOST = "node-lost"
+"""Its value if the Node is gone although no user deleted it. Only a user can then delete the machine."""
+
+_MAX_TAGGED_VOLUMES = 14
+"""So many digests fit into the 128 characters of a tag's value."""
+
+
+def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
+    """Yield a notice for each held machine, or the step that deletes one that is no longer held."""
+    if not plane.nodes_readable:
+        return
+    ids = [master.id for master in plane.remaining_masters]
+    maintained = {event.instance_id for event in system_events.find_near(plane.memory, ids, plane.at)}
+    for master in plane.remaining_masters:
+        is_due = master.id in maintained or plane.outdated.choose([master.id])
+        if is_due and (why := plane.why_master_held(master)):
+            yield _notice(master.id, why)
+    for machine in plane.observation.retired:
+        if machine.hold:
+            yield _plan_release(plane, machine)
+
+
+def why_still_held(machine: RetiredMachine) -> str:
+    """Return why the machine must stay; empty after consent, or once its Node or its volumes are deleted."""
+    if machine.node is not None and machine.node.delete_local_volumes:
+        return ""
+    if machine.hold == NODE_LOST:
+        return (
+            f"{machine.instance_id} is held and still billed: it may have local data, and the cluster has "
+            "lost its Node; copy the data, and delete the machine in the ECS console"
+        )
+    return why_held(machine.instance_id, machine.node_name, machine.data) if machine.has_node else ""
+
+
+def make_hold_tag(data: NodeData) -> str:
+    """Return the value of `names.TAG_HELD` for a machine with this data."""
+    digests = [_digest(volume.name) for volume in data.volumes[:_MAX_TAGGED_VOLUMES]]
+    return ".".join(digests) or UNKNOWN_VOLUMES
+
+
+def with_tagged_volumes(data: NodeData, hold: str, volumes: Iterable[VolumeState]) -> NodeData:
+    """Add the volumes that the machine had when the hold began, as far as they still exist.
+
+    Only its pod shows where a `hostPath` volume is, and deleting that pod is no consent.
+    """
+    missing = set(hold.split(".")) - {_digest(volume.name) for volume in data.volumes}
+    more = (LocalVolume(name=one.name, claim=one.claim) for one in volumes if _digest(one.name) in missing)
+    return data.model_copy(update={"volumes": (*data.volumes, *more)})
+
+
+def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
+    instance_id, node = machine.instance_id, machine.node
+    if why := why_still_held(machine):
+        return _notice(instance_id, why)
+    if node is not None and node.paused:
+        return wait_for_annotation(f"the deletion of the former master {instance_id} is held")
+    if not machine.has_node:
+        cause = "its Node was deleted"
+    elif node is not None and node.delete_local_volumes:
+        cause = f"its Node has the annotation {names.ANNOTATION_DELETE_LOCAL_VOLUMES}"
+    else:
+        cause = "it has no local volumes"
+    # wdrip itself deletes the Node of a machine that ECS does not show for a while.
+    ordered = not machine.has_node and plane.memory.last(instance_id, StepKind.DELETE_NODE) is None
+    return Act(
+        step=StepKind.DELETE_MACHINE,
+        target=Target(instance_id=instance_id, node_name=machine.node_name, ordered=ordered),
+        reason=f"the former master {instance_id} was held, and {cause}",
+    )
+
+
+def _notice(instance_id: str, message: str) -> Wait:
+    return Wait(message=message, reason_code=Reason.MACHINE_HELD, subject=instance_id)
+
+
+def _digest(volume: str) -> str:
+    return hashlib.sha256(volume.encode()).hexdigest()[:8]

@@ -58,7 +58,15 @@ def _plan(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: NodePoolState) 
     def plan(followed: Iterable[NodeCapacity]) -> Batch:
         coming = {node.name: _predict(api, ecs, task, pool, workload, node) for node in followed}
         names = [node.name for node in nodes.values()]
-        return plan_batch(workload, names, coming, pool.evicted, clock.now(), ordered=target.ordered)
+        return plan_batch(
+            workload,
+            names,
+            coming,
+            pool.evicted,
+            clock.now(),
+            ordered=target.ordered,
+            replicated=pool.spec.drain.delete_local_volumes,
+        )
 
     batch = plan(node for one, node in nodes.items() if target.rollout and one not in heirs)
     if batch.blocked and heirs and can_grow_back(workload, pool):

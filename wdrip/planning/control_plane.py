@@ -131,7 +131,7 @@ class ControlPlane:
         """True if a user has deleted the machine's Node, which is an order to replace the machine."""
         if node := self.nodes.get(machine.node_name):
             return node.deleted is not None
-        by_wdrip = self.memory.last(machine.instance_id, StepKind.DELETE_NODE) is not None
+        by_wdrip = machine.instance_id in self.memory.lost_nodes
         return self.nodes_readable and machine.instance_id in self.memory.joined and not by_wdrip
 
     @property

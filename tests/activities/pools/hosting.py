@@ -108,6 +108,12 @@ class Hosting(Reconciling):
             name, [node], volumes=volumes, starts_on=lambda other: self.labels(other).get(key) == value
         )
 
+    def add_replicated_database(self):
+        """One replica on each Node. A new one stays without its data."""
+        self.deploy("db", self.old, starts_on=lambda node: node in self.old)
+        for number, pod in enumerate(self.pods_of("db")):
+            pod["spec"]["volumes"] = self.add_volume(f"data-{number}", pod["spec"]["nodeName"])
+
     def upgrade(self, **fields):
         stage = ChangeStage(
             kind=StageKind.ROLL_POOLS, title="t", template=Template(worker_software=self.record.software)

@@ -1,15 +1,20 @@
 """wdrip destroys a local volume only with a user's consent, or on a user's order."""
 
+from datetime import timedelta
+
 import pytest
 
 from tests.activities.pools.hosting import EDIT, LOCAL
+from tests.activities.scripted import budget_item
 from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.workload import HOSTNAME, ZONE
 from wdrip.models.reconcile.decision import Settled, StepKind
+from wdrip.models.reconcile.memory import Attempt
 from wdrip.planning.pools.machines import MAX_HELD
 
 CSI = {"csi": {"driver": "local.example.com"}}
+REPLICATED = {"deleteLocalVolumes": True}
 HOST_PATH = {"hostPath": {"path": "/data"}}
 
 
@@ -53,14 +58,35 @@ def test_pool_can_consent_for_all_its_machines(cluster):
     assert (cluster.run(3), cluster.nodes() & set(cluster.old)) == (Settled(), set())
 
 
-def test_second_replica_keeps_its_volume_until_the_first_is_ready_again(cluster):
-    old = cluster.start(3)
-    cluster.deploy("db", old, starts_on=lambda node: node in old)
-    for number, pod in enumerate(cluster.pods_of("db")):
-        pod["spec"]["volumes"] = cluster.add_volume(f"data-{number}", pod["spec"]["nodeName"])
-    cluster.apply(3, drain={"deleteLocalVolumes": True}, **EDIT)
-    assert cluster.run(15).reason_code == Reason.ROLLOUT_STOPPED
+@pytest.mark.parametrize(("pools", "surge"), [("p", 1), ("p", 2), ("pqr", 1)])
+def test_second_replica_keeps_its_volume_until_the_first_is_ready_again(cluster, pools, surge):
+    size, spec = 3 // len(pools), EDIT | {"strategy": {"maxSurge": surge}, "drain": REPLICATED}
+    for pool in pools:
+        cluster.apply(size, pool)
+    old = cluster.start(size)
+    cluster.add_replicated_database()
+    for edit in ("first", "retry"):
+        for pool in pools:
+            cluster.apply(size, pool, id=edit, **spec)
+        cluster.run(14)
+        assert cluster.nodes() & set(old) == set(old[1:])
+
+
+def test_ignored_preflight_takes_one_replica_at_a_time_if_the_pool_replicates(cluster):
+    old = cluster.start(3, drain=REPLICATED)
+    cluster.add_replicated_database()
+    cluster.upgrade(ignores_nodes=True)
+    assert cluster.run(3).reason_code == Reason.WAITING_FOR_WORKLOADS
     assert cluster.nodes() & set(old) == set(old[1:])
+
+
+def test_rollout_goes_on_when_a_slow_replica_has_its_data_again(cluster):
+    old = cluster.start(2)
+    cluster.add_replicated_database()
+    cluster.apply(2, drain=REPLICATED, **EDIT)
+    assert cluster.run(14).reason_code == Reason.ROLLOUT_STOPPED
+    cluster.apps["db"].starts_on = lambda _: True
+    assert (cluster.run(5), cluster.nodes() & set(old)) == (Settled(), set())
 
 
 @pytest.mark.parametrize("ignores_nodes", [False, True])
@@ -149,6 +175,8 @@ def test_surplus_beside_a_repaired_machine_is_no_order_to_delete_data(cluster, h
         cluster.add_database(node, name=f"other{number}")
     cluster.set_ready(held, "True")
     assert (cluster.run(3).reason_code, len(cluster.machines())) == (Reason.MACHINE_HELD, 3)
+    cluster.apply(1)
+    assert (cluster.run(3).reason_code, len(cluster.machines())) == (Reason.MACHINE_HELD, 2)
 
 
 def test_held_machine_stops_neither_healing_nor_a_rollout(cluster, held):
@@ -181,6 +209,30 @@ def test_lower_size_removes_machines_without_data_first_and_asks_nothing(cluster
     assert "deleted local volumes" in cluster.details()
 
 
+@pytest.mark.parametrize("reason", [Reason.DRAIN_BLOCKED, Reason.WORKLOAD_UNREADABLE])
+def test_lower_size_does_not_fall_back_to_the_machine_with_data(cluster, monkeypatch, reason):
+    old = cluster.start(2)
+    cluster.add_database(old[0])
+    cluster.deploy("web", old[1:])
+    if reason == Reason.DRAIN_BLOCKED:
+        cluster.api.budgets = [budget_item("web", 0, app="web")]
+    else:
+        monkeypatch.setattr(cluster.api, "list_volumes", forbid)
+    cluster.apply(1, drain={"timeoutSeconds": 60})
+    assert (cluster.run(4).reason_code, cluster.nodes()) == (reason, set(old))
+
+
+def test_node_that_wdrip_deleted_never_counts_as_an_order(cluster, held):
+    instance_id, times = held.rpartition(".")[2], dict.fromkeys(("started", "finished"), cluster.now)
+    cluster.api.delete_node(held)
+    cluster.memory = cluster.memory.record(
+        Attempt(subject=instance_id, step=StepKind.DELETE_NODE, outcome="done", **times)
+    )
+    cluster.run(1)
+    cluster.now += timedelta(days=2)
+    assert (cluster.run(3).reason_code, instance_id in cluster.machines()) == (Reason.MACHINE_HELD, True)
+
+
 def test_autoscaler_keeps_an_empty_machine_that_has_a_volume(cluster):
     node = cluster.start(2, autoscaling={"min": 0, "max": 2})[0]
     cluster.add_volume("unused", node)
@@ -192,13 +244,14 @@ def test_autoscaler_keeps_an_empty_machine_that_has_a_volume(cluster):
 @pytest.mark.parametrize("kind", ["zonal", "ephemeral", "released"])
 def test_volume_without_local_data_holds_no_machine(cluster, kind):
     [node] = cluster.start(1)
-    cluster.add_volume("data", node, CSI, ZONE if kind == "zonal" else HOSTNAME)
+    volumes = cluster.add_volume("data", node, CSI, ZONE if kind == "zonal" else HOSTNAME)
     if kind == "ephemeral":
         cluster.api.claims[0]["metadata"]["ownerReferences"] = [{"kind": "Pod", "controller": True}]
+        cluster.deploy("web", [node], volumes=volumes)
     if kind == "released":
         cluster.api.volumes[0]["status"]["phase"] = "Released"
     cluster.apply(1, **EDIT)
-    assert (cluster.run(2), node in cluster.nodes()) == (Settled(), False)
+    assert (cluster.run(3), node in cluster.nodes()) == (Settled(), False)
 
 
 def test_idle_cluster_reads_neither_volumes_nor_pods(cluster, monkeypatch):

@@ -7,7 +7,7 @@ from tests.activities.scripted import budget_item
 from wdrip import names
 from wdrip.clients.ecs import InstanceType
 from wdrip.models.api.conditions import Reason
-from wdrip.models.observation.workload import EXCLUDE_FROM_LOAD_BALANCERS, SAFE_TO_EVICT, ZONE
+from wdrip.models.observation.workload import EXCLUDE_FROM_LOAD_BALANCERS, HOSTNAME, SAFE_TO_EVICT, ZONE
 from wdrip.models.reconcile.decision import Settled, StepKind
 
 NO_SURGE = {"maxSurge": 0, "maxUnavailable": 1}
@@ -94,6 +94,51 @@ def test_replica_that_fails_long_after_the_drain_gets_the_whole_deadline(cluster
     cluster.run(15)
     cluster.apps["web"].starts_on = lambda node: node == old[0]
     assert cluster.run(3).reason_code == Reason.DRAIN_BLOCKED
+
+
+def test_lower_size_during_a_failing_rollout_removes_only_what_was_ordered(cluster):
+    old = cluster.start(2)
+    cluster.deploy("web", old, starts_on=lambda node: node in old)
+    edit(cluster)
+    cluster.run(3)
+    cluster.apply(1, **EDIT)
+    cluster.run(15)
+    assert (cluster.nodes(), cluster.apps["web"].fewest) == ({old[1]}, 1)
+
+
+def test_corrected_spec_replaces_the_failing_surge_machine_at_once(cluster):
+    old = cluster.start(1)
+    cluster.deploy("web", old, starts_on=lambda node: node in old)
+    edit(cluster)
+    cluster.run(2)
+    failing = cluster.nodes() - set(old)
+    cluster.apps["web"].starts_on = lambda node: node not in failing
+    edit(cluster, kubeletArguments={"max-pods": "70"})
+    assert (cluster.run(5), remaining(cluster), cluster.ready("web")) == (Settled(), set(), 1)
+
+
+@pytest.mark.parametrize(("owner", "stays"), [("InstanceManager", False), ("ReplicaSet", True)])
+def test_pod_with_a_node_name_keeps_its_machine_unless_it_is_an_operators_agent(cluster, owner, stays):
+    cluster.deploy("agent", cluster.start(1))
+    metadata = cluster.pods_of("agent")[0]["metadata"]
+    metadata["ownerReferences"][0]["kind"] = owner
+    metadata["managedFields"] = [{"fieldsV1": {"f:spec": {"f:nodeName": {}}}}]
+    edit(cluster)
+    cluster.run(2)
+    assert bool(remaining(cluster)) == stays
+
+
+@pytest.mark.parametrize(("policy", "machines"), [("Ignore", 2), ("Honor", 3)])
+def test_drained_node_goes_at_once_if_it_would_keep_spread_pods_pending(cluster, policy, machines):
+    spread = {
+        "topologyKey": HOSTNAME,
+        "nodeTaintsPolicy": policy,
+        "labelSelector": {"matchLabels": {"app": "web"}},
+    }
+    cluster.deploy("web", cluster.start(2) * 2, topologySpreadConstraints=[spread])
+    edit(cluster)
+    cluster.run(0.5)
+    assert (len(cluster.evictions()), len(cluster.machines())) == (2, machines)
 
 
 def test_last_ready_replica_is_not_evicted(cluster):

@@ -72,6 +72,8 @@ class PodRule(_Model):
     max_skew: int = 1
     min_domains: int = 1
     """`maxSkew` and `minDomains` of a topology spread constraint."""
+    honors_taints: bool = False
+    """True with `nodeTaintsPolicy: Honor`: a Node whose taints the pod does not tolerate is no domain."""
 
 
 class Toleration(_Model):

@@ -145,6 +145,7 @@ class Stall(WorkflowState):
     """Evicted pods that were not Ready again at their deadline."""
 
     at: AwareDatetime
+    """`EvictedWorkloads.since` of their drain."""
     message: Text
 
 
@@ -179,6 +180,9 @@ class PoolMemory(WorkflowState):
     """The autoscaler's last decision; None if it made none."""
     size_limit: int | None = None
     """The most machines that the user wants: `autoscaling.max`, or else `desiredCapacity`."""
+    limit_changed: AwareDatetime | None = None
+    machines: int = 0
+    """How many machines it has that are not held."""
     ordered_removals: int | None = None
     """How many machines are above that limit because a user lowered it; None if that is unknown."""
     unready_since: AwareDatetime | None = Field(None, exclude_if=lambda since: since is None)
@@ -279,6 +283,8 @@ class Memory(WorkflowState):
         default_factory=dict, exclude_if=lambda claims: not claims
     )
     """By Node name, the claims of its `LocalVolume.by_mount` volumes. The data stays when the pod goes."""
+    lost_nodes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)
+    """Instance ids of existing machines whose Node wdrip deleted because they seemed gone."""
     resumed: dict[str, AwareDatetime] = Field(default_factory=dict)
     """When pauses ended within the last hour, by instance id; the cluster's has the empty key."""
     system_events: SystemEvents | None = Field(None, exclude_if=lambda events: events is None)

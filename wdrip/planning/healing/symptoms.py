@@ -91,6 +91,7 @@ def refresh_memory(
         update={
             "machines": machines,
             "joined": joined,
+            "lost_nodes": _update_lost_nodes(memory, observation),
             "mounted_claims": _update_mounted_claims(memory, observation, machines),
             "masters_scaled_from": _update_scaled_from(memory, observation),
             "system_events": observation.system_events or memory.system_events,
@@ -152,6 +153,16 @@ def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
     desired = observation.master_set.replicas
     masters = sum(machine.role == names.ROLE_MASTER for machine in observation.machines)
     return max(memory.masters_scaled_from, desired) if masters > desired else desired
+
+
+def _update_lost_nodes(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
+    if observation.nodes is None:
+        return memory.lost_nodes
+    nodes = nodes_by_name(observation)
+    without = (machine.instance_id for machine in observation.machines if machine.node_name not in nodes)
+    return tuple(
+        sorted(one for one in without if one in memory.lost_nodes or memory.last(one, StepKind.DELETE_NODE))
+    )
 
 
 def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:
@@ -271,29 +282,36 @@ def _pool_memory(
         first_marks=(before.first_marks if before else "") or pool.spec.marks.text,
         size=before.size if before and pool.spec.autoscaling else None,
         size_limit=limit,
-        ordered_removals=_count_ordered_removals(before or PoolMemory(), limit, machines - limit),
+        limit_changed=before.limit_changed if before and before.size_limit == limit else at,
+        machines=machines,
+        ordered_removals=_count_ordered_removals(before or PoolMemory(), limit, machines),
         unready_since=((before.unready_since if before else None) or at) if observed.workload_wait else None,
         stall=_update_stall(before.stall if before else None, pool, observed, at),
     )
 
 
-def _count_ordered_removals(before: PoolMemory, limit: int, surplus: int) -> int | None:
+def _count_ordered_removals(before: PoolMemory, limit: int, machines: int) -> int | None:
     """Return how much of the surplus comes from a lower size, rather than from machines that wdrip added."""
-    if surplus <= 0 or not limit:
-        return max(surplus, 0)
+    surplus = max(machines - limit, 0)
+    if not surplus or not limit:
+        return surplus
     if before.size_limit is None or (before.ordered_removals is None and before.size_limit <= limit):
         return None
-    return max(0, min((before.ordered_removals or 0) + before.size_limit - limit, surplus))
+    left = max((before.ordered_removals or 0) - max(before.machines - machines, 0), 0)
+    return max(0, min(left + before.size_limit - limit, surplus))
 
 
 def _update_stall(
     before: Stall | None, pool: NodePoolState, observed: PoolObservation, at: datetime
 ) -> Stall | None:
-    """Record a missed deadline once for each drain, so that an edit of the spec can retry the rollout."""
+    """Record a missed deadline. It is forgotten if the pods become Ready without their old machine."""
     wait, evicted = observed.workload_wait, pool.evicted
-    if wait is None or evicted is None or wait.until is None or at < wait.until:
+    if evicted is None:
         return before
-    return before if before and before.at > evicted.since else Stall(at=at, message=wait.message)
+    if wait is not None and wait.until is not None and at >= wait.until:
+        return Stall(at=evicted.since, message=wait.message)
+    has_recovered = observed.workloads_ready and evicted.after_deletion
+    return None if before and before.at == evicted.since and has_recovered else before
 
 
 def _known_machine(machine: MachineState, at: datetime) -> KnownMachine:

@@ -43,18 +43,21 @@ def plan_batch(
     now: datetime,
     *,
     ordered: bool,
+    replicated: bool,
 ) -> Batch:
     """Choose the Nodes to drain now.
 
-    coming: the replacement of each Node that has none yet. earlier: of the pool's last drain. ordered: see
-    `plan_evictions`.
+    coming: the replacement of each Node that has none yet. earlier: of the pool's last drain. ordered and
+    replicated: see `plan_evictions`.
     """
     cordoned = {node.name for node in workload.nodes if node.unschedulable}
     begun = [name for name in nodes if earlier and name in earlier.nodes and name in cordoned]
 
     def plan(names: Sequence[str]) -> EvictionPlan:
         room = [coming[name] for name in names if name in coming]
-        return plan_evictions(workload, names, room, ordered=ordered, resumed=bool(begun))
+        return plan_evictions(
+            workload, names, room, ordered=ordered, replicated=replicated, resumed=bool(begun)
+        )
 
     chosen, blocked, accepted = list[str](), {}, EvictionPlan()
     for name in begun or nodes:

@@ -45,8 +45,8 @@ class PoolContext:
 
     @property
     def is_shrink_ordered(self) -> bool:
-        """True if the whole surplus comes from a size that a user has lowered."""
-        return 0 < self.surplus <= (self.memory.ordered_removals or 0)
+        """True if machines must still be removed because a user has lowered the size."""
+        return self.surplus > 0 and bool(self.memory.ordered_removals)
 
     def with_size(self, size: int) -> Self:
         return replace(self, pool=self.pool.model_copy(update={"desired": size}))

@@ -10,6 +10,7 @@ from wdrip.models.reconcile.memory import RETENTION, Outcome, PoolMemory, pool_g
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.outdated import why_stalled
 
 
 def is_draining(plane: ControlPlane, evicted: EvictedWorkloads) -> bool:
@@ -27,7 +28,7 @@ def must_read_workloads(plane: ControlPlane, pool: NodePoolState, evicted: Evict
         return False
     if is_draining(plane, evicted):
         return not evicted.after_deletion
-    return plane.at < evicted.since + timeout + RETENTION
+    return plane.at < evicted.since + timeout + RETENTION or bool(why_stalled(plane, pool))
 
 
 def with_deadline(

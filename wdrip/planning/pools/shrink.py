@@ -34,6 +34,9 @@ from wdrip.planning.topology import describe_machines, instance_of
 MAX_REMOVALS = 5
 """How many machines are drained in parallel: their pods all need new Nodes at once."""
 
+UNREADABLE_VOLUMES_GRACE = timedelta(minutes=10)
+"""How long a lower size waits for the volumes to be readable, so that machines without data can go first."""
+
 
 def plan_shrinking(context: PoolContext) -> Decision:
     """Remove the machines above the desired size."""
@@ -49,12 +52,34 @@ def plan_shrinking(context: PoolContext) -> Decision:
         return _wait_for_workload(context, begun) or _remove(context, begun, reason, pool.desired)
     candidates = _sort_for_removal(context)
     if context.is_shrink_ordered:
-        return with_target(remove_some(context, candidates, excess, reason), ordered=True)
+        return _remove_ordered(context, candidates, min(excess, context.memory.ordered_removals or 0), reason)
     free = [machine for machine in candidates if not plane.why_held(machine)]
     if not free:
         return report_held(plane, candidates[0])
     decision = remove_some(context, free, excess, reason)
     return watch_workloads(context, decision) if context.memory.ordered_removals == 0 else decision
+
+
+def _remove_ordered(
+    context: PoolContext, candidates: Sequence[MachineState], number: int, reason: str
+) -> Decision:
+    """Remove as many machines as the user has ordered. One with data never stands in for a blocked drain."""
+    plane = context.plane
+    until = (context.memory.limit_changed or plane.at) + UNREADABLE_VOLUMES_GRACE
+    error = next(
+        filter(None, (plane.node_data(one).unknown for one in candidates if plane.why_held(one))), ""
+    )
+    if error and number < len(candidates) and plane.at < until:
+        prefix = (
+            f"pool {context.pool.name} waits until {until:%H:%M:%S} UTC to learn which machines have data: "
+        )
+        return Wait(
+            message=describe_failure(prefix, error), until=until, reason_code=Reason.WORKLOAD_UNREADABLE
+        )
+    others = [
+        one for one in candidates[number:] if not (plane.node_data(one).volumes and plane.why_held(one))
+    ]
+    return with_target(remove_some(context, [*candidates[:number], *others], number, reason), ordered=True)
 
 
 def with_target(decision: Decision, **fields: object) -> Decision:

@@ -44,7 +44,12 @@ def remove_unused(context: PoolContext) -> Decision | None:
             return context.act(StepKind.UNCORDON, target, f"{machine.node_name} is not replaced after all")
     if free := [machine for machine in unused.values() if not plane.why_held(machine)]:
         reason = f"pool {pool.name} no longer needs the surge machine {describe_machines(free)}"
-        return shrink.watch_workloads(context, shrink.remove_some(context, free, context.surplus, reason))
+        # Its drain does not wait for the old machine's pods: they may be failing on this very machine.
+        watched = bool(pool.spec.drain.workload_timeout_seconds)
+        removal = shrink.remove_some(context, free, context.surplus, reason)
+        if pool.evicted and any(machine.node_name in pool.evicted.nodes for machine in free):
+            return shrink.watch_workloads(context, removal)
+        return shrink.with_target(removal, watched=watched)
     # If the rollout goes on, a surge machine that has got data replaces another machine.
     return (
         report_held(plane, next(iter(unused.values()))) if unused and not context.rollout.is_active else None

@@ -112,7 +112,7 @@ class Layout:
 
         if rule.kind != "spread":
             return check_anti_affinity if rule.kind == "apart" else check_affinity
-        domains = self._eligible_domains(rule.topology, pod)
+        domains = self._eligible_domains(rule, pod)
         fewest = min((counts[name] for name in domains), default=0) if len(domains) >= rule.min_domains else 0
 
         def check_spread(target: SimulatedNode) -> str:
@@ -122,11 +122,19 @@ class Layout:
 
         return check_spread
 
-    def _eligible_domains(self, topology: str, pod: PodState) -> frozenset[str]:
+    def _eligible_domains(self, rule: PodRule, pod: PodState) -> frozenset[str]:
         """Return the domains of the Nodes that the pod selects. The cache assumes that no Node is removed."""
-        key = (topology, frozenset(pod.node_selector.items()), pod.node_affinity, len(self.nodes))
+        topology, tolerations = rule.topology, pod.tolerations if rule.honors_taints else None
+        key = (
+            topology,
+            tolerations,
+            frozenset(pod.node_selector.items()),
+            pod.node_affinity,
+            len(self.nodes),
+        )
         if key not in self._domains:
             nodes = (target.node for target in self.nodes if scheduling.matches_node(pod, target.node))
+            nodes = (node for node in nodes if not rule.honors_taints or scheduling.tolerates_node(pod, node))
             self._domains[key] = frozenset(filter(None, (node.labels.get(topology, "") for node in nodes)))
         return self._domains[key]
 

@@ -10,8 +10,11 @@ from wdrip.planning.workloads.removal import (
     count_ready,
     count_replicas,
     is_serving,
+    must_move,
 )
-from wdrip.planning.workloads.scheduling import CORDON, is_expendable, needs_eviction, tolerates
+from wdrip.planning.workloads.scheduling import CORDON, needs_eviction, tolerates
+
+_OPT_OUT = "; see drain.workloadTimeoutSeconds"
 
 _MAX_REASON_LENGTH = 110
 """A longer reason would push the pod's name out of a stored text."""
@@ -36,12 +39,14 @@ def plan_evictions(
     coming: Sequence[NodeCapacity] = (),
     *,
     ordered: bool = False,
+    replicated: bool = False,
     resumed: bool = False,
 ) -> EvictionPlan:
     """Plan a drain that takes no workload down. The caller has checked that local volumes may be deleted.
 
     coming: see `assess_removal`. ordered: a user has accepted the loss of the pods that are tied to these
-    Nodes. resumed: an earlier step has begun the drain.
+    Nodes. replicated: the pool says that its data is replicated, so even an order takes one replica at a
+    time. resumed: an earlier step has begun the drain.
     """
     cost = assess_removal(workload, nodes, coming)
     ready_nodes, replicas = (
@@ -52,31 +57,56 @@ def plan_evictions(
     # The other replicas of a database must not go before this one has its data again.
     lost = {pod.full_name for pod in cost.evicted if replicas[pod.workload] <= 1} & with_volumes
     if ordered:
-        lost = {*with_volumes, *(found.pod.full_name for found in cost.stranded if found.pinned)}
+        lost = {
+            *(lost if replicated else with_volumes),
+            *(found.pod.full_name for found in cost.stranded if found.pinned),
+        }
     if stranded := [found for found in cost.stranded if found.pod.full_name not in lost]:
-        return EvictionPlan(stranded[0].describe())
+        return EvictionPlan(f"{stranded[0].describe()}{_OPT_OUT}")
     watched = [
         pod
         for pod in cost.evicted
-        if pod.workload
-        and is_serving(pod, ready_nodes)
-        and not is_expendable(pod)
-        and pod.full_name not in lost
+        if pod.workload and is_serving(pod, ready_nodes) and must_move(pod) and pod.full_name not in lost
     ]
     counts = count_ready((pod for pod in workload.pods if pod.full_name not in lost), ready_nodes)
     ready = {pod.workload: counts[pod.workload] for pod in watched}
-    after_deletion = bool(coming) or any(pod.full_name in with_volumes for pod in watched)
+    losing_data = [pod for pod in watched if pod.full_name in with_volumes]
+    if why := _why_data_is_needed(losing_data, counts, replicas):
+        return EvictionPlan(why)
+    while_cordoned = assess_removal(workload, nodes, _list_emptied(workload, nodes))
+    waits_for_room = any(found.pod.full_name not in lost for found in while_cordoned.stranded)
+    after_deletion = bool(coming or losing_data) or waits_for_room
     last = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in lost}
     if not last:
         return EvictionPlan(ready=ready, after_deletion=after_deletion)
     siblings = [pod for pod in watched if pod.workload in last and pod is not last[pod.workload]]
-    first = _select_movable(siblings, assess_removal(workload, nodes) if coming else cost, resumed=resumed)
+    first = _select_movable(siblings, while_cordoned, resumed=resumed)
     for name, pod in last.items():
         if all(sibling.workload != name for sibling in first):
             return EvictionPlan(f"pod {pod.full_name} would be the last Ready replica of {_describe(name)}")
     # Pods that need the machine to go first could not become Ready while it stays.
     keep = {pod.full_name for pod in (cost.evicted if after_deletion else (*last.values(), *siblings))}
     return EvictionPlan(keep=frozenset(keep - {pod.full_name for pod in first}), ready=ready)
+
+
+def _why_data_is_needed(
+    pods: Sequence[PodState], ready: Mapping[str, int], replicas: Mapping[str, int]
+) -> str:
+    """Return why one of these replicas must keep its local volume for now: another may lack its data."""
+    for pod in pods:
+        elsewhere = any(other.workload == pod.workload and other.node != pod.node for other in pods)
+        if elsewhere or ready[pod.workload] < replicas[pod.workload]:
+            return f"pod {pod.full_name} keeps its local volume until all other replicas are Ready"
+    return ""
+
+
+def _list_emptied(workload: Workload, nodes: Collection[str]) -> list[NodeCapacity]:
+    """Return the Nodes as they are after their drain. They still count in topology spread constraints."""
+    return [
+        node.model_copy(update={"name": f"{node.name}, drained", "unschedulable": True})
+        for node in workload.nodes
+        if node.name in nodes
+    ]
 
 
 def _select_movable(pods: Sequence[PodState], cost: RemovalCost, *, resumed: bool) -> list[PodState]:

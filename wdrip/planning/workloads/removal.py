@@ -78,10 +78,7 @@ def assess_removal(
     ]
     evicted.sort(key=placement_order)
     ready_nodes, users = {node.name for node in workload.nodes if node.ready}, _list_users(volumes)
-    # Placeholder pods with a very low priority are meant to be displaced.
-    running = [
-        pod for pod in evicted if is_serving(pod, ready_nodes) and pod.owner and not is_expendable(pod)
-    ]
+    running = [pod for pod in evicted if is_serving(pod, ready_nodes) and must_move(pod)]
     staying = [node for node in workload.nodes if node.ready and node.name not in removed]
     moving = [pod for pod in running if pod.full_name not in users]
     elsewhere, replicas = count_ready(workload.pods, ready_nodes - removed), count_replicas(workload.pods)
@@ -91,6 +88,15 @@ def assess_removal(
     heirs = {name: new.name for name, new in zip(nodes, coming, strict=False)}
     stranded = _find_stranded(moving, [*staying, *coming], on_node, heirs) if moving else ()
     return RemovalCost(volumes, tuple(evicted), tuple(stranded), tuple(last.values()))
+
+
+def must_move(pod: PodState) -> bool:
+    """True if the pod is meant to run on another Node after its eviction.
+
+    A placeholder with a very low priority is not, nor is the agent that an operator puts on each Node.
+    """
+    is_agent = pod.pinned and pod.owner not in ("ReplicaSet", "ReplicationController", "StatefulSet", "Job")
+    return bool(pod.owner) and not is_expendable(pod) and not is_agent
 
 
 def is_serving(pod: PodState, ready_nodes: Collection[str]) -> bool:

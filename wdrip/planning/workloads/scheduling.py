@@ -111,6 +111,12 @@ def matches_node(pod: PodState, node: NodeCapacity) -> bool:
     )
 
 
+def tolerates_node(pod: PodState, node: NodeCapacity) -> bool:
+    """True if the pod tolerates the Node's taints, and its cordon if it has one."""
+    taints = (*node.taints, CORDON) if node.unschedulable else node.taints
+    return not any(_blocks(taint, pod.tolerations) for taint in taints)
+
+
 def selects(selector: Selector, labels: Mapping[str, str]) -> bool:
     return all(_matches(requirement, labels) for requirement in selector.requirements)
 

@@ -229,6 +229,7 @@ def _spread_constraints(metadata: Json, spec: Json) -> Iterable[PodRule]:
             namespaces=(metadata["namespace"],),
             max_skew=constraint.get("maxSkew") or 1,
             min_domains=constraint.get("minDomains") or 1,
+            honors_taints=constraint.get("nodeTaintsPolicy") == "Honor",
         )
 
 

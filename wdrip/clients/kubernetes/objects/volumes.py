@@ -34,9 +34,7 @@ def volume_states(volumes: Iterable[Json], claims: Iterable[Json]) -> tuple[Volu
         reference = volume["spec"]["claimRef"]
         name = f"{reference.get('namespace')}/{reference.get('name')}"
         claim = metadata.get(name, {})
-        if any(
-            one.get("kind") == "Pod" and one.get("controller") for one in get_list(claim, "ownerReferences")
-        ):
+        if _is_ephemeral(claim):
             continue
         state = VolumeState(
             name=volume["metadata"]["name"],
@@ -60,10 +58,13 @@ def with_volumes(
     existing = {volume["metadata"]["name"]: volume for volume in volumes}
     provisioners = {item["metadata"]["name"]: item.get("provisioner", "") for item in classes}
     terms, drivers = dict[tuple[str, str], tuple[Selector, ...]](), dict[tuple[str, str], str]()
+    ephemeral = set[tuple[str, str]]()
     for claim in claims:
         key, spec = (claim["metadata"]["namespace"], claim["metadata"]["name"]), claim["spec"]
         volume = existing.get(spec.get("volumeName"))
         terms[key] = _volume_terms(volume) if volume else ()
+        if _is_ephemeral(claim["metadata"]):
+            ephemeral.add(key)
         drivers[key] = (
             get_map(volume, "spec", "csi").get("driver", "")
             if volume
@@ -73,13 +74,20 @@ def with_volumes(
     def add_volumes(pod: PodState) -> PodState:
         own = [(pod.namespace, claim) for claim in pod.claims]
         attached = Counter(f"{ATTACHABLE_VOLUMES_PREFIX}{drivers[key]}" for key in own if drivers.get(key))
+        # The replacement of a running pod gets new ephemeral volumes, wherever it runs.
+        lasting = [key for key in own if not (pod.node and key in ephemeral)]
         found = {
-            "volumes": tuple(filter(None, (terms.get(key) for key in own))),
+            "volumes": tuple(filter(None, (terms.get(key) for key in lasting))),
             "requests": {**pod.requests, **attached},
         }
         return pod.model_copy(update=found) if own else pod
 
     return tuple(map(add_volumes, pods))
+
+
+def _is_ephemeral(claim_metadata: Json) -> bool:
+    owners = get_list(claim_metadata, "ownerReferences")
+    return any(owner.get("kind") == "Pod" and owner.get("controller") for owner in owners)
 
 
 def _has_data(volume: Json) -> bool:

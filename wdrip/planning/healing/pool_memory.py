@@ -1,0 +1,82 @@
+"""Updating what the memory knows about each node pool."""
+
+from collections import Counter
+from collections.abc import Mapping
+from datetime import datetime
+
+from wdrip.models.cluster.digests import pool_digest
+from wdrip.models.observation.cluster import ClusterObservation, NodePoolState
+from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.memory import Memory, PoolMemory, Stall
+
+
+def update_pools(
+    memory: Memory, observation: ClusterObservation, pools: Mapping[str, PoolObservation]
+) -> dict[str, PoolMemory] | None:
+    """Return the memory of each pool; unchanged while pools or Nodes cannot be read."""
+    if observation.node_pools is None or observation.nodes is None:
+        return memory.pools
+    before = memory.pools or {}
+    counts = Counter(one.node_pool for one in observation.machines if one.instance_id not in memory.held)
+    return {
+        pool.name: _pool_memory(
+            pool,
+            pools.get(pool.name, PoolObservation()),
+            before.get(pool.name),
+            counts[pool.name],
+            observation.at,
+        )
+        for pool in observation.node_pools
+    }
+
+
+def _pool_memory(
+    pool: NodePoolState, observed: PoolObservation, before: PoolMemory | None, machines: int, at: datetime
+) -> PoolMemory:
+    limit = pool.spec.autoscaling.max if pool.spec.autoscaling else pool.desired
+    # If the autoscaler made no decision, e.g. because pods cannot be listed, the previous list still holds.
+    in_vain = before.in_vain if before and before.shape == pool.spec_digest else ()
+    return PoolMemory(
+        generation=pool.generation,
+        shape=pool.spec_digest,
+        instance_type=observed.instance_type,
+        gpus=observed.gpus,
+        refusal=observed.refusal,
+        measured=observed.allocatable,
+        changed=observed.spec_changed,
+        opened=observed.newest_schedulable,
+        in_vain=in_vain,
+        first_spec=(before.first_spec if before else "") or pool_digest(pool.spec),
+        first_marks=(before.first_marks if before else "") or pool.spec.marks.text,
+        size=before.size if before and pool.spec.autoscaling else None,
+        size_limit=limit,
+        limit_changed=before.limit_changed if before and before.size_limit == limit else at,
+        machines=machines,
+        ordered_removals=_count_ordered_removals(before or PoolMemory(), limit, machines),
+        unready_since=((before.unready_since if before else None) or at) if observed.workload_wait else None,
+        stall=_update_stall(before.stall if before else None, pool, observed, at),
+    )
+
+
+def _count_ordered_removals(before: PoolMemory, limit: int, machines: int) -> int | None:
+    """Return how much of the surplus comes from a lower size, rather than from machines that wdrip added."""
+    surplus = max(machines - limit, 0)
+    if not surplus or not limit:
+        return surplus
+    if before.size_limit is None or (before.ordered_removals is None and before.size_limit <= limit):
+        return None
+    left = max((before.ordered_removals or 0) - max(before.machines - machines, 0), 0)
+    return max(0, min(left + before.size_limit - limit, surplus))
+
+
+def _update_stall(
+    before: Stall | None, pool: NodePoolState, observed: PoolObservation, at: datetime
+) -> Stall | None:
+    """Record a missed deadline. It is forgotten if the pods become Ready without their old machine."""
+    wait, evicted = observed.workload_wait, pool.evicted
+    if evicted is None:
+        return before
+    if wait is not None and wait.until is not None and at >= wait.until:
+        return Stall(at=evicted.since, message=wait.message)
+    has_recovered = observed.workloads_ready and evicted.after_deletion
+    return None if before and before.at == evicted.since and has_recovered else before

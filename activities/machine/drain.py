@@ -38,6 +38,7 @@ def drain(
     policy: DrainPolicy,
     interrupted: Callable[[], bool] | None = None,
     keep: Collection[str] = (),
+    may_override: Callable[[], bool] = lambda: True,
 ) -> DrainRound:
     """Cordon the Node and evict its pods in rounds; return the last round.
 
@@ -46,6 +47,7 @@ def drain(
 
     interrupted: makes the drain resumable. When it returns True, the unfinished round is returned. The
     timeout then counts from the cordon. keep: `namespace/name` of the pods that are not evicted.
+    may_override: asked before pods are deleted against their budget.
     """
     since = activity.info().scheduled_time
     if interrupted is not None:
@@ -73,7 +75,7 @@ def drain(
                 rejected[pod.full_name] = why
             if datetime.now(UTC) >= until:
                 break
-        for pod in round_.delete:
+        for pod in round_.delete if round_.delete and may_override() else ():
             activity.heartbeat(waiting)
             try:
                 api.delete_pod(pod.namespace, pod.name)

@@ -135,7 +135,15 @@ class _Removal:
         # A Node with the last Ready replica must still get requests.
         if node.is_ready and not self.batch.keep:
             self._leave_load_balancers()
-        return drain(api, node.name, self.pool.spec.drain, should_stop, self.batch.keep)
+        return drain(api, node.name, self.pool.spec.drain, should_stop, self.batch.keep, self._may_override)
+
+    def _may_override(self) -> bool:
+        """False if overriding a budget would take a last Ready replica. Others may have failed meanwhile."""
+        if not self.batch.evicted:
+            return True
+        cost = assess_removal(read_workload(self.api), self.batch.evicted.nodes)
+        watched = [pod for pod in cost.last_replicas if pod.workload in self.batch.evicted.ready]
+        return all(pod.full_name in self.batch.keep for pod in watched)
 
     def _leave_load_balancers(self) -> None:
         """Exclude the Node from load balancers. If that fails, their health checks notice the drain."""
@@ -153,7 +161,7 @@ class _Removal:
         if last.outcome is DrainOutcome.GAVE_UP:
             budget = last.blocked[0].budget if last.blocked else ""
             return self._abandon(self._attempt(Outcome.FAILED, last.message, blocked_by=budget))
-        if last.outcome is DrainOutcome.FORCED and keep:
+        if last.outcome is DrainOutcome.FORCED and (keep or not self._may_override()):
             why = "its drain timed out, and it has all Ready replicas of a workload"
             return self._abandon(keep_for_workloads(self.task, instance_id, why))
         if last.outcome is DrainOutcome.IN_PROGRESS or keep or self._awaits_workloads():

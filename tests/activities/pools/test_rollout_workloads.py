@@ -141,6 +141,30 @@ def test_drained_node_goes_at_once_if_it_would_keep_spread_pods_pending(cluster,
     assert (len(cluster.evictions()), len(cluster.machines())) == (2, machines)
 
 
+@pytest.mark.parametrize("drain", [{"onTimeout": "Delete"}, {"ignoreBudgets": ["default/web"]}])
+def test_budget_is_not_overridden_for_a_replica_that_has_become_the_last(cluster, monkeypatch, drain):
+    old = cluster.start(2)
+    cluster.deploy("web", old)
+
+    def fail_the_other_replica():
+        cluster.pods_of("web")[-1]["status"]["phase"] = "Pending"
+        return [budget_item("web", 0, app="web")]
+
+    monkeypatch.setattr(cluster.api, "list_budgets", fail_the_other_replica)
+    edit(cluster, strategy=NO_SURGE, drain={"timeoutSeconds": 60, **drain})
+    cluster.run(0)
+    assert (remaining(cluster), cluster.ready("web")) == (set(old), 1)
+
+
+def test_consent_for_a_volume_does_not_evict_a_pod_that_fits_nowhere(cluster):
+    [node] = cluster.start(1)
+    cluster.deploy("db", [node], requests={"cpu": "3"}, volumes=cluster.add_volume("data", node))
+    cluster.consent(node)
+    cluster.new_allocatable = {"cpu": "2"}
+    edit(cluster)
+    assert (cluster.run(2).reason_code, cluster.evictions()) == (Reason.DRAIN_BLOCKED, [])
+
+
 def test_last_ready_replica_is_not_evicted(cluster):
     first, second = cluster.start(2)
     cluster.deploy("web", [first, second], starts_on=lambda node: node == first)

@@ -61,7 +61,7 @@ def plan_evictions(
             *(lost if replicated else with_volumes),
             *(found.pod.full_name for found in cost.stranded if found.pinned),
         }
-    if stranded := [found for found in cost.stranded if found.pod.full_name not in lost]:
+    if stranded := [found for found in cost.stranded if not (ordered and found.pod.full_name in lost)]:
         return EvictionPlan(f"{stranded[0].describe()}{_OPT_OUT}")
     watched = [
         pod

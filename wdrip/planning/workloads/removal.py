@@ -38,7 +38,7 @@ class RemovalCost:
     evicted: tuple[PodState, ...]
     """All pods that the drains would evict."""
     stranded: tuple[StrandedPod, ...]
-    """Without the pods that use one of `volumes`."""
+    """A pod that uses one of `volumes` counts as if it got new volumes."""
     last_replicas: tuple[PodState, ...]
     """One Ready pod of each workload that has several replicas, of which none is Ready on another Node."""
 
@@ -80,14 +80,19 @@ def assess_removal(
     ready_nodes, users = {node.name for node in workload.nodes if node.ready}, _list_users(volumes)
     running = [pod for pod in evicted if is_serving(pod, ready_nodes) and must_move(pod)]
     staying = [node for node in workload.nodes if node.ready and node.name not in removed]
-    moving = [pod for pod in running if pod.full_name not in users]
+    moving = [pod.model_copy(update={"volumes": ()}) if pod.full_name in users else pod for pod in running]
     elsewhere, replicas = count_ready(workload.pods, ready_nodes - removed), count_replicas(workload.pods)
     last = {
         pod.workload: pod for pod in running if replicas[pod.workload] > 1 and not elsewhere[pod.workload]
     }
     heirs = {name: new.name for name, new in zip(nodes, coming, strict=False)}
     stranded = _find_stranded(moving, [*staying, *coming], on_node, heirs) if moving else ()
-    return RemovalCost(volumes, tuple(evicted), tuple(stranded), tuple(last.values()))
+    return RemovalCost(
+        volumes,
+        tuple(evicted),
+        tuple(one for one in stranded if not (one.pinned and one.pod.full_name in users)),
+        tuple(last.values()),
+    )
 
 
 def must_move(pod: PodState) -> bool:

@@ -124,6 +124,10 @@ def fill_bucket(bucket, release):
             bucket.put(str(file.relative_to(release / "bucket")), file.read_bytes())
     objects.store_list(bucket, release / KEY_FILE)
     record = json.loads((release / DOCUMENTS["record"]).read_text())
+    if record.get("change"):
+        # The sample has 1 for every number, which here would point past the change's only stage.
+        record["change"]["index"] = 0
+        bucket.put(f"wdrip/clusters/{CLUSTER}.json", json.dumps(record).encode())
     creating = {**record, "name": CREATING, "uid": CREATING, "phase": "Creating"}
     memory = json.loads((release / DOCUMENTS["memory"]).read_text())
     backups = json.loads((release / DOCUMENTS["backup-index"]).read_text())

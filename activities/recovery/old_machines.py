@@ -16,7 +16,10 @@ from activities.support.waiting import Pending, wait_for
 from activities.tasks import RetireTask
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.volumes import volume_states
 from wdrip.errors import PermanentError, WdripError
+from wdrip.models.observation.cluster import RetiredMachine
 from wdrip.planning.masters.held import why_still_held
 
 _REMEDY = "check the machines in the ECS console"
@@ -117,9 +120,8 @@ class OldMachines(ActivityGroup):
             delete_retired(ecs, record, task.instance_ids)
             return
         with cluster_api(self._clients, record) as api:
-            # The recovery has deleted their Nodes only if the backup had no volumes.
             old = [
-                hold_if_needed(ecs, api, one, ordered=True)
+                hold_if_needed(ecs, api, one, ordered=not _is_newer_than_backup(api, one))
                 for one in find_retired(ecs, record, task.instance_ids)
             ]
             free = [machine for machine in old if not why_still_held(machine)]
@@ -138,6 +140,14 @@ def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
         return machine.tags.get(tag) == names.ROLE_MASTER
 
     return [machine for machine in _list_other_machines(ecs, task) if was_master(machine)]
+
+
+def _is_newer_than_backup(api: ClusterApi, machine: RetiredMachine) -> bool:
+    """True if its Node is missing although the cluster has volumes that may be local. The recovery preserves
+    the Nodes of such a cluster, so nothing shows what this machine has."""
+    if not machine.node_name or api.node(machine.node_name) is not None:
+        return False
+    return any(volume.storage != "network" for volume in volume_states(api.list_volumes(), ()))
 
 
 def _is_held(instance: Instance) -> bool:

@@ -122,7 +122,8 @@ def test_pod_that_fits_nowhere_stays_unless_a_pending_replica_has_taken_its_plac
     heir = api.node_items[HEIR]
     heir["status"]["allocatable"]["cpu"], api.starts = "2", False
     heir["metadata"]["creationTimestamp"] = "2025-12-31T00:00:00Z"
-    assert "pod default/web-1 fits on no other Node" in failure(drain())
+    detail = failure(drain())
+    assert "pod default/web-1 fits on no other Node" in detail and "drain." not in detail
     assert api.changes == []
     heir["metadata"]["creationTimestamp"] = "2026-01-02T00:00:00Z"
     assert failure(drain()) == ""
@@ -141,3 +142,15 @@ def test_replica_of_a_database_leaves_only_after_consent_and_is_not_waited_for(a
 def test_list_that_fails_ends_the_step_instead_of_delaying_all_others(api, drain, monkeypatch):
     monkeypatch.setattr(api, "list_volumes", fail_to_list)
     assert failure(drain(ordered=True)) == "cannot list the volumes"
+
+
+def test_replica_does_not_lose_its_volume_while_another_is_not_ready(api, drain):
+    add_database(api)
+    give_consent(api)
+    api.pods[0]["metadata"]["ownerReferences"][0]["name"], api.starts = "web", False
+    api.add("db-1", HEIR)
+    api.add("db-2", HEIR, PULLING)
+    assert "db-2" in failure(drain())
+    assert api.changes == []
+    api.starts = True
+    assert failure(drain()) == ""

@@ -105,3 +105,12 @@ def test_automatic_recovery_does_not_touch_a_held_machine(recovery, in_backup):
     assert list_held(recovery) == {"i-m1": "Running"}
     assert NODE not in recovery.script("clean-after-restore")
     assert (recovery.cloud.machines.machines["i-m1"].tags[names.TAG_HELD] != NODE_LOST) is in_backup
+
+
+@pytest.mark.parametrize("has_volumes", [True, False])
+def test_master_that_the_backup_lacks_is_held_if_the_cluster_has_local_volumes(recovery, has_volumes):
+    recovery.cloud.api.delete_node(OTHER_NODE)
+    if not has_volumes:
+        recovery.cloud.api.volumes.clear()
+    recover(recovery, automatic=True)
+    assert ("i-m2" in recovery.cloud.machines.machines) is ("i-m2" in list_held(recovery)) is has_volumes

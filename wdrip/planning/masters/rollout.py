@@ -11,7 +11,7 @@ from wdrip.models.reconcile.decision import Target
 from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.pools.drain import DrainRound
 from wdrip.planning.workloads.readiness import EvictionPlan, plan_evictions
-from wdrip.planning.workloads.removal import assess_removal, count_ready, is_serving
+from wdrip.planning.workloads.removal import assess_removal, count_ready, count_replicas, is_serving
 
 
 def masters_rollout(plane: ControlPlane) -> RolloutStatus:
@@ -44,14 +44,21 @@ def plan_master_evictions(workload: Workload, node: str, target: Target) -> Evic
     plan = plan_evictions(workload.model_copy(update={"pods": others}), [node], ordered=target.ordered)
     # These cannot be Ready again before the master and their volumes are gone.
     tied = {pod.workload for pod in cost.evicted if pod.full_name in cost.pods_with_volumes}
-    return replace(plan, ready={name: count for name, count in plan.ready.items() if name not in tied})
+    ready = {name: count for name, count in plan.ready.items() if name not in tied}
+    # Only node pools have that field.
+    return replace(plan, ready=ready, blocker=plan.blocker.removesuffix("; see drain.workloadTimeoutSeconds"))
 
 
 def count_needed_first(workload: Workload, node: str) -> dict[str, int]:
-    """Return the workloads whose only Ready replica is on the Node, with the count that a drain needs."""
+    """Return the workloads that need more Ready pods before the drain can begin, each with that number.
+
+    The last Ready replica needs a second one, and a replica that loses its volume needs all others.
+    """
+    cost, replicas = assess_removal(workload, [node]), count_replicas(workload.pods)
     ready = count_ready(workload.pods, {one.name for one in workload.nodes if one.ready})
-    last = assess_removal(workload, [node]).last_replicas
-    return {pod.workload: 2 for pod in last if ready[pod.workload] == 1}
+    tied = (pod.workload for pod in cost.evicted if pod.full_name in cost.pods_with_volumes)
+    needed = {pod.workload: 2 for pod in cost.last_replicas} | {name: replicas[name] for name in tied}
+    return {name: count for name, count in needed.items() if ready[name] < count}
 
 
 def describe_blocked(last: DrainRound) -> str:

@@ -20,6 +20,7 @@ from wdrip.planning.healing.pool_memory import update_pools
 from wdrip.planning.topology import (
     instance_of,
     is_node_healthy,
+    list_masters,
     members_without_machine,
     nodes_by_name,
     nodes_without_machine,
@@ -150,8 +151,12 @@ def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
     if observation.master_set is None:
         return memory.masters_scaled_from
     desired = observation.master_set.replicas
-    masters = sum(machine.role == names.ROLE_MASTER for machine in observation.machines)
-    return max(memory.masters_scaled_from, desired) if masters > desired else desired
+    masters = list_masters(observation)
+    if len(masters) <= desired:
+        return desired
+    # A new memory has not seen the user's edit, but a planned replacement adds only one serving master.
+    serving = sum(bool(master.is_backend and master.node and master.node.is_ready) for master in masters)
+    return max(memory.masters_scaled_from or serving - 1, desired)
 
 
 def _update_lost_nodes(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:

@@ -154,3 +154,12 @@ def test_replica_does_not_lose_its_volume_while_another_is_not_ready(api, drain)
     assert api.changes == []
     api.starts = True
     assert failure(drain()) == ""
+
+
+def test_pod_that_needs_the_old_node_gone_for_its_topology_spread_is_not_awaited(api, drain):
+    spread = {"topologyKey": "host", "labelSelector": {"matchLabels": {"app": "web"}}}
+    for number, node in enumerate((NODE, HEIR)):
+        api.label_node(node, {"host": node})
+        api.add(f"web-{number}", node)["spec"]["topologySpreadConstraints"] = [spread]
+    api.starts = False
+    assert (failure(drain()), api.ready_after_evictions) == ("", [1])

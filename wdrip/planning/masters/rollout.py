@@ -42,11 +42,9 @@ def plan_master_evictions(workload: Workload, node: str, target: Target) -> Evic
     spare = {one.pod.full_name for one in cost.stranded if one.pod.workload in grown - {""}}
     others = tuple(pod for pod in workload.pods if pod.full_name not in spare)
     plan = plan_evictions(workload.model_copy(update={"pods": others}), [node], ordered=target.ordered)
-    # These cannot be Ready again before the master and their volumes are gone.
-    tied = {pod.workload for pod in cost.evicted if pod.full_name in cost.pods_with_volumes}
-    ready = {name: count for name, count in plan.ready.items() if name not in tied}
-    # Only node pools have that field.
-    return replace(plan, ready=ready, blocker=plan.blocker.removesuffix("; see drain.workloadTimeoutSeconds"))
+    return replace(
+        plan, ready={name: count for name, count in plan.ready.items() if name not in plan.delayed}
+    )
 
 
 def count_needed_first(workload: Workload, node: str) -> dict[str, int]:

@@ -63,7 +63,7 @@ def plan_batch(
     for name in begun or nodes:
         together = plan([*chosen, name])
         if together.blocker and not chosen:
-            blocked[name] = together.blocker
+            blocked[name] = f"{together.blocker}; see drain.workloadTimeoutSeconds"
         elif not chosen or not (together.blocker or together.keep):
             chosen, accepted = [*chosen, name], together
     ready, after_deletion = dict(accepted.ready), accepted.after_deletion

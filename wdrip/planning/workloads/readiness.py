@@ -14,8 +14,6 @@ from wdrip.planning.workloads.removal import (
 )
 from wdrip.planning.workloads.scheduling import CORDON, needs_eviction, tolerates
 
-_OPT_OUT = "; see drain.workloadTimeoutSeconds"
-
 _MAX_REASON_LENGTH = 110
 """A longer reason would push the pod's name out of a stored text."""
 
@@ -31,6 +29,8 @@ class EvictionPlan:
     ready: Mapping[str, int] = field(default_factory=dict)
     after_deletion: bool = False
     """For both, see `EvictedWorkloads`."""
+    delayed: frozenset[str] = frozenset()
+    """The workloads that cannot be Ready again while the drained Nodes exist."""
 
 
 def plan_evictions(
@@ -62,7 +62,7 @@ def plan_evictions(
             *(found.pod.full_name for found in cost.stranded if found.pinned),
         }
     if stranded := [found for found in cost.stranded if not (ordered and found.pod.full_name in lost)]:
-        return EvictionPlan(f"{stranded[0].describe()}{_OPT_OUT}")
+        return EvictionPlan(stranded[0].describe())
     watched = [
         pod
         for pod in cost.evicted
@@ -74,11 +74,12 @@ def plan_evictions(
     if why := _why_data_is_needed(losing_data, counts, replicas):
         return EvictionPlan(why)
     while_cordoned = assess_removal(workload, nodes, _list_emptied(workload, nodes))
-    waits_for_room = any(found.pod.full_name not in lost for found in while_cordoned.stranded)
-    after_deletion = bool(coming or losing_data) or waits_for_room
+    waits_for_room = [found.pod for found in while_cordoned.stranded if found.pod.full_name not in lost]
+    delayed = frozenset(pod.workload for pod in (*losing_data, *waits_for_room))
+    after_deletion = bool(coming or delayed)
     last = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in lost}
     if not last:
-        return EvictionPlan(ready=ready, after_deletion=after_deletion)
+        return EvictionPlan(ready=ready, after_deletion=after_deletion, delayed=delayed)
     siblings = [pod for pod in watched if pod.workload in last and pod is not last[pod.workload]]
     first = _select_movable(siblings, while_cordoned, resumed=resumed)
     for name, pod in last.items():

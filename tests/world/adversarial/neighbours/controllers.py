@@ -24,6 +24,8 @@ class PodControllers(HostileCluster):
     pods: dict[str, Pod] = field(default_factory=dict)
     volumes: dict[str, Volume] = field(default_factory=dict)
     """By the name of their pod."""
+    left_behind: set[str] = field(default_factory=set)
+    """The Nodes with the directory of a `hostPath` volume whose pod has moved on."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -123,7 +125,7 @@ class PodControllers(HostileCluster):
             if pod.owner.storage:
                 self._mount(pod.name, pod.owner.storage, node)
             pod.lacks_image = pod.owner.needs is Need.CACHED_IMAGE and not node.original
-            pod.started = None if pod.lacks_image else pod.started or now
+            pod.started = None if pod.lacks_image or pod.fails_probe else pod.started or now
             pod.ready = bool(pod.started and (now - pod.started).total_seconds() >= pod.owner.startup_seconds)
 
     def _mount(self, pod: str, storage: Storage, node: ApiNode) -> None:
@@ -132,6 +134,7 @@ class PodControllers(HostileCluster):
             if storage is Storage.LABELLED:
                 node.labels |= volume.selector
                 node.user_labels |= volume.selector.keys()
-        elif storage is Storage.HOST_PATH:
+        elif storage is Storage.HOST_PATH and self.volumes[pod].node != node.name:
             # On another Node, the pod starts again with an empty directory.
+            self.left_behind.add(self.volumes[pod].node)
             self.volumes[pod].node = node.name

@@ -142,6 +142,7 @@ class Pod:
     ready: bool = False
     """Its Ready condition. It outlasts a dead kubelet until the Node's own condition changes."""
     lacks_image: bool = False
+    fails_probe: bool = False
 
     @property
     def serves(self) -> bool:

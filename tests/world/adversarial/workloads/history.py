@@ -1,0 +1,283 @@
+"""What users do to a pool with workloads, and what the pool must have reached in the end."""
+
+import copy
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from itertools import pairwise
+
+from tests.world.adversarial.history import POOL, Event, Machine
+from tests.world.adversarial.neighbours.history import ListFails, SharedStage
+from tests.world.adversarial.neighbours.loop import SharedLoop
+from tests.world.adversarial.neighbours.objects import Json, merge
+from tests.world.adversarial.neighbours.pods import Storage, Workload
+from tests.world.adversarial.workloads.rules import CONSENT, HELD_AFTER, WorkloadJudge
+from tests.world.machines import ZONES, Host
+from wdrip.models.reconcile.decision import Wait
+
+EXCLUDED = "node.kubernetes.io/exclude-from-external-load-balancers"
+
+ENDURANCE = timedelta(minutes=45)
+"""How long the obstacles stay at least after the last event."""
+
+DEADLINE = timedelta(hours=4)
+"""How much longer possible work may take: replacements are limited per hour, and a failed drain pauses."""
+
+MAX_HELD = 3
+"""So many broken machines of a pool get a replacement beside them."""
+
+
+@dataclass
+class WorkloadStage(SharedStage):
+    """A `SharedStage` that begins with these workloads, all of them Ready if they fit."""
+
+    workloads: tuple[Workload, ...] = ()
+    edits: int = 0
+    obstructed: bool = False
+    """True once something has happened for which a rollout may stop."""
+
+    def _start_loop(self) -> SharedLoop:
+        cluster = self.cluster
+        for workload in self.workloads:
+            cluster.deploy(workload)
+        cluster.finish_setup()
+        for pod in cluster.pods.values():
+            pod.started = pod.started and pod.started - timedelta(hours=1)
+        self.judge = WorkloadJudge(cluster)
+        return SharedLoop(self.judge, self._record(), self.pass_time)
+
+    def patch_pool(self, patch: Json) -> None:
+        """Merge fields into the pool's spec, unless the pool is gone."""
+        if POOL in self.cluster.pools:
+            spec = copy.deepcopy(self.cluster.manifests[POOL])
+            merge(spec, patch)
+            self.cluster.apply_manifest(POOL, spec)
+
+    def outdated(self) -> list[Host]:
+        """Return the machines that were launched before the pool's last edit."""
+        return [host for host in self.cluster.workers(POOL) if host.id in self.judge.outdated]
+
+    def play(self, events: Iterable[Event]) -> None:
+        """Let the events happen, and require the work that is possible. Then remove all obstacles, and
+        require that the cluster ends as it was asked. Raises RuleBroken."""
+        events, waiting = list(events), self._count_waiting()
+        self.happen(events)
+        self.run(ENDURANCE)
+        self.run(DEADLINE, until=lambda: not self._find_undone())
+        if undone := self._find_undone():
+            self.judge._fail(f"{undone}: {self.loop.decision!r}")
+        if all(isinstance(event, _HARMLESS) for event in events):
+            self.run(DEADLINE, until=lambda: self._count_waiting() <= waiting)
+            if self._count_waiting() > waiting:
+                self.judge._fail(f"a rollout has left pods without a Node: {self.loop.decision!r}")
+        self._remove_obstacles()
+        self._require_convergence()
+        self.judge.check()
+
+    def unfinished(self) -> str:
+        """See `Stage`."""
+        if (why := super().unfinished()) or not self.cluster.is_quorate():
+            return why
+        nodes = [node for node in self.cluster.nodes.values() if node.avoided or EXCLUDED in node.labels]
+        return "an outdated machine" if self.outdated() else "a Node that is still marked" if nodes else ""
+
+    def _after_change(self) -> None:
+        super()._after_change()
+        self.obstructed = self.obstructed or (bool(self.outdated()) and self._has_obstacle())
+
+    def _follow_advice(self) -> None:
+        """See `Stage`. The deletion of the Node counts as an order."""
+        cluster, decision = self.cluster, self.loop.decision
+        if isinstance(decision, Wait) and "kubectl delete node" in decision.reason:
+            broken = (host.node_name for host in cluster.workers(POOL) if not host.works)
+            if name := next((name for name in broken if name in cluster.nodes), None):
+                self.judge.deleted_nodes.add(name)
+                cluster.delete_node(name)
+
+    def _count_waiting(self) -> int:
+        """Count the Pending pods, except those whose needs show only once a new machine exists."""
+        return sum(not pod.owner.needs for pod in self.cluster.pending_pods())
+
+    def _has_obstacle(self) -> bool:
+        cluster, spec = self.cluster, self.cluster.manifests[POOL]
+        size, surge = spec["infra"]["desiredCapacity"], spec["strategy"]["maxSurge"]
+        all_work = all(host.works for host in cluster.hosts.values()) and not self.judge.deleted_nodes
+
+        def is_immovable(workload: Workload) -> bool:
+            room = size * (spec["infra"]["cpu"] * 1000 // workload.millicores)
+            if workload.needs or workload.max_unavailable == 0 or workload.replicas > room:
+                return True
+            if workload.storage and not (all_work and size >= self.workers):
+                # A replica may be down for good, and then the others must stay.
+                return True
+            on_one_node = len({pod.node for pod in cluster.pods.values() if pod.owner == workload}) == 1
+            can_spread = not workload.storage and (surge or size > 1)
+            return workload.replicas > 1 and on_one_node and not can_spread
+
+        return bool(cluster.failing_lists or cluster.sold_out) or any(
+            is_immovable(workload) for workload in cluster.workloads.values() if workload.pool
+        )
+
+    def _find_undone(self) -> str:
+        """Return possible work that is not done; empty if there is none."""
+        cluster, pool = self.cluster, self.cluster.pools.get(POOL)
+        # Machines that fail together open a circuit breaker, which leaves them to users.
+        failures = sorted(self.judge.broke.values())
+        together = any(later - earlier < HELD_AFTER for earlier, later in pairwise(failures))
+        if together or len(self.judge.deleted_nodes) + bool(failures) > 1 or not cluster.serves():
+            return ""
+        if len(self.sound()) < self.masters:
+            return "the control plane lacks a master"
+        if pool is None or pool.deleting or len(failures) > MAX_HELD:
+            return ""
+        if len(self.sound(POOL)) < pool.desired and not cluster.sold_out:
+            return "the pool lacks capacity"
+        replaceable = [host.id for host in self.outdated() if not self.judge.may_stay(host)]
+        return f"a possible rollout leaves {replaceable}" if replaceable and not self.obstructed else ""
+
+    def _remove_obstacles(self) -> None:
+        cluster = self.cluster
+        self.judge.log.append(f"{cluster.now():%H:%M:%S} users remove all obstacles")
+        cluster.sold_out.clear()
+        self.send_neighbours_away()
+        if len(broken := [host for host in cluster.masters() if host.fault]) > 1:
+            # wdrip replaces none of several masters with broken kubelets, even if a user deletes a Node.
+            for host in broken:
+                host.fault = None
+        for workload in list(cluster.workloads.values()):
+            # Two replicas whose volumes are on one machine could not move one after the other.
+            replicas = min(workload.replicas, 1) if workload.storage else workload.replicas
+            cluster.deploy(
+                replace(workload, replicas=replicas, millicores=100, needs=None, max_unavailable=None)
+            )
+        for host in cluster.hosts.values():
+            if not host.node_pool and (node := cluster.nodes.get(host.node_name)):
+                node.annotations[CONSENT] = "true"
+        # Any change of the spec resumes a rollout that has stopped.
+        drain = {"deleteLocalVolumes": True, "timeoutSeconds": 600}
+        self.patch_pool({"drain": drain, "strategy": {"maxSurge": 1, "maxUnavailable": 0}})
+        self.judge.allow_replacements(len(self.outdated()))
+
+
+@dataclass(frozen=True)
+class EditsPool(Event):
+    """`kubectl edit nodepool`: a strategy, and a spec that only new machines can have."""
+
+    surge: int | str = 1
+    unavailable: int | str = 0
+    cpu: int = 4
+
+    def happen(self, stage: WorkloadStage) -> None:
+        stage.edits += 1
+        strategy = {"maxSurge": self.surge, "maxUnavailable": self.unavailable}
+        arguments = {"max-pods": str(100 + stage.edits)}
+        stage.patch_pool({"infra": {"cpu": self.cpu}, "strategy": strategy, "kubeletArguments": arguments})
+        stage.judge.note_edit()
+
+
+@dataclass(frozen=True)
+class SetsDrain(Event):
+    """A user sets a field of the pool's `spec.drain`."""
+
+    field: str
+    value: object
+
+    def happen(self, stage: WorkloadStage) -> None:
+        stage.patch_pool({"drain": {self.field: self.value}})
+
+
+@dataclass(frozen=True)
+class Consents(Machine):
+    """A user allows the loss of the machine's volumes, and may withdraw that after so many seconds."""
+
+    lasts: int | None = None
+
+    def happen(self, stage: WorkloadStage) -> None:
+        if (host := self.of(stage)) and (node := stage.cluster.nodes.get(host.node_name)):
+            node.annotations[CONSENT] = "true"
+            if self.lasts is not None:
+                stage.later(self.lasts, lambda: node.annotations.pop(CONSENT, None))
+
+
+@dataclass(frozen=True)
+class DeletesNode(Machine):
+    """`kubectl delete node`, which orders the machine's removal."""
+
+    def happen(self, stage: WorkloadStage) -> None:
+        if (host := self.of(stage)) and host.node_name in stage.cluster.nodes:
+            stage.judge.deleted_nodes.add(host.node_name)
+            stage.cluster.delete_node(host.node_name)
+
+
+@dataclass(frozen=True)
+class Repairs(Event):
+    """A user repairs the kubelets of all worker nodes by hand."""
+
+    def happen(self, stage: WorkloadStage) -> None:
+        for host in stage.cluster.workers(POOL):
+            host.fault = None
+
+
+@dataclass(frozen=True)
+class Deploys(Event):
+    """A user adds a workload."""
+
+    workload: Workload
+
+    def happen(self, stage: WorkloadStage) -> None:
+        if self.workload.name not in stage.cluster.workloads:
+            stage.cluster.deploy(self.workload)
+
+
+@dataclass(frozen=True)
+class Scales(Event):
+    """`kubectl scale` of a workload. A StatefulSet's volumes stay."""
+
+    name: str
+    replicas: int
+
+    def happen(self, stage: WorkloadStage) -> None:
+        workload = stage.cluster.workloads.get(self.name)
+        # Without its pod, nothing in the API says where the data of a `hostPath` volume is.
+        if workload and (workload.storage is not Storage.HOST_PATH or self.replicas > workload.replicas):
+            stage.cluster.deploy(replace(workload, replicas=self.replicas))
+
+
+@dataclass(frozen=True)
+class ProbeFails(Event):
+    """One of the Ready pods, oldest first, fails its readiness probe for so many seconds."""
+
+    which: int
+    lasts: int
+
+    def happen(self, stage: WorkloadStage) -> None:
+        if pods := [pod for pod in stage.cluster.pods.values() if pod.serves]:
+            pod = pods[self.which % len(pods)]
+            pod.fails_probe = True
+            stage.later(self.lasts, lambda: setattr(pod, "fails_probe", False))
+            # Only a longer failure can make a workload miss its deadline.
+            stage.obstructed |= self.lasts + pod.owner.startup_seconds > 300
+
+
+@dataclass(frozen=True)
+class SoldOut(Event):
+    """A zone has no more machines for the pool."""
+
+    zone: int
+
+    def happen(self, stage: WorkloadStage) -> None:
+        stage.cluster.sold_out.add(ZONES[self.zone])
+
+
+@dataclass(frozen=True)
+class WorkerDies(Event):
+    """The worker is killed in a step, after so many more writes. Another one retries the step."""
+
+    writes: int
+
+    def happen(self, stage: WorkloadStage) -> None:
+        stage.loop.kill_worker(self.writes)
+
+
+_HARMLESS = (EditsPool, SetsDrain, Consents, Repairs, WorkerDies, ListFails)
+"""The events that neither add a pod nor take away a machine."""

@@ -1,0 +1,192 @@
+"""The shortest histories in which data or a workload is at risk.
+
+`WorkloadStage.run` also checks the rules of `WorkloadJudge` all along.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from datetime import timedelta
+
+import pytest
+
+from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Workers
+from tests.world.adversarial.neighbours.history import ListFails
+from tests.world.adversarial.neighbours.pods import Need, Storage, Workload
+from tests.world.adversarial.rules import RuleBroken
+from tests.world.adversarial.workloads.history import (
+    Consents,
+    DeletesNode,
+    EditsPool,
+    ProbeFails,
+    Scales,
+    SetsDrain,
+    SoldOut,
+    WorkerDies,
+    WorkloadStage,
+)
+from tests.world.adversarial.workloads.rules import CONSENT, HELD_AFTER
+from wdrip.models.reconcile.step_kind import StepKind
+
+HOUR, MINUTE = timedelta(hours=1), timedelta(minutes=1)
+LOCAL = [storage for storage in Storage if storage is not Storage.ZONAL]
+DATABASE = Workload("db", POOL, 1, storage=Storage.LOCAL)
+"""It runs on the first worker node."""
+
+
+@pytest.fixture
+def start() -> Iterator[Callable[..., WorkloadStage]]:
+    """Takes the number of worker nodes, and the workloads."""
+    with ExitStack() as stages:
+        yield lambda workers, *workloads, masters=1: stages.enter_context(
+            WorkloadStage(masters, workers, workloads=workloads)
+        )
+
+
+def kubelet_breaks(after: int, which: int) -> Breaks:
+    """Return a fault that only a new system disk repairs."""
+    return Breaks(after, which, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET)
+
+
+def finish(stage: WorkloadStage) -> None:
+    stage.loop.turn()
+    stage.run(2 * HOUR, until=lambda: not stage.unfinished())
+    assert not stage.unfinished(), "\n".join([*stage.judge.log, repr(stage.loop.decision)])
+
+
+@pytest.mark.parametrize("storage", LOCAL, ids=repr)
+def test_a_rollout_replaces_the_machine_with_data_only_after_consent(start, storage) -> None:
+    stage = start(2, Workload("db", POOL, 1, storage=storage))
+    held = stage.cluster.workers(POOL)[0]
+    stage.happen([EditsPool(0)])
+    stage.run(20 * MINUTE)
+    assert stage.outdated() == [held]
+    assert stage.cluster.serving("db")
+    assert "data-db-0" in stage.shown()
+    assert CONSENT in stage.shown()
+
+    stage.happen([Consents(0, 1)])
+    finish(stage)
+
+
+@pytest.mark.parametrize("storage", LOCAL, ids=repr)
+def test_a_broken_machine_with_data_is_held_beside_its_replacement(start, storage) -> None:
+    stage = start(1, Workload("db", POOL, 1, storage=storage))
+    stage.happen([kubelet_breaks(0, 1)])
+    stage.run(HELD_AFTER)
+    assert (len(stage.sound(POOL)), len(stage.cluster.workers(POOL))) == (1, 2)
+
+    stage.happen([Consents(0, 1)])
+    finish(stage)
+
+
+def test_a_broken_master_with_data_is_replaced_and_its_machine_stays(start) -> None:
+    stage = start(0, Workload("metrics", "", 1, storage=Storage.LOCAL), masters=3)
+    held = stage.cluster.masters()[0]
+    stage.happen([kubelet_breaks(0, 0)])
+    stage.run(HELD_AFTER)
+    assert len(stage.sound()) == len(stage.cluster.members) == 3
+    assert held.id in stage.cluster.hosts
+    assert held.id not in stage.cluster.backends
+
+
+@pytest.mark.parametrize("cause", [EditsPool(0), kubelet_breaks(0, 1)], ids=["rollout", "healing"])
+def test_no_disk_is_destroyed_while_the_volumes_cannot_be_read(start, cause) -> None:
+    stage = start(1, DATABASE)
+    stage.happen([ListFails(0, "persistentvolumes"), cause])
+    stage.run(30 * MINUTE)
+    assert "cannot list the volumes" in stage.shown()
+
+
+@pytest.mark.parametrize("step", [StepKind.SHRINK_POOL, StepKind.REPLACE_SYSTEM_DISK])
+def test_a_step_notices_that_consent_was_withdrawn_after_its_decision(start, monkeypatch, step) -> None:
+    stage = start(1, DATABASE)
+    node = stage.cluster.nodes[stage.cluster.workers(POOL)[0].node_name]
+    monkeypatch.setattr(
+        stage.judge, "begin", lambda act: act.step is step and node.annotations.pop(CONSENT, "")
+    )
+    stage.happen([Consents(0, 1), EditsPool(0) if step is StepKind.SHRINK_POOL else kubelet_breaks(0, 1)])
+    stage.run(30 * MINUTE)
+    assert CONSENT not in node.annotations
+    assert stage.cluster.data_on(node.name)
+
+
+@pytest.mark.parametrize("order", [DeletesNode(0, 1), Workers(0, 1), PoolDeleted(0)], ids=repr)
+def test_an_order_needs_no_consent(start, order) -> None:
+    stage = start(2, Workload("db", POOL, 2, storage=Storage.LOCAL))
+    with_data = {host.id for host in stage.cluster.workers(POOL)}
+    stage.happen([order])
+    finish(stage)
+    assert with_data - stage.cluster.hosts.keys()
+
+
+@pytest.mark.parametrize(
+    ("workload", "reason"),
+    [
+        (Workload("web", POOL, 2, needs=Need.CACHED_IMAGE), "ImagePullBackOff"),
+        (Workload("web", POOL, 2, needs=Need.DEVICE), "example.com/device"),
+        (Workload("web", POOL, 2, millicores=3000), "cpu"),
+    ],
+    ids=["image", "device", "cpu"],
+)
+def test_a_workload_that_cannot_run_on_new_machines_keeps_a_replica(start, workload, reason) -> None:
+    stage = start(2, workload)
+    stage.happen([EditsPool(0, cpu=2)])
+    stage.run(30 * MINUTE)
+    assert stage.cluster.serving("web")
+    assert reason in stage.shown()
+
+
+@pytest.mark.parametrize(("workers", "surge", "unavailable"), [(1, 1, 0), (2, 2, 0), (2, 0, 2), (2, 1, 1)])
+def test_a_rollout_waits_for_replicas_that_start_slowly(start, workers, surge, unavailable) -> None:
+    stage = start(workers, Workload("web", POOL, 2, startup_seconds=200))
+    stage.happen([EditsPool(0, surge, unavailable)])
+    finish(stage)
+
+
+@pytest.mark.parametrize("writes", [1, 3, 5, 7])
+def test_a_rollout_waits_for_replicas_whenever_its_worker_dies(start, writes) -> None:
+    stage = start(2, Workload("web", POOL, 2, startup_seconds=200))
+    stage.happen([WorkerDies(0, writes), EditsPool(0)])
+    finish(stage)
+    assert stage.loop.bucket.workers == 1
+
+
+def test_a_forced_drain_keeps_a_replica_that_has_become_the_last(start) -> None:
+    stage = start(2, Workload("web", POOL, 2, max_unavailable=0))
+    stage.patch_pool({"drain": {"onTimeout": "Delete", "timeoutSeconds": 300}})
+    stage.happen([EditsPool(0, surge=0, unavailable=1), ProbeFails(100, 1, lasts=600)])
+    assert len(stage.outdated()) == 2
+
+
+def test_the_machine_of_a_cloud_disk_stays_while_its_zone_is_sold_out(start) -> None:
+    stage = start(2, Workload("db", POOL, 1, storage=Storage.ZONAL))
+    stage.happen([SoldOut(0, 0), EditsPool(0)])
+    stage.run(30 * MINUTE)
+    assert stage.cluster.serving("db")
+
+
+def test_the_autoscaler_removes_only_the_idle_machine_without_data(start) -> None:
+    stage = start(3, Workload("db", POOL, 2, storage=Storage.LOCAL_CSI))
+    with_data = stage.cluster.workers(POOL)[:2]
+    stage.happen([Scales(0, "db", 0)])
+    stage.patch_pool({"autoscaling": {"min": 1, "max": 3}})
+    stage.run(HOUR)
+    assert stage.cluster.workers(POOL) == with_data
+
+
+@pytest.mark.parametrize(
+    ("workload", "setting", "rule"),
+    [
+        (DATABASE, SetsDrain(0, "deleteLocalVolumes", True), "data is lost"),
+        (Workload("web", POOL, 2), SetsDrain(0, "workloadTimeoutSeconds", 0), "a workload is down"),
+    ],
+    ids=["data", "replicas"],
+)
+def test_the_judge_objects_if_a_protection_is_off_without_its_knowledge(
+    start, monkeypatch, workload, setting, rule
+) -> None:
+    stage = start(1, workload)
+    monkeypatch.setattr(stage.judge, "_drain_policy", lambda _host: {})
+    stage.happen([setting])
+    with pytest.raises(RuleBroken, match=rule):
+        stage.play([EditsPool(0, surge=0, unavailable=1)])

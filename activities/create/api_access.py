@@ -9,6 +9,7 @@ from temporalio import activity
 
 from activities.api.session import cluster_api
 from activities.store.index import reject_former_owner
+from activities.store.records import read_record
 from activities.support.group import ActivityGroup
 from activities.support.load_balancer import CONFIRM_PAUSES, update_stack
 from activities.support.waiting import Pending, deadline, pause, wait_for
@@ -16,9 +17,9 @@ from wdrip import names
 from wdrip.clients import reachability
 from wdrip.clients.errors import EtcdCheckError, ForbiddenError
 from wdrip.clients.reachability import Reachability
-from wdrip.errors import PermanentError, TemporaryError, UnreachableError
+from wdrip.errors import PermanentError, TemporaryError, UnreachableError, WdripError
 from wdrip.infrastructure.template import stack_template
-from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.config.api_endpoint import AllowedSources
 
 CONNECTIONS = 3
@@ -103,7 +104,7 @@ class ApiAccess(ActivityGroup):
             found = slb.allowed_sources(balancer_id, names.API_PORT)
             if found == wanted:
                 return
-            if found and wanted and found > wanted:
+            if found and wanted and found > wanted and not (found - wanted) & self._read_sources(record):
                 # Users add an entry in the console to let in a worker whose address has changed.
                 others = ", ".join(sorted(found - wanted))
                 activity.logger.warning("the load balancer of %s also admits %s", record.name, others)
@@ -113,6 +114,15 @@ class ApiAccess(ActivityGroup):
             f"ROS reports success, but port {names.API_PORT} of {balancer_id} admits {admitted}",
             remedy="check the listener's access control in the CLB console",
         )
+
+    def _read_sources(self, record: ClusterRecord) -> set[str]:
+        """Return the list from before the change, which the index has until the change has succeeded."""
+        key = ClusterKey(name=record.name, uid=record.uid, provider=record.provider)
+        try:
+            return set(read_record(self._clients, key).config.api_endpoint.allowed_sources or ())
+        except WdripError:
+            # A list must be restorable while the bucket is out of reach.
+            return set()
 
     def _connect(self, record: ClusterRecord) -> str:
         """Open a new session, because a list does not affect existing connections. Return the problem."""

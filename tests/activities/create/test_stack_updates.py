@@ -8,6 +8,8 @@ import pytest
 from activities.create.api_access import AllowListChange, ApiAccess
 from activities.machine.launch import read_outputs
 from activities.support.load_balancer import update_backends, update_stack
+from localcloud.ros.types.access_control import AccessControl
+from localcloud.ros.types.base import ResourceResult
 from localcloud.ros.types.listener import Listener
 from tests.activities.create.on_local_cloud import (
     balancer,
@@ -91,6 +93,24 @@ def test_an_allow_list_that_the_listener_did_not_get_is_a_failure(local, run, cr
     monkeypatch.setattr(Listener, "update", AsyncMock(return_value=None))
     with pytest.raises(PermanentError, match=r"port 6443 of lb-\w+ admits every address; check"):
         restrict(local, run, create())
+
+
+def test_a_removed_source_that_is_still_admitted_is_a_failure(local, run, create, monkeypatch) -> None:
+    async def ignore(_self, step, _changed) -> ResourceResult:
+        return ResourceResult(step.physical_id, step.attributes)
+
+    def store(record) -> None:
+        content = record.model_dump_json(by_alias=True).encode()
+        local.clients.bucket(record.provider).put(names.cluster_key(record.name), content)
+
+    record = create(apiEndpoint={"allowedSources": [OFFICE, "198.51.100.7"]})
+    monkeypatch.setattr(AccessControl, "update", ignore)
+    store(record)
+    with pytest.raises(PermanentError, match=r"admits .*198\.51\.100\.7/32"):
+        restrict(local, run, record)
+    # An entry that the cluster's list did not have was added in the console, and may stay.
+    store(AllowListChange(record=record, sources=[OFFICE]).changed_record)
+    restrict(local, run, record)
 
 
 def test_an_allow_list_never_replaces_the_load_balancer(local, run, create) -> None:

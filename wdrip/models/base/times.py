@@ -16,6 +16,8 @@ _MAX_SECONDS = 1_000_000 * 86_400
 _UNIX_TIME = re.compile(r"(1[0-9]{9})(?:([0-9]{3})|\.([0-9]+))?")
 """Seconds or milliseconds from 2001 to 2033. Other digits are more likely a date without hyphens."""
 _DATE_WITH_ZONE = re.compile(r"([0-9]{4}(?:-[0-9]{2}-[0-9]{2}|[0-9]{4}|-?W[0-9]{2}-?[0-9]))(Z|[-+][0-9:]+)")
+_LOOKALIKES = str.maketrans("\uff0b\uff0d\u2212\u2013\uff1a", "+---:")
+"""Full-width and typographic signs. One that was not recognized would turn an offset into a time of day."""
 _SINGLE_DIGIT = re.compile(r"(?<=[-+T ])[0-9](?![0-9])")
 
 
@@ -55,7 +57,7 @@ def parse_time(text: str) -> datetime:
 
     The result has a time zone only if the text has one. Raises ValueError.
     """
-    text = " ".join(text.upper().split())
+    text = " ".join(text.translate(_LOOKALIKES).upper().split())
     if unix := _UNIX_TIME.fullmatch(text):
         return datetime.fromtimestamp(float(f"{unix[1]}.{unix[2] or unix[3] or 0}"), UTC)
     text = re.sub(r"\.? ?(?=[-+Z])", "", re.sub(r"UTC$", "Z", text))

@@ -119,7 +119,7 @@ class ObjectWriter:
         """Replace the first spec once the controller has seen it, unless an earlier attempt has done so."""
         live = self._await(step.path, lambda found: found["spec"]["replicas"] or kinds.is_observed(found))
         if live is None:
-            problem = "it has no replicas, because its controller did not act; restore it with --overwrite"
+            problem = "it has no replicas, because its controller did not act; restore it again"
             raise _NotRestoredError(Outcome.REFUSED, problem)
         if not live["spec"]["replicas"]:
             self._api.replace(step.path, build_replacement(step.resource, step.content, live))

@@ -45,6 +45,7 @@ class LiveObject:
     """Kind and name of its owners if a restore wrote it, else None."""
     spec: Json
     """Only the fields in `_LIVE_FIELDS`, because all objects of a resource are in memory at once."""
+    generation: int = 0
 
     @classmethod
     def of(cls, resource: str, item: Json) -> Self:
@@ -57,6 +58,7 @@ class LiveObject:
             is_placeholder=is_plain_default_account(resource, item),
             restored_owners=owners if FIELD_MANAGER in managers else None,
             spec=kinds.pick(kinds.nested(item, "spec"), *_LIVE_FIELDS),
+            generation=item["metadata"].get("generation", 0),
         )
 
 
@@ -154,7 +156,7 @@ class Planner:
             self._selection.is_named(resource.name, item),
         )
         draft = Draft(resource.name, item, content, is_selected=is_selected, is_named=is_named)
-        if live is None or live.is_placeholder:
+        if live is None or live.is_placeholder or self._is_unfinished(draft, live):
             step = self._plan_write(resource, draft)
         else:
             step = self._decide_existing(resource, draft, live)
@@ -170,6 +172,9 @@ class Planner:
         volume = item["spec"].get("volumeName") if resource.name == kinds.CLAIMS else None
         if volume and volume == live.spec.get("volumeName"):
             self._context.has_data[key[0]] = True
+        elif volume and live.restored_owners is not None:
+            # An earlier restore gave it a new volume. What that one left out must stay out.
+            self._context.has_data.setdefault(key[0], False)
         # An autoscaler does not scale up from zero.
         if (resource.kind, key) in self._cluster.autoscaled and (replicas := live.spec.get("replicas")):
             draft.content, draft.step["is_autoscaled"] = kinds.with_replicas(draft.content, replicas), True
@@ -250,6 +255,13 @@ class Planner:
         }
         is_missing = resource.name != kinds.VOLUMES or name not in self._cluster.volumes
         return is_missing and name in needed.get(resource.name, ())
+
+    def _is_unfinished(self, draft: Draft, live: LiveObject) -> bool:
+        """True if an earlier restore wrote only the object's first spec, and nobody has changed it since."""
+        if live.terminating or live.restored_owners is None or live.generation != 1:
+            return False
+        specs = rule_for(draft.resource).list_unfinished_specs(draft, self._context)
+        return any(digest(draft.resource, draft.content | {"spec": spec}) == live.digest for spec in specs)
 
     def _lacks_owners(self, item: Json, live: LiveObject) -> bool:
         """True if an earlier restore was interrupted, or could not create an owner."""

@@ -148,6 +148,32 @@ def test_a_partitioned_stateful_set_gets_no_pods_while_its_controller_is_down(mo
     assert api.find(PARTITIONED)["spec"]["replicas"] == 0
 
 
+def without_replicas(image="old", generation=1, **spec):
+    spec = PARTITIONED["spec"] | {"replicas": 0, "template": template(image)} | spec
+    return item("StatefulSet", "db", metadata={"generation": generation, **RESTORED}, spec=spec)
+
+
+RESTORED = {"managedFields": [{"manager": "wdrip-restore"}]}
+RETAINING = {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain", "whenScaled": "Retain"}}
+
+
+@pytest.mark.parametrize("overwrites", [False, True])
+@pytest.mark.parametrize("defaults", [{}, RETAINING])
+def test_a_repeated_restore_completes_a_partitioned_stateful_set(defaults, overwrites, monkeypatch):
+    monkeypatch.setattr("activities.objects.writer.CONTROLLER_SECONDS", 0)
+    backup, live = [HELD_REVISION, PARTITIONED], without_replicas(**defaults)
+    step = plan(backup, [live], namespace="shop", overwrite=overwrites)["StatefulSet/db"]
+    assert write(MemoryApi(live), step).outcome == "refused"
+    api = MemoryApi(live | {"status": {"observedGeneration": 1}})
+    assert write(api, step).outcome == "restored"
+    assert api.find(PARTITIONED)["spec"] == PARTITIONED["spec"]
+
+
+@pytest.mark.parametrize("live", [without_replicas(generation=3), without_replicas("other")])
+def test_a_stateful_set_that_has_no_replicas_on_purpose_is_left_alone(live):
+    assert created(plan([HELD_REVISION, PARTITIONED], [live], namespace="shop")) == []
+
+
 @pytest.mark.parametrize(
     ("found", "live"),
     [
@@ -347,3 +373,12 @@ def test_the_steps_towards_a_certificate_are_left_to_cert_manager():
     steps = plan(backup, namespace="shop")
     assert created(steps) == list(export(backup)) == ["Secret/tls", "Certificate/web"]
     assert steps["CertificateRequest/web-1"].planned.message == "left to cert-manager"
+
+
+def test_a_repeated_restore_still_knows_that_the_data_is_lost():
+    lock = item("Endpoints", "db-config", metadata=annotated({"initialize": "42"}))
+    empty = LOST_CLAIM | {"spec": {"volumeName": "new"}}
+    assert created(plan([lock, LOST_CLAIM], [empty], namespace="shop")) == []
+    # A user may have made the claim from a snapshot of the data.
+    own = empty | {"metadata": empty["metadata"] | {"managedFields": [{"manager": "kubectl"}]}}
+    assert created(plan([lock, LOST_CLAIM], [own], namespace="shop")) == ["Endpoints/db-config"]

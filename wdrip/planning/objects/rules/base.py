@@ -156,6 +156,10 @@ class Rule:
     def create(self, draft: Draft, context: Context) -> None:
         """Prepare an object that does not exist."""
 
+    def list_unfinished_specs(self, draft: Draft, context: Context) -> Iterable[Json]:
+        """Return the specs that the object can have if `create` takes two writes, and the second failed."""
+        return ()
+
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
         """Prepare an object that exists and differs. live_spec: see `LiveObject.spec`."""
 

@@ -10,6 +10,7 @@ from wdrip.planning.objects.rules.base import BackupFacts, Context, Draft, Rule
 from wdrip.planning.objects.rules.pods import Workload
 
 _RETENTION = "persistentVolumeClaimRetentionPolicy"
+_DEFAULT_RETENTION = {"whenDeleted": "Retain", "whenScaled": "Retain"}
 _NEWEST_TEMPLATE = "some of its pods ran an earlier template, but all new pods get the newest one"
 
 
@@ -90,15 +91,15 @@ class StatefulSet(Workload):
 
     def create(self, draft: Draft, context: Context) -> None:
         super().create(draft, context)
-        revision = _find_held_revision(draft.item)
-        template = context.backup.held_templates.get(revision) if revision else None
-        # Without replicas, it would delete the pods that `kubectl delete --cascade=orphan` has left.
-        if template and all(_is_gone(pod, context) for pod in _list_pods(draft.item)):
-            spec = without(draft.content["spec"], (_RETENTION,)) | {"template": template, "replicas": 0}
+        if spec := _build_first_spec(draft, context):
             draft.step["first_spec"] = spec
             draft.notes.append("the pods below its partition keep their earlier template")
         else:
             self.export(draft, context)
+
+    def list_unfinished_specs(self, draft: Draft, context: Context) -> Iterable[Json]:
+        spec = _build_first_spec(draft, context)
+        return (spec, spec | {_RETENTION: _DEFAULT_RETENTION}) if spec else ()
 
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
         spec = draft.content["spec"]
@@ -165,6 +166,15 @@ def _has_outdated_pods(stateful_set: Json) -> bool:
 def _find_held_revision(stateful_set: Json) -> Key | None:
     if kinds.partition_of(stateful_set) and _has_outdated_pods(stateful_set):
         return kinds.key_of(stateful_set)[0], stateful_set["status"].get("currentRevision", "")
+    return None
+
+
+def _build_first_spec(draft: Draft, context: Context) -> Json | None:
+    revision = _find_held_revision(draft.item)
+    template = context.backup.held_templates.get(revision) if revision else None
+    # Without replicas, it would delete the pods that `kubectl delete --cascade=orphan` has left.
+    if template and all(_is_gone(pod, context) for pod in _list_pods(draft.item)):
+        return without(draft.content["spec"], (_RETENTION,)) | {"template": template, "replicas": 0}
     return None
 
 

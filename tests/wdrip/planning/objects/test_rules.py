@@ -338,6 +338,8 @@ def test_a_helm_release_never_gets_a_second_deployed_revision(kind):
         assert "(9, 10)" in warnings(step)
         assert command in warnings(step)
     assert created(plan(backup, namespace="shop")) == [f"{kind}/v8"]
+    (reinstalled,) = plan(backup, [revision(1, "deployed")], namespace="shop").values()
+    assert "helm history web" in warnings(reinstalled)
 
 
 @pytest.mark.parametrize(

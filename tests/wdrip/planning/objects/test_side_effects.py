@@ -60,6 +60,7 @@ def test_a_copy_does_not_compete_with_its_original_unless_named(found):
         item("Cart", "load-dump", status={"finished": True}),
         item("Cart", "load-dump", status={"phase": "Succeeded"}),
         item("Cart", "load-dump", status={"state": "completed"}),
+        item("Cart", "load-dump", status={"phase": "Successful"}),
         item("CartRestore", "load-dump", status={"state": "ready"}),
         item("CertificateRequest", "by-hand", status={"certificate": "x"}),
         item("VolumeSnapshot", "monday", spec={"source": {"persistentVolumeClaimName": "data"}}),

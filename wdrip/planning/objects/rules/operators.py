@@ -8,7 +8,7 @@ from wdrip.planning.objects.kinds import Json, nested, pick
 from wdrip.planning.objects.rules.base import BackupFacts, Context, Draft, Rule
 
 _END_TIMES = ("completionTime", "completionTimestamp", "completedAt", "completed", "finishedAt")
-_ENDS = frozenset({"complete", "completed", "done", "finished", "succeeded"})
+_ENDS = frozenset({"complete", "completed", "done", "finished", "succeeded", "successful"})
 """The words with which a condition, a phase or a boolean field says that a task has ended."""
 
 _RESTORE_KIND = re.compile(r".*Restore(Job|Session|Task)?")

@@ -161,6 +161,11 @@ def _check_release(draft: Draft, context: Context) -> None:
             f"run `{command}` afterwards"
         )
         draft.skip_unless_named("the release would have two deployed revisions")
+    elif revisions and revision not in revisions:
+        draft.warnings.append(
+            f"Helm has other revisions of {release[1]}, perhaps of a new installation; check that "
+            f"`helm history {release[1]}` shows only one as deployed"
+        )
 
 
 def _is_token(secret: Json) -> bool:

@@ -194,8 +194,9 @@ def check_daemon_sets(reads: Reads) -> Iterable[Problem]:
     return nodes.check_daemon_sets(reads.nodes(), map(objects.template_pod, reads.api().list_daemon_sets()))
 
 
-def check_volumes(reads: Reads) -> Iterable[Problem]:
-    return workloads.check_volumes(reads.nodes(), reads.removal_cost())
+def check_volumes(reads: Reads) -> Iterator[Problem]:
+    yield from workloads.check_volumes(reads.nodes(), reads.removal_cost())
+    yield from workloads.check_unlocated_volumes(*reads.volumes_and_pods())
 
 
 def check_taints(reads: Reads) -> Iterable[Problem]:

@@ -27,7 +27,7 @@ from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
 from wdrip.errors import WdripError
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.observation.workload import Amounts, PodState
+from wdrip.models.observation.workload import Amounts, PodState, VolumeState
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.nodes.launcher import render
 from wdrip.planning.pools.autoscaler.gpus import GPU
@@ -156,12 +156,18 @@ class Reads(ExitStack):
         return [(state, pod) for state, pod in found if state.node in replaced]
 
     @_once
-    def removal_cost(self) -> RemovalCost:
-        """Return what the workloads lose with the Nodes that are replaced."""
+    def volumes_and_pods(self) -> tuple[tuple[VolumeState, ...], tuple[PodState, ...]]:
+        """Return the volumes that have data, and all pods with the constraints of their volumes."""
         volumes = self.api().list_volumes()
         claims = self.api().list_claims() if volumes else []
         pods = with_volumes([state for state, _ in self._all_pods()], claims, volumes, ())
-        return assess_change(self.nodes(), pods, volume_states(volumes, claims), self._estimate_growth())
+        return volume_states(volumes, claims), pods
+
+    @_once
+    def removal_cost(self) -> RemovalCost:
+        """Return what the workloads lose with the Nodes that are replaced."""
+        volumes, pods = self.volumes_and_pods()
+        return assess_change(self.nodes(), pods, volumes, self._estimate_growth())
 
     @_once
     def new_instance_type(self, name: str) -> str:

@@ -105,6 +105,11 @@ def test_local_volume_is_named_with_its_claim_its_pod_and_the_consent_command(cl
     assert_finds(cluster.upgrade(), ("nodes", "Error", "claim default/data-pv of pod db-0", command))
 
 
+def test_host_path_volume_that_cannot_be_located_is_a_warning(cluster):
+    cluster.add_volume("pv", {"hostPath": {"path": "/data"}})
+    assert_finds(cluster.upgrade(), ("nodes", "Warning", "default/data-pv", "no pod mounts"))
+
+
 def test_consent_of_the_node_or_of_its_pool_makes_a_local_volume_a_warning(cluster):
     first, second = cluster.workers
     cluster.add_local_volume("a", first)

@@ -45,7 +45,9 @@ def test_way_back_is_refused_for_local_data_on_a_node_that_it_replaces(cluster, 
     assert back().findings == []
     cluster.add_local_volume("lost", new)
     assert_finds(back().findings, ("nodes", "Error", "PersistentVolume lost (claim"))
-    assert back(ignored_checks=["nodes"]).blocking == []
+    ordered = back(ignored_checks=["nodes"])
+    assert ordered.blocking == []
+    assert "lose their local volumes" in ordered.notes[-1]
 
 
 def test_way_back_only_warns_of_what_loses_no_data(cluster, back):

@@ -99,7 +99,13 @@ def with_findings(
         finding.model_copy(update=warning) if finding.blocks and finding.check in ignored else finding
         for finding in findings
     ]
-    return plan.model_copy(update={"findings": findings})
+    notes = [*plan.notes]
+    if PreflightCheck.NODES in ignored and any(stage.kind.replaces_machines for stage in plan.stages):
+        notes.append(
+            "with --ignore-preflight nodes, the replicas of a database lose their local volumes one after "
+            "the other without a wait, unless their pool has drain.deleteLocalVolumes"
+        )
+    return plan.model_copy(update={"findings": findings, "notes": notes})
 
 
 def with_premises(plan: ChangePlan, record: ClusterRecord) -> ChangePlan:

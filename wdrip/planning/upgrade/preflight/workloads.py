@@ -48,6 +48,22 @@ def check_volumes(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Pro
             yield Problem(f"{text}, and would be deleted with its machine", remedy)
 
 
+def check_unlocated_volumes(volumes: Sequence[VolumeState], pods: Sequence[PodState]) -> Iterator[Problem]:
+    """Warn of the `hostPath` volumes that hold no machine, because nothing says which one has their data."""
+    mounted = {f"{pod.namespace}/{claim}" for pod in pods if pod.node for claim in pod.claims}
+    unlocated = [
+        f"{volume.name} (claim {volume.claim})"
+        for volume in volumes
+        if volume.storage == "node" and not volume.terms and volume.claim not in mounted
+    ]
+    if unlocated:
+        text = (
+            f"PersistentVolume {abbreviate_list(unlocated)} is a hostPath that no pod mounts, so wdrip "
+            "cannot tell which machine has its data, and may delete it"
+        )
+        yield Problem(text, "give it a node affinity, or copy the data first", Severity.WARNING)
+
+
 def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Problem]:
     """Report the pods that would fit on no Node. Room is an estimate, so only a lost selector is an error."""
     by_name, staying = {node.name: node for node in nodes}, [node.node for node in nodes if not node.replaced]

@@ -18,6 +18,7 @@ SHARED = (
 LONGEST = (
     "tests/e2e/test_newest_basics.py",
     "shared",
+    "tests/e2e/test_rollout.py",
     "tests/e2e/test_create.py",
     "tests/e2e/test_backups.py",
     "tests/workflows/test_many_workers.py",

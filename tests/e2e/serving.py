@@ -47,6 +47,11 @@ address=$(busybox nslookup {{service}}.default.svc.cluster.domain | busybox sed 
 """
 
 
+def busybox_image(version: str = NEWEST_VERSION) -> str:
+    """Return an image with /bin/busybox that every machine of that Kubernetes version has."""
+    return f"registry-vpc.cn-hangzhou.aliyuncs.com/acs/kube-proxy:v{version}"
+
+
 @contextmanager
 def serving_cluster(
     stack: Stack,

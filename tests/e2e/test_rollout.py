@@ -1,4 +1,7 @@
-"""`wdrip apply` replaces the only master and a pool's machine, while a client writes continuously."""
+"""`wdrip apply` replaces the only master and a pool's machine, while a client writes continuously.
+
+The last test reuses that cluster for a machine that must not be replaced.
+"""
 
 import json
 import sys
@@ -9,8 +12,9 @@ from datetime import UTC, datetime
 import pytest
 import yaml
 
+from tests.e2e.database import Database
 from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
-from tests.e2e.serving import reach_by_name, serving_cluster
+from tests.e2e.serving import busybox_image, reach_by_name, serving_cluster
 from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer
 from wdrip import names
@@ -97,3 +101,24 @@ def test_everything_is_up_to_date_and_the_same_file_changes_nothing(changed: Cha
     file = cluster.kubeconfig.with_name(f"{NAME}.yaml")
     plan = json.loads(cluster.stack.wdrip("apply", "--config", str(file), "--plan", "-o", "json").out)
     assert (plan["differences"], plan["stages"]) == ([], [])
+
+
+def test_local_volume_survives_a_pool_edit_and_a_broken_kubelet_until_a_user_consents(
+    changed: Changed,
+) -> None:
+    cluster = changed.cluster
+    database = Database.start(cluster, "orders", POOL, busybox_image())
+    patch = json.dumps({"spec": {"kubeletArguments": {"max-pods": "42"}}})
+    cluster.kubectl("patch", "nodepool", POOL, "--type", "merge", "--patch", patch)
+    database.await_report()
+    database.assert_undisturbed()
+
+    database.break_kubelet()
+    database.await_machine_beside()
+    assert {"RestartServices", "Reboot"} <= set(cluster.steps(database.started))
+    database.await_report()
+    database.assert_data_is_intact()
+
+    database.give_up()
+    (node,) = cluster.ready_nodes(f"{names.TAG_NODE_POOL}={POOL}")
+    assert cluster.get("node", node)["status"]["capacity"]["pods"] == "42"

@@ -43,7 +43,9 @@ _BOTH = (OLDEST_VERSION, NEWEST_VERSION)
 
 PARTS = {
     "create": Part(
-        "interrupted creates, contexts, own network", 20, _e2e("interruptions", "contexts", "own_network")
+        "interrupted creates, contexts, own network, growth",
+        25,
+        _e2e("create", "interruptions", "contexts", "own_network"),
     ),
     "nodes": Part(
         "scripts on machines, built packages", 20, (*_e2e("node_operations"), "tests/wdrip"), _BOTH

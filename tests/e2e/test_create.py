@@ -219,6 +219,7 @@ def test_it_is_recovered_from_a_backup(stack: Stack, created: tuple[Path, str]) 
     lose_and_recover(LiveCluster(stack, created[0], NAME))
 
 
+@pytest.mark.long
 def test_it_grows_to_three_masters_and_loses_no_write(stack: Stack, created: tuple[Path, str]) -> None:
     cluster = LiveCluster(stack, created[0], NAME)
     with Writer(cluster.kubeconfig) as writer:

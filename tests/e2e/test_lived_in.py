@@ -129,6 +129,7 @@ def recover_onto(copy: LiveCluster, date: str) -> str:
     return printed.out + printed.err
 
 
+@pytest.mark.long
 def test_it_is_recovered_onto_another_cluster_and_gets_its_workers(
     copy: LiveCluster, rules: list[tuple], date: str
 ) -> None:

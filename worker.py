@@ -32,6 +32,7 @@ from activities.backup.drills import Drills
 from activities.backup.health import BackupHealthChecks
 from activities.backup.schedules import BackupSchedules
 from activities.change.plan import ChangePlanning
+from activities.change.rehearsal import Rehearsals
 from activities.change.steps import StageSteps
 from activities.create.addons import Addons
 from activities.create.api_access import ApiAccess
@@ -70,7 +71,6 @@ from activities.sandbox.backups import SandboxBackups
 from activities.sandbox.drills import FullDrillStages
 from activities.sandbox.dumps import SandboxDumps
 from activities.sandbox.machines import SandboxMachines
-from activities.sandbox.rehearsals import Rehearsals
 from activities.sandbox.requests import SandboxRequests
 from activities.store.index import Index
 from activities.store.owners import Owners
@@ -78,7 +78,6 @@ from activities.support.clients import Clients, ConfiguredClients
 from activities.watch.watch import Watch
 from wdrip import __version__, names
 from wdrip.build_id import build_id
-from wdrip.clients.keys.worker_check import KeyWatch
 from wdrip.clients.notifications.heartbeat import send_heartbeats
 from wdrip.clients.temporal import connection as temporal
 from wdrip.clients.temporal.requirements import (
@@ -97,9 +96,15 @@ from wdrip.errors import WdripError
 from wdrip.log_format import apply_log_format
 from wdrip.models.config.provider import WdripConfig
 from wdrip.names import Queue
-from wdrip.planning.rollout import features
-from wdrip.planning.rollout.plan import StartupDecision, decide_startup, describe_stranded, list_version_uses
+from wdrip.planning.worker_versions import features
+from wdrip.planning.worker_versions.plan import (
+    StartupDecision,
+    decide_startup,
+    describe_stranded,
+    list_version_uses,
+)
 from wdrip.process_exit import exit_process
+from wdrip.store.keys.worker_check import KeyWatch
 from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup
 from workflows.backup.workflow import Backup, ScheduledBackup

@@ -28,8 +28,8 @@ from tests.world.history_size import (
 from tests.world.stage import Stage
 from wdrip.models.cluster.record import Phase
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.decide import decide
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
+from wdrip.planning.reconcile.decide import decide
 from worker import WORKFLOWS
 
 _MAX_PAYLOAD_KB = 2 * 1024 * 1024 / 1000

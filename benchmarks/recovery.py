@@ -11,9 +11,9 @@ from benchmarks.clusters import running
 from benchmarks.ratio import Ratio, run_for_last_line, time_call
 from tests.e2e.live_cluster import NAME, LiveCluster
 from tests.e2e.stack import BIN
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
 from wdrip.package import NEWEST_VERSION
+from wdrip.store.backups import BackupStore
 
 _BARE = Path(__file__).parent / "bare" / "create.sh"
 _SETTINGS = "backup: {encrypt: false, intervalSeconds: 86400}\n"

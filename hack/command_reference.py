@@ -7,8 +7,9 @@ from pathlib import Path
 
 import click
 
-from starters import cli, run
-from starters.commands import COMMANDS
+from starters import cli
+from starters.runtime import run
+from starters.runtime.commands import COMMANDS
 
 GROUPS = {
     "Inspect": ("status", "get", "watch", "logs", "diagnose"),

@@ -1,6 +1,6 @@
 """Writes the table of what each minor version of Kubernetes has removed or locked, from its Go modules.
 
-    python -m hack.removals wdrip/planning/upgrade/preflight/removals.py 1.33.13 1.34.4 1.35.12 1.36.8 1.37.3
+    python -m hack.removals wdrip/planning/change/preflight/removals.py 1.33.13 1.34.4 1.35.12 1.36.8 1.37.3
 
 Needs `go`. Name one release of each minor version, in order, then run `ruff format` on the file.
 """

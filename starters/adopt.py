@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.log import log
-from starters.options import context_option, name_argument
-from starters.run import DONE, FAILED, make_main
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, FAILED, make_main
+from starters.shared.options import context_option, name_argument
 from wdrip.errors import PermanentError, WdripError
 from wdrip.process_exit import exit_process
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from starters.change_options import ChangeOptions, change_options
-from starters.options import name_argument
-from starters.run import make_main
+from starters.runtime.run import make_main
+from starters.shared.change_options import ChangeOptions, change_options
+from starters.shared.options import name_argument
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process
 
@@ -47,7 +47,7 @@ def command(name: str | None, config_file: Path | None, **flags: Any) -> int:
         problem = f"the file is that of {config.clusterid}, not of {name}"
         raise InvalidInput("clusterid", problem, f"start from `wdrip get {name} -o config`")
     options.require_usable()
-    from starters.change import change_cluster
+    from starters.shared.change import change_cluster
 
     return asyncio.run(
         change_cluster(config.clusterid, ChangeRequest(config=config.without_token()), options)
@@ -58,7 +58,7 @@ def _stop(name: str | None, options: ChangeOptions) -> int:
     if name is None:
         raise InvalidInput("--stop", "needs the cluster's name", "write `wdrip apply NAME --stop`")
     options.require_usable()
-    from starters.change import stop_change
+    from starters.shared.change import stop_change
 
     return asyncio.run(stop_change(name))
 

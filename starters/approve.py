@@ -5,10 +5,10 @@ import getpass
 
 import click
 
-from starters.log import log
-from starters.options import context_option, name_argument, output_option, wait_option
-from starters.run import DONE, make_main
-from starters.terminal import require_terminal
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, make_main
+from starters.runtime.terminal import require_terminal
+from starters.shared.options import context_option, name_argument, output_option, wait_option
 from starters.view.documents import TABLES
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process

@@ -9,8 +9,10 @@ import click
 from click.shell_completion import CompletionItem
 
 from starters.backup_objects import diff, export
-from starters.log import log
-from starters.options import (
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, make_main
+from starters.runtime.suggestions import find_similar, unknown_word_error
+from starters.shared.options import (
     backup_option,
     complete_names,
     context_option,
@@ -19,8 +21,6 @@ from starters.options import (
     resolve_name,
     wait_option,
 )
-from starters.run import DONE, make_main
-from starters.suggestions import find_similar, unknown_word_error
 from starters.view.documents import TABLES, format_document
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.base.escaping import escape_controls
@@ -116,8 +116,8 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
     from starters.client.session import load_config, open_bucket, require_record
     from starters.client.settings import apply_policy_changes, configure, read_requested_policy
     from starters.view.backups import policy_table
-    from wdrip.clients.second_copies import require_second_bucket, second_bucket
     from wdrip.models.cluster.settings import Settings
+    from wdrip.store.second_copies import require_second_bucket, second_bucket
 
     provider = load_config().provider()
     record = require_record(open_bucket(provider), name)
@@ -155,7 +155,7 @@ def download_command(name: str, date: str, path: str, config_path: str | None) -
     from starters.client.backup_index import require_backup
     from starters.client.download import download
     from starters.client.session import load_config, open_bucket
-    from wdrip.clients.backup_store import BackupStore
+    from wdrip.store.backups import BackupStore
 
     provider = load_config().provider()
     bucket = open_bucket(provider)

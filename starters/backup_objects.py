@@ -2,10 +2,16 @@
 
 import click
 
-from starters.log import log
-from starters.object_options import namespace_option, require_value, selection_options
-from starters.options import backup_option, complete_names, context_option, name_argument, output_option
-from starters.run import DONE
+from starters.runtime.logging import log
+from starters.runtime.run import DONE
+from starters.shared.object_options import namespace_option, require_value, selection_options
+from starters.shared.options import (
+    backup_option,
+    complete_names,
+    context_option,
+    name_argument,
+    output_option,
+)
 
 
 @click.command(name="diff", short_help="list the objects that were deleted, changed and added since a backup")
@@ -72,11 +78,11 @@ def export(
     from starters.client.export import create_file, write_objects
     from starters.client.objects import open_session
     from starters.client.session import find_record, list_backed_up_clusters
-    from wdrip.clients.dumps import open_dump
     from wdrip.errors import InvalidInput
     from wdrip.models.objects.reports import FoundBackup
     from wdrip.models.objects.requests import FIND_WORKFLOW, FindRequest
     from wdrip.planning.objects.selection import check_request
+    from wdrip.store.dumps import open_dump
 
     cluster = host or name
     request = FindRequest(

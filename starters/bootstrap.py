@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import click
 
 from starters import build, create, watch
-from starters.log import log
-from starters.options import context_option
-from starters.run import DONE, make_main
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, make_main
+from starters.shared.options import context_option
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.process_exit import exit_process
 
@@ -124,7 +124,7 @@ def _prepare(config: "WdripConfig", file: "ClusterFile") -> None:
     from starters.client.doctor.checks import run_checks
     from starters.client.session import open_bucket
     from starters.view.doctor import format_report
-    from wdrip.clients.keys.master_key import ensure_key
+    from wdrip.store.keys.master_key import ensure_key
 
     report = run_checks(config, file.config, omitted={"package"})
     print(format_report(report, "table"), flush=True)

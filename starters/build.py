@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.log import log
-from starters.options import context_option
-from starters.run import DONE, make_main
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, make_main
+from starters.shared.options import context_option
 from wdrip.errors import InvalidInput
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, OptionalAddon
 
@@ -119,10 +119,10 @@ def _open_checked_bucket() -> "Bucket":
 
 
 def _upload(package: "BuiltPackage | BuiltAddon", bucket: "Bucket") -> None:
-    from wdrip.clients.keys.master_key import resolve_key_index
-    from wdrip.clients.keys.package_hashes import sign_package
     from wdrip.package.build import BuiltPackage
     from wdrip.package.publish import publish, publish_images_archive, publish_worker_archive
+    from wdrip.store.keys.master_key import resolve_key_index
+    from wdrip.store.keys.package_hashes import sign_package
 
     publish(package, bucket, log)
     parts = []

@@ -5,7 +5,7 @@ import sys
 import click
 from click.shell_completion import get_completion_class
 
-from starters.run import make_main
+from starters.runtime.run import make_main
 
 
 @click.command(name="completion")

@@ -4,10 +4,10 @@ import sys
 
 import click
 
-from starters.log import log
-from starters.options import complete_contexts, output_option
-from starters.run import make_main
-from starters.terminal import escape_controls
+from starters.runtime.logging import log
+from starters.runtime.run import make_main
+from starters.runtime.terminal import escape_controls
+from starters.shared.options import complete_contexts, output_option
 from starters.view.documents import TABLES, format_list
 from starters.view.tables import table
 from wdrip.errors import InvalidInput

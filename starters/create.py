@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.log import log, log_verbose
-from starters.options import context_option, wait_option
-from starters.run import DONE, make_main
+from starters.runtime.logging import log, log_verbose
+from starters.runtime.run import DONE, make_main
+from starters.shared.options import context_option, wait_option
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.process_exit import exit_process
 

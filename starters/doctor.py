@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.context import chosen_context
-from starters.log import log
-from starters.options import context_option, output_option
-from starters.run import DONE, FAILED, make_main
+from starters.runtime.context import chosen_context
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, FAILED, make_main
+from starters.shared.options import context_option, output_option
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import click
 
 from starters.local.stack import DEFAULT_STATE, LocalStack
-from starters.run import make_main
-from starters.terminal import require_terminal, wrap_for_terminal
+from starters.runtime.run import make_main
+from starters.runtime.terminal import require_terminal, wrap_for_terminal
 from starters.up import local_stack
 from wdrip.errors import WdripError
 from wdrip.process_exit import exit_process

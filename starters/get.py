@@ -10,10 +10,10 @@ import click
 
 from starters.client.kubeconfig import write_kubeconfig
 from starters.client.session import NO_CLUSTERS, list_records, load_config, open_bucket, require_record
-from starters.log import log
-from starters.options import Duration, backup_option, context_option, name_argument, output_option
-from starters.run import DONE, make_main
-from starters.suggestions import find_similar, unknown_word_error
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, make_main
+from starters.runtime.suggestions import find_similar, unknown_word_error
+from starters.shared.options import Duration, backup_option, context_option, name_argument, output_option
 from starters.view.clusters import cluster_item, cluster_table
 from starters.view.documents import TABLES, format_document, format_list
 from starters.view.packages import addon_table, package_table
@@ -237,7 +237,7 @@ def _show_backups(provider: Provider, name: str | None, date: str, output: str) 
         raise InvalidInput("--name", "backups belong to one cluster", "add `-n NAME`")
     from starters.client.backup_index import read_backup_details, read_backups, warn_of_bucket_settings
     from starters.view.backups import backup_table
-    from wdrip.clients.second_copies import second_bucket
+    from wdrip.store.second_copies import second_bucket
 
     bucket = open_bucket(provider)
     index = read_backups(bucket, name)

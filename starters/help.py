@@ -4,8 +4,8 @@ import sys
 
 import click
 
-from starters.commands import COMMANDS
-from starters.run import HELP_OPTIONS, make_main
+from starters.runtime.commands import COMMANDS
+from starters.runtime.run import HELP_OPTIONS, make_main
 
 
 def _complete_commands(context: click.Context, parameter: click.Parameter, incomplete: str) -> list[str]:

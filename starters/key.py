@@ -11,19 +11,19 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.log import log
-from starters.options import Seconds, context_option, output_option
-from starters.run import DONE, FAILED, make_main, print_error
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, FAILED, make_main, print_error
+from starters.shared.options import Seconds, context_option, output_option
 from starters.view.documents import TABLES, format_document
 from starters.view.tables import table
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
-    from wdrip.clients.keys.rotation import ReencryptionResult
     from wdrip.clients.oss import Bucket
     from wdrip.models.config.provider import Provider, WdripConfig
     from wdrip.models.keys import KeyIndex
+    from wdrip.store.keys.rotation import ReencryptionResult
 
 _MAX_LINES = 10
 """How many objects a message lists."""
@@ -43,11 +43,11 @@ def create(replace: bool) -> None:
 
     An existing file is never overwritten: a bucket without a key adopts the one in that file.
     """
-    from wdrip.clients.keys import master_key
-    from wdrip.clients.keys.index import update_index
     from wdrip.models.keys import KeyIndex
     from wdrip.security.encryption import generate_key_file, load_key
     from wdrip.security.key_file import is_missing
+    from wdrip.store.keys import master_key
+    from wdrip.store.keys.index import update_index
 
     _, provider, bucket = _open_bucket()
     path = provider.encryption_key_file
@@ -77,10 +77,10 @@ def show(output: str) -> None:
 
     The exit code is 2 if the file is missing or damaged, or lacks the bucket's active key.
     """
-    from wdrip.clients.keys.index import key_reminders
-    from wdrip.clients.keys.master_key import require_active_key, resolve_key_index
     from wdrip.models.keys import KeyIndex
     from wdrip.security.encryption import load_key
+    from wdrip.store.keys.index import key_reminders
+    from wdrip.store.keys.master_key import require_active_key, resolve_key_index
 
     _, provider, bucket = _open_bucket()
     path, index = provider.encryption_key_file, resolve_key_index(bucket)
@@ -136,9 +136,9 @@ def export(file: str | None, write: str | None) -> None:
 
     The copy is itself a key file. Store it on another machine, and not in the bucket.
     """
-    from wdrip.clients.keys.master_key import WrongKeyError, require_key
     from wdrip.security.encryption import load_key
     from wdrip.security.key_file import create_file
+    from wdrip.store.keys.master_key import WrongKeyError, require_key
 
     if file and write:
         raise click.UsageError("name one file")
@@ -180,12 +180,12 @@ def verify(file: str) -> int:
     Second copies are included. Needs neither Temporal nor the configured key file. Success is recorded in the
     bucket, and `wdrip status` stops reminding you.
     """
-    from wdrip.clients.keys.master_key import require_active_key, resolve_key_index
-    from wdrip.clients.keys.verification import verify_keys
-    from wdrip.clients.second_copies import second_bucket
     from wdrip.models.config.provider import permission_warnings
     from wdrip.models.keys import KeyState
     from wdrip.security.key_file import MAX_FILE_BYTES, parse_keys, read_keys
+    from wdrip.store.keys.master_key import require_active_key, resolve_key_index
+    from wdrip.store.keys.verification import verify_keys
+    from wdrip.store.second_copies import second_bucket
 
     _, provider, bucket = _open_bucket()
     path, is_original = Path(file).expanduser(), False
@@ -254,9 +254,9 @@ def rotate(add_only: bool, abort: bool, timeout: float, ignore_other_installatio
     Run it again to continue an interrupted rotation. The old keys stay in the file. The clusters' CAs do not
     change.
     """
-    from wdrip.clients.keys.rotation import Rotation, abort_rotation
-    from wdrip.clients.second_copies import second_bucket
     from wdrip.security.encryption import load_key
+    from wdrip.store.keys.rotation import Rotation, abort_rotation
+    from wdrip.store.second_copies import second_bucket
 
     if add_only and abort:
         raise click.UsageError("write either --add-only or --abort")
@@ -310,7 +310,7 @@ def _suggest_create(error: InvalidInput, path: Path) -> InvalidInput:
 
 
 def _record_verified(bucket: "Bucket", index: "KeyIndex", fingerprints: list[str]) -> None:
-    from wdrip.clients.keys.index import update_index
+    from wdrip.store.keys.index import update_index
 
     try:
         update_index(bucket, lambda latest: (latest or index).with_verified(fingerprints, datetime.now(UTC)))
@@ -319,7 +319,7 @@ def _record_verified(bucket: "Bucket", index: "KeyIndex", fingerprints: list[str
 
 
 def _list_workers(config: "WdripConfig") -> dict[str, bool]:
-    """See `wdrip.clients.keys.rotation.ListWorkers`."""
+    """See `wdrip.store.keys.rotation.ListWorkers`."""
     from starters.client.temporal import translate_rpc_errors
     from wdrip.clients.temporal.connection import connect_service
     from wdrip.clients.temporal.worker_deployment import describe_queue
@@ -339,8 +339,8 @@ def _list_workers(config: "WdripConfig") -> dict[str, bool]:
 def _require_one_installation(config: "WdripConfig", bucket: "Bucket") -> None:
     """Raise InvalidInput if a cluster is managed by workers that this Temporal namespace does not list."""
     from starters.client.session import list_records
-    from wdrip.clients.owners import find_owner
     from wdrip.clients.temporal.connection import is_this_installation
+    from wdrip.store.owners import find_owner
 
     for record in list_records(bucket)[0]:
         owner = find_owner(bucket, record.uid)
@@ -355,7 +355,7 @@ def _require_one_installation(config: "WdripConfig", bucket: "Bucket") -> None:
 
 
 def _print_rotation_result(result: "ReencryptionResult", fingerprint: str, bucket: "Bucket") -> None:
-    from wdrip.clients.keys.index import key_reminders
+    from wdrip.store.keys.index import key_reminders
 
     print(f"bucket {bucket.name} uses key {fingerprint}: {_count(result.count, 'object')} re-encrypted")
     if result.left:

@@ -2,9 +2,9 @@
 
 import click
 
-from starters.log import log
-from starters.options import complete_names, context_option, output_option, resolve_name
-from starters.run import DONE, make_main
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, make_main
+from starters.shared.options import complete_names, context_option, output_option, resolve_name
 from starters.view.documents import TABLES, format_list
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process

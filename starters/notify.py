@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.log import log
-from starters.options import output_option
-from starters.run import DONE, FAILED, make_main
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, FAILED, make_main
+from starters.shared.options import output_option
 from starters.view.documents import TABLES, format_list
 from starters.view.tables import table
 from wdrip.errors import InvalidInput, WdripError

@@ -4,9 +4,9 @@ import asyncio
 
 import click
 
-from starters.log import log
-from starters.options import context_option, name_argument
-from starters.run import DONE, make_main
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, make_main
+from starters.shared.options import context_option, name_argument
 from wdrip.process_exit import exit_process
 
 

@@ -6,8 +6,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.log import log
-from starters.options import (
+from starters.runtime.run import make_main
+from starters.runtime.terminal import require_terminal
+from starters.shared.options import (
     complete_dates,
     complete_names,
     context_option,
@@ -15,9 +16,6 @@ from starters.options import (
     output_option,
     wait_option,
 )
-from starters.run import DONE, make_main
-from starters.terminal import require_terminal
-from starters.view.documents import TABLES
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process
 
@@ -84,62 +82,9 @@ def command(
         raise InvalidInput("--allow-shared-resources", "applies only with --from", "leave it out")
     request = _build_request(source or "", date, sizes, yes, allow_shared)
     require_terminal(yes)
+    from starters.shared.recovery import run_recovery
+
     return asyncio.run(run_recovery(name, request, wait, output))
-
-
-async def run_recovery(
-    name: str, request: "RecoverRequest", wait: bool, output: str, *, ask: bool = True
-) -> int:
-    """Offer the recovery, ask for its approval, and follow it. Return the exit code.
-
-    ask: if False, an offer that the request does not approve is left for `wdrip approve`.
-    """
-    from starters.client.cluster import request_approve, request_recover, request_withdraw
-    from starters.client.pause import warn_of_pause
-    from starters.client.session import cluster_ref, load_config, open_bucket, require_record
-    from starters.client.temporal import connect_with_worker
-    from starters.view.follow import follow
-    from starters.view.offers import ask_approval, print_plan
-    from wdrip.models.recovery.plan import ApproveRequest, WithdrawRequest
-
-    config = load_config()
-    provider = config.provider()
-    client = await connect_with_worker(config)
-    record = await asyncio.to_thread(lambda: require_record(open_bucket(provider), name))
-    ref = cluster_ref(provider, record)
-    request = request.model_copy(update=dict(ref))
-    offered = await request_recover(client, request, record)
-    for note in offered.notes:
-        log(f"note: {note}")
-    offer = offered.offer
-    if offer is None:
-        raise InvalidInput("--name", f"there is nothing to recover {name} from", "see `wdrip get -r backup`")
-    print_plan(offer.plan, output)
-    warn_of_pause(record)
-    if not request.consented and not ask:
-        log(f"the recovery waits for approval:  [ wdrip approve {name} ]")
-        return DONE
-    if not request.consented:
-        refusal = offer.plan.check_sharing(allowed=request.allow_shared_resources)
-        if refusal or not ask_approval(offer, ref):
-            await request_withdraw(client, name, WithdrawRequest(offered=offer.at, **dict(ref)))
-            if refusal:
-                raise refusal
-            log("nothing was changed")
-            return DONE
-        approval = ApproveRequest(
-            offered=offer.at,
-            restores=offer.plan.backup.date,
-            allow_shared_resources=request.allow_shared_resources,
-            approved_by=request.requested_by,
-            **dict(ref),
-        )
-        for note in (await request_approve(client, name, approval)).notes:
-            log(f"note: {note}")
-    log(f"watch the recovery with command:  [ wdrip watch --name {name} ]")
-    if not wait:
-        return DONE
-    return await follow(client, name, ref, provider, on_stderr=output not in TABLES)
 
 
 def _build_request(

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.log import log
-from starters.object_options import require_value, selection_options
-from starters.options import Seconds, complete_names, context_option, output_option
-from starters.run import DONE, make_main
-from starters.terminal import require_terminal, wrap_for_terminal
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, make_main
+from starters.runtime.terminal import require_terminal, wrap_for_terminal
+from starters.shared.object_options import require_value, selection_options
+from starters.shared.options import Seconds, complete_names, context_option, output_option
 from starters.view.documents import TABLES
 from wdrip.errors import PermanentError
 from wdrip.process_exit import exit_process

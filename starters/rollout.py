@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.log import log
-from starters.options import Seconds, context_option, output_option
-from starters.run import DONE, FAILED, make_main
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, FAILED, make_main
+from starters.shared.options import Seconds, context_option, output_option
 from starters.view.documents import TABLES, format_list
 from wdrip.errors import PermanentError
 from wdrip.process_exit import exit_process
@@ -60,10 +60,10 @@ def ramp(percent: float, build_id: str, force: bool) -> int:
 
     The clusters are chosen by their names: a larger percentage includes those of a smaller one.
     """
-    from starters.client import rollout
+    from starters.client import worker_versions
 
     async def change(client: "Client") -> str:
-        build = await rollout.ramp(client, percent, build_id, force=force)
+        build = await worker_versions.ramp(client, percent, build_id, force=force)
         return f"version {build} takes {percent:g} % of the clusters"
 
     return asyncio.run(_apply_change(change))
@@ -75,10 +75,10 @@ def ramp(percent: float, build_id: str, force: bool) -> int:
 @context_option
 def promote(build_id: str, force: bool) -> int:
     """Move all clusters to a version; by default the ramping one, or the newest that has a running worker."""
-    from starters.client import rollout
+    from starters.client import worker_versions
 
     async def change(client: "Client") -> str:
-        build = await rollout.promote(client, build_id, force=force)
+        build = await worker_versions.promote(client, build_id, force=force)
         return f"version {build} is current: it takes all clusters"
 
     return asyncio.run(_apply_change(change))
@@ -90,10 +90,10 @@ def promote(build_id: str, force: bool) -> int:
 @context_option
 def undo(build_id: str, force: bool) -> int:
     """End a ramp, or roll back to the previous version. A worker of that version must be running."""
-    from starters.client import rollout
+    from starters.client import worker_versions
 
     async def change(client: "Client") -> str:
-        build = await rollout.undo(client, build_id, force=force)
+        build = await worker_versions.undo(client, build_id, force=force)
         return f"version {build} is current: clusters go back to it"
 
     return asyncio.run(_apply_change(change))
@@ -112,7 +112,7 @@ def rescue(force: bool) -> int:
 
 
 async def _rescue(force: bool) -> int:
-    from starters.client.rollout import rescue as rescue_all
+    from starters.client.worker_versions import rescue as rescue_all
 
     build, rescued = await rescue_all(await _connect(), force=force)
     if not rescued:
@@ -152,9 +152,9 @@ async def _apply_change(change: "Callable[[Client], Awaitable[str]]") -> int:
 
 
 async def _show_status(watch: bool, seconds: float, output: str) -> int:
-    from starters.client.rollout import describe_rollout
-    from starters.view.versions import version_contents, versions_table
-    from wdrip.planning.rollout.plan import is_settled
+    from starters.client.worker_versions import describe_rollout
+    from starters.view.worker_versions import version_contents, versions_table
+    from wdrip.planning.worker_versions.plan import is_settled
 
     client = await _connect()
     deadline = asyncio.get_running_loop().time() + seconds

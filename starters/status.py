@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.log import log
-from starters.options import Seconds, context_option, name_argument, output_option
-from starters.run import DONE, FAILED, NOT_YET, make_main, print_error
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, FAILED, NOT_YET, make_main, print_error
+from starters.shared.options import Seconds, context_option, name_argument, output_option
 from starters.view.documents import TABLES, format_document, format_list
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.process_exit import exit_process

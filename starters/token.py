@@ -4,7 +4,7 @@ import sys
 
 import click
 
-from starters.run import make_main
+from starters.runtime.run import make_main
 from wdrip.security.tokens import new_token
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 from starters.local.stack import DEFAULT_STATE, LocalStack
-from starters.run import make_main
+from starters.runtime.run import make_main
 from wdrip.process_exit import exit_process
 
 

@@ -5,9 +5,9 @@ from typing import Any
 
 import click
 
-from starters.change_options import ChangeOptions, change_options
-from starters.options import name_argument
-from starters.run import make_main
+from starters.runtime.run import make_main
+from starters.shared.change_options import ChangeOptions, change_options
+from starters.shared.options import name_argument
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process
 
@@ -48,7 +48,7 @@ def command(
         require_version(version)
     if not rehearse:
         options.require_usable()
-    from starters.change import change_cluster, rehearse_upgrade, stop_change
+    from starters.shared.change import change_cluster, rehearse_upgrade, stop_change
 
     if options.stop:
         return asyncio.run(stop_change(name))

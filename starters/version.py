@@ -4,8 +4,8 @@ import sys
 
 import click
 
-from starters.options import output_option
-from starters.run import make_main
+from starters.runtime.run import make_main
+from starters.shared.options import output_option
 from starters.view.documents import TABLES, format_document
 from wdrip import __version__
 

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.options import context_option, name_argument, output_option
-from starters.run import make_main
+from starters.runtime.run import make_main
+from starters.shared.options import context_option, name_argument, output_option
 from wdrip.errors import PermanentError
 from wdrip.process_exit import exit_process
 

@@ -43,7 +43,7 @@ from wdrip.names import (
     METRIC_THROTTLED_CALLS,
     logs_prefix,
 )
-from wdrip.planning.metrics import DESCRIPTIONS
+from wdrip.planning.events.metrics import DESCRIPTIONS
 from wdrip.security.encryption import encrypt_object, load_key
 from worker import (
     METRICS_ADDRESS,

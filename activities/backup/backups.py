@@ -14,9 +14,7 @@ from activities.support.clients import Clients
 from activities.support.group import ActivityGroup
 from activities.tasks import BackupTask
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ImmutableError
-from wdrip.clients.owners import find_owner
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupEntry, SecondCopy, Verification, VerificationKind
 from wdrip.models.backup.requests import (
@@ -36,6 +34,8 @@ from wdrip.planning.backup.retention import plan_retention
 from wdrip.planning.backup.versions import list_held_backups, record_of_master
 from wdrip.planning.ownership import require_installation
 from wdrip.security.encryption import read_key_id
+from wdrip.store.backups import BackupStore
+from wdrip.store.owners import find_owner
 
 
 class Backups(ActivityGroup):

@@ -18,9 +18,7 @@ from activities.support import clock
 from activities.support.group import ActivityGroup
 from activities.tasks import CopyTask
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ImmutableError
-from wdrip.clients.keys.secrets_lock import lock_secrets
 from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import BackupEntry
@@ -28,6 +26,8 @@ from wdrip.models.backup.requests import RetentionResult
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.nodes.backup_operations import PARTS_AHEAD, copy_snapshot, parse_uploaded_parts, remaining_parts
+from wdrip.store.backups import BackupStore
+from wdrip.store.keys.secrets_lock import lock_secrets
 
 
 class Copies(ActivityGroup):

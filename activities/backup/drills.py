@@ -9,7 +9,6 @@ from activities.store.records import read_record
 from activities.support import clock
 from activities.support.group import ActivityGroup
 from activities.tasks import VerifyTask
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verification, VerificationKind
@@ -17,6 +16,7 @@ from wdrip.models.backup.requests import BackupRequest, VerifyResult
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.backup.schedule import choose_backup_to_drill
 from wdrip.security.redaction import redact
+from wdrip.store.backups import BackupStore
 
 
 class Drills(ActivityGroup):

@@ -19,7 +19,6 @@ from activities.store.records import read_record
 from activities.support import clock
 from activities.support.group import ActivityGroup
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
 from wdrip.models.backup.health import BackupDue, BackupHealth
@@ -27,6 +26,7 @@ from wdrip.models.backup.index import BackupIndex
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.planning.backup.buckets import describe_public_access
 from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup
+from wdrip.store.backups import BackupStore
 
 _RPC_TIMEOUT = timedelta(seconds=10)
 _UNSUCCESSFUL = (

@@ -4,6 +4,8 @@ from collections.abc import Sequence
 
 from temporalio import activity
 
+from activities.change.preflight.run import run_preflight
+from activities.change.rollback import plan_way_back
 from activities.create.validation import require_command_fits, require_size
 from activities.machine.lookup import machines_in_service
 from activities.store.index import read_stored_objects
@@ -12,10 +14,7 @@ from activities.store.packages import find_package, read_package_index
 from activities.store.records import read_record
 from activities.support.clients import Clients
 from activities.support.group import ActivityGroup
-from activities.upgrade.back import plan_way_back
-from activities.upgrade.preflight.run import run_preflight
 from wdrip.clients.ecs import EcsClient, is_image_family
-from wdrip.clients.second_copies import second_bucket
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.record import ClusterRecord
@@ -23,6 +22,7 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.planning.change.differences import with_value
 from wdrip.planning.change.machines import has_worker_of_other_version, list_outdated_masters, with_machines
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_findings, with_premises
+from wdrip.store.second_copies import second_bucket
 
 
 class ChangePlanning(ActivityGroup):

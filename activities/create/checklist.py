@@ -21,8 +21,8 @@ from wdrip.models.base.version import minor
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
 from wdrip.planning.create import capacity
+from wdrip.planning.create.images import require_image_runs
 from wdrip.planning.create.versions import BUILT_MINORS, PackageChoice
-from wdrip.planning.images import require_image_runs
 
 MIN_MASTER_VCPUS = 2
 """kubeadm's requirement."""

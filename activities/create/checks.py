@@ -8,7 +8,6 @@ from activities.store.packages import read_manifest, read_package_index
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import NotFoundError
-from wdrip.clients.keys.package_hashes import require_trusted
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput
 from wdrip.models.config.cluster import ClusterConfig
@@ -18,6 +17,7 @@ from wdrip.models.package import PackageEntry
 from wdrip.planning.create import arguments, availability
 from wdrip.planning.create.optional_addons import require_addons
 from wdrip.planning.create.versions import PackageChoice, choose_package
+from wdrip.store.keys.package_hashes import require_trusted
 
 
 def require_offered(config: ClusterConfig, provider: Provider, ecs: EcsClient) -> None:

@@ -10,7 +10,6 @@ from activities.machine.run_command import LAUNCHER_SECONDS
 from activities.support.group import ActivityGroup
 from activities.tasks import ValidationResult
 from wdrip import names
-from wdrip.clients.second_copies import require_second_bucket
 from wdrip.errors import InvalidInput, UnreachableError
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.cluster.requests import CreateRequest
@@ -19,6 +18,7 @@ from wdrip.models.config.provider import Provider
 from wdrip.nodes.kubeadm import init_config
 from wdrip.nodes.launcher import launch
 from wdrip.nodes.recovery_operations import prepare_restored
+from wdrip.store.second_copies import require_second_bucket
 
 UNREACHABLE_TIMEOUT = timedelta(seconds=5)
 """How long to retry an unreachable cloud. Short, because a user is waiting and nothing exists yet."""

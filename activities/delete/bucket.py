@@ -6,9 +6,9 @@ from activities.store.index import is_own_entry, require_own_entry
 from activities.store.logs import remove_logs
 from activities.support.group import ActivityGroup
 from wdrip import names
-from wdrip.clients.keys.secrets_lock import lock_secrets
-from wdrip.clients.owners import remove_owners
 from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.store.keys.secrets_lock import lock_secrets
+from wdrip.store.owners import remove_owners
 
 
 class BucketObjects(ActivityGroup):

@@ -11,7 +11,6 @@ from temporalio import activity
 from activities.events.batches import Batches
 from activities.support import clock
 from activities.support.clients import Clients
-from wdrip.clients.history import append_events, remove_history
 from wdrip.clients.notifications.settings import NotificationSettings
 from wdrip.errors import WdripError
 from wdrip.models.config.notifications import Receiver
@@ -20,6 +19,7 @@ from wdrip.models.events.stream import Delivery, Published, PublishTask
 from wdrip.planning.events.delivery import plan_message
 from wdrip.planning.events.messages import describe_event
 from wdrip.security.redaction import redact
+from wdrip.store.history import append_events, remove_history
 
 STORE_SECONDS = 10.0
 """A write that takes longer is repeated later, so that the next notification need not wait for it."""

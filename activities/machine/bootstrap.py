@@ -20,7 +20,6 @@ from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
 from activities.tasks import HandoverTask, NodeTask
 from wdrip import names
-from wdrip.clients.keys.package_hashes import require_trusted
 from wdrip.errors import PermanentError
 from wdrip.models.change.template import Transition
 from wdrip.models.cluster.record import ClusterRecord
@@ -33,6 +32,7 @@ from wdrip.nodes.registries import configure_registries
 from wdrip.planning.change.images import list_other_image_sources
 from wdrip.security.handover import encrypt_for_machine
 from wdrip.security.machine_files import kubelet_archive, master_archive, worker_archive
+from wdrip.store.keys.package_hashes import require_trusted
 
 URL_SECONDS = 600
 """How long a machine may use a pre-signed URL; a later attempt gets a new one."""

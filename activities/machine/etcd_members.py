@@ -19,7 +19,7 @@ from wdrip.nodes.etcd_report import has_several_leaders, read_hashes, read_repor
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.planning.etcd.consistency import find_differing_members
 from wdrip.planning.etcd.quorum import choose_report, describe_disagreement, describe_split, has_quorum
-from wdrip.planning.topology import runs_on
+from wdrip.planning.facts.topology import runs_on
 
 QUERY_SECONDS = 20
 """How long one master may take to list the members; a healthy one takes a second."""

@@ -10,7 +10,7 @@ from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import Discovery, MachineState, RetiredMachine
-from wdrip.planning.machine_inventory import LookupResult
+from wdrip.planning.facts.machine_inventory import LookupResult
 
 STOPPED_SECONDS = 60
 """How long a machine that was started may still be shown as stopped."""

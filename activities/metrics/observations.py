@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from wdrip.models.cluster.listed import ListedCluster
 from wdrip.models.cluster.record import Phase
-from wdrip.planning.metrics import Sample
+from wdrip.planning.events.metrics import Sample
 
 MAX_AGE_SECONDS = 600
 """Twice the time between the passes of an idle cluster."""

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from activities.metrics.observations import Observations
 from wdrip import names
 from wdrip.models.cluster.listed import ListedCluster
-from wdrip.planning.metrics import DESCRIPTIONS, Sample, measure_workflow
+from wdrip.planning.events.metrics import DESCRIPTIONS, Sample, measure_workflow
 
 _OF_A_CLUSTER = re.compile(r'wdrip_(?P<etcd>etcd_)?\w+\{(?:.*,)?cluster="(?P<cluster>[^"]*)"')
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})

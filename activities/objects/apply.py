@@ -16,7 +16,6 @@ from activities.objects.writer import ObjectWriter
 from activities.support.group import ActivityGroup
 from activities.support.parallel import run_parallel
 from activities.support.waiting import check_deadline, pause
-from wdrip.clients.backup_store import BackupStore
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.objects.reports import (
     MAX_SAMPLES,
@@ -33,6 +32,7 @@ from wdrip.planning.objects.kinds import STATEFUL_SETS, Key
 from wdrip.planning.objects.order import rank
 from wdrip.planning.objects.refusals import without_quotes
 from wdrip.planning.objects.rules.rollouts import describe_missing_claim
+from wdrip.store.backups import BackupStore
 
 _PARALLEL_WRITES = 8
 _CHECK_SECONDS = 1.0

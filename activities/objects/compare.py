@@ -11,13 +11,13 @@ from activities.objects.live import LiveObjects, open_cluster
 from activities.objects.store import attempt_prefix, open_lists
 from activities.support.group import ActivityGroup
 from activities.support.waiting import pause
-from wdrip.clients.dumps import DumpReader, open_dump
 from wdrip.clients.errors import NotFoundError
 from wdrip.models.objects.reports import MAX_SAMPLES, BackupDiff, Change, ChangedObject
 from wdrip.models.objects.tasks import CompareTask
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects.comparison import Comparison, is_compared
 from wdrip.planning.objects.kinds import collection_path
+from wdrip.store.dumps import DumpReader, open_dump
 
 
 class ObjectComparisons(ActivityGroup):

@@ -12,8 +12,6 @@ from activities.objects.store import attempt_prefix, open_lists, run_prefix
 from activities.recovery.offers import is_responding, read_backup_record, read_backup_secrets
 from activities.support.group import ActivityGroup
 from activities.support.waiting import pause
-from wdrip.clients.backup_store import BackupStore
-from wdrip.clients.dumps import DumpReader, open_dump
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.objects.reports import MAX_SAMPLES, Action, PlannedObject, RestorePlan, group_warnings
@@ -31,6 +29,8 @@ from wdrip.planning.objects.search import Survey, survey_objects
 from wdrip.planning.objects.selection import resolve_selection
 from wdrip.planning.objects.services import Allocation, list_allocations
 from wdrip.planning.objects.volumes import Volume
+from wdrip.store.backups import BackupStore
+from wdrip.store.dumps import DumpReader, open_dump
 
 _STEPS = "steps"
 

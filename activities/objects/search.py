@@ -9,8 +9,6 @@ from activities.objects.store import OVERWRITTEN, delete_expired_lists
 from activities.store.index import parse_uid
 from activities.support.group import ActivityGroup
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
-from wdrip.clients.dumps import open_dump
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.cluster.reference import ClusterRef
@@ -28,6 +26,8 @@ from wdrip.planning.objects.search import (
 )
 from wdrip.planning.objects.selection import UnknownKindError, check_request, resolve_selection
 from wdrip.planning.sandbox.backups import choose_backup
+from wdrip.store.backups import BackupStore
+from wdrip.store.dumps import open_dump
 
 
 class ObjectSearches(ActivityGroup):

@@ -7,9 +7,9 @@ from temporalio import activity
 from activities.support import clock
 from activities.support.clients import Clients
 from wdrip import names
-from wdrip.clients.keys.master_key import load_active_key
-from wdrip.clients.stored_lists import StoredLists
 from wdrip.models.objects.requests import DiffRequest
+from wdrip.store.keys.master_key import load_active_key
+from wdrip.store.lists import StoredLists
 
 LIST_LIFETIME = timedelta(days=1)
 """Longer than any run. Older lists are deleted by the cluster's next run, or with the cluster."""

@@ -29,12 +29,12 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, Observed
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.certificates import certificates_to_read
 from wdrip.planning.etcd.consistency import needs_comparison
-from wdrip.planning.healing.etcd_health import confirmed_members, must_query_masters
-from wdrip.planning.machine_inventory import MachineInventory
+from wdrip.planning.facts.etcd_health import confirmed_members, must_query_masters
+from wdrip.planning.facts.machine_inventory import MachineInventory
+from wdrip.planning.facts.topology import with_retired
+from wdrip.planning.masters.certificates import certificates_to_read
 from wdrip.planning.pools.backoff import find_failed_removals
-from wdrip.planning.topology import with_retired
 
 API_TRIES = 3
 """How many new connections must fail before the API server counts as down. With one unhealthy master of three

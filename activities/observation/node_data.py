@@ -14,11 +14,11 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, NodePoolState, Observed
 from wdrip.models.observation.workload import EvictedWorkloads, NodeData, WorkloadWait
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.evicted import is_draining, must_read_workloads, with_deadline
 from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.outdated import find_rollout
-from wdrip.planning.removal_candidates import list_candidates
+from wdrip.planning.reconcile.removal_candidates import list_candidates
 from wdrip.planning.workloads.volumes import VolumeLocations
 
 MAX_POD_LISTS = 100

@@ -11,7 +11,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ApiRead, ClusterObservation, NodePoolState
 from wdrip.models.observation.workload import REGION, NodeCapacity, PoolObservation, Workload
 from wdrip.models.reconcile.memory import Memory, PoolMemory
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.autoscaler.gpus import measure_allocatable
 from wdrip.planning.pools.autoscaler.startup import find_newest_schedulable
 from wdrip.planning.pools.autoscaler.template import estimate_allocatable

@@ -8,7 +8,7 @@ from wdrip.errors import WdripError
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.system_events import SystemEvents
-from wdrip.planning.system_events import must_read_events
+from wdrip.planning.facts.system_events import must_read_events
 
 MAX_EVENTS = 200
 """The earliest ones are retained in the memory."""

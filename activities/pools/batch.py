@@ -16,9 +16,9 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import INSTANCE_TYPE, NodeCapacity, Workload
+from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.pools.batch import Batch, can_grow_back, plan_batch, predict_replacement
 from wdrip.planning.pools.node_labels import find_user_labels, plan_carry_over
-from wdrip.planning.topology import instance_of
 
 
 def begin_batch(clients: Clients, task: StepCall, pool: NodePoolState) -> Batch:

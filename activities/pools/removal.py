@@ -28,7 +28,7 @@ from wdrip.models.observation.cluster import ClusterObservation, MachineState, N
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Outcome
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.autoscaler.scale_down import why_unsafe_to_evict
 from wdrip.planning.pools.batch import Batch
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound

@@ -15,14 +15,14 @@ from wdrip.models.observation.workload import ScalingDecision
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.healing.problems import find_problems
-from wdrip.planning.healing.symptoms import refresh_memory, retain_workers
-from wdrip.planning.obstacles import observed_obstacles, recovery_obstacles, select_write_obstacles
-from wdrip.planning.pause import pause_obstacles, record_pauses
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.problems import find_problems
+from wdrip.planning.facts.symptoms import refresh_memory, retain_workers
+from wdrip.planning.facts.system_events import cloud_obstacles
+from wdrip.planning.gates.pause import pause_obstacles, record_pauses
+from wdrip.planning.healing.workers import record_held
 from wdrip.planning.pools.autoscaler.plan import record_scaling
-from wdrip.planning.pools.heal import record_held
-from wdrip.planning.system_events import cloud_obstacles
+from wdrip.planning.reconcile.blockers import observed_obstacles, recovery_obstacles, select_write_obstacles
 
 Task = PassTask | StepWatchTask
 

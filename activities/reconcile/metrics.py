@@ -11,9 +11,9 @@ from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.space import QUOTA_BYTES
-from wdrip.planning.metrics import measure_observation
+from wdrip.planning.events.metrics import measure_observation
+from wdrip.planning.facts.control_plane import ControlPlane
 
 _log = getLogger(__name__)
 

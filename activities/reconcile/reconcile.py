@@ -27,14 +27,14 @@ from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.decide import Plan, decide
 from wdrip.planning.events.problems import list_actions_needed, list_problems, list_unknown
-from wdrip.planning.obstacles import may_have_been_slow, select_write_obstacles, write_obstacles
-from wdrip.planning.pacing import count_repeat, drop_finished_repeats, is_backoff_over
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.turns import why_drain_is_preempted
-from wdrip.planning.preemption import why_preempted
+from wdrip.planning.reconcile.blockers import may_have_been_slow, select_write_obstacles, write_obstacles
+from wdrip.planning.reconcile.decide import Plan, decide
+from wdrip.planning.reconcile.preemption import why_preempted
 from wdrip.planning.recovery.approval import describe_quorum_return
 
 WATCH_SECONDS = (20, 20)

@@ -31,22 +31,22 @@ from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Decision
 from wdrip.models.reconcile.memory import Attempt, Memory
 from wdrip.planning.change.status import change_conditions
-from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.space import describe_database_size
-from wdrip.planning.machine_guards import guard_step
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.topology_labels import missing_labels
+from wdrip.planning.gates.machine_guards import guard_step
+from wdrip.planning.gates.pause import hold_if_paused
 from wdrip.planning.masters.status import masters_status
-from wdrip.planning.node_labels import missing_labels
-from wdrip.planning.obstacles import (
+from wdrip.planning.pools.drain import BlockedPod, find_blocked_pods
+from wdrip.planning.pools.node_labels import find_left_excluded, find_rollout_marks, find_stale_nodes
+from wdrip.planning.pools.scale import plan_pool
+from wdrip.planning.pools.status import pool_status, with_transition_times
+from wdrip.planning.reconcile.blockers import (
     observed_obstacles,
     obstacle_conditions,
     select_write_obstacles,
     write_obstacles,
 )
-from wdrip.planning.pause import hold_if_paused
-from wdrip.planning.pools.drain import BlockedPod, find_blocked_pods
-from wdrip.planning.pools.node_labels import find_left_excluded, find_rollout_marks, find_stale_nodes
-from wdrip.planning.pools.scale import plan_pool
-from wdrip.planning.pools.status import pool_status, with_transition_times
 
 _MAX_LABELLED_NODES = 50
 """Per pass; the others follow in the next one."""

@@ -26,7 +26,6 @@ from activities.store.backup_source import find_backup_bucket
 from activities.support.group import ActivityGroup
 from activities.tasks import InitTask, NodeTask
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.clients.errors import DeploymentSetFullError, OutOfStockError
 from wdrip.errors import PermanentError
@@ -38,8 +37,9 @@ from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import operations
 from wdrip.nodes import recovery_operations as recovery
 from wdrip.nodes.launcher import NodeOperation
+from wdrip.planning.facts.topology import instance_of, is_orphaned
 from wdrip.planning.masters.held import NODE_LOST
-from wdrip.planning.topology import instance_of, is_orphaned
+from wdrip.store.backups import BackupStore
 
 _NODES_PER_COMMAND = 100
 """How many Nodes one command removes. A command's size is limited."""

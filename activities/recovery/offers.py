@@ -19,9 +19,7 @@ from activities.support.group import ActivityGroup
 from activities.support.parallel import run_parallel
 from activities.tasks import OfferTask, PolicyApproval, PolicyApprovalTask
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import EtcdCheckError, ThrottledError
-from wdrip.clients.keys.master_key import usable_fingerprints
 from wdrip.clients.kubernetes.api import REACH_SECONDS
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.models.api.stored_objects import StoredObjects
@@ -31,6 +29,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.workload import LocalVolume
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.recovery.plan import RecoveryPlan
+from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.recovery.approval import decide_auto_approval
 from wdrip.planning.recovery.plan import (
     plan_recovery,
@@ -49,10 +48,11 @@ from wdrip.planning.recovery.versions import (
     plan_settings,
     was_encrypting,
 )
-from wdrip.planning.topology import instance_of
 from wdrip.planning.workloads.removal import assess_removal
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
+from wdrip.store.backups import BackupStore
+from wdrip.store.keys.master_key import usable_fingerprints
 
 SYSTEM_GIGABYTES = 10
 """A generous estimate of the disk space used by the OS, the package and the container images."""

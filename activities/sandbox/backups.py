@@ -14,9 +14,7 @@ from activities.store.index import parse_uid
 from activities.store.packages import find_package
 from activities.support.group import ActivityGroup
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ImmutableError
-from wdrip.clients.keys.package_hashes import require_trusted
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.base.patterns import DNS_LABEL
@@ -26,6 +24,8 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.package import PackageEntry
 from wdrip.models.sandbox.dump import DumpRequest
 from wdrip.planning.sandbox.backups import bad_backup_error, choose_backup
+from wdrip.store.backups import BackupStore
+from wdrip.store.keys.package_hashes import require_trusted
 
 
 class SandboxBackups(ActivityGroup):

@@ -20,10 +20,7 @@ from activities.support.group import ActivityGroup
 from activities.support.parallel import run_both
 from activities.tasks import NodeTask
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
-from wdrip.clients.dumps import open_dump
 from wdrip.clients.ecs import EcsClient
-from wdrip.clients.sandbox_store import SandboxStore
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.requests import BackupRequest
@@ -35,6 +32,9 @@ from wdrip.nodes.kubeadm import init_config
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.planning.sandbox.drills import describe_unreadable, is_full_drill_due
 from wdrip.security.machine_files import master_archive
+from wdrip.store.backups import BackupStore
+from wdrip.store.dumps import open_dump
+from wdrip.store.sandboxes import SandboxStore
 
 
 class FullDrillStages(ActivityGroup):

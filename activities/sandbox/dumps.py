@@ -19,7 +19,6 @@ from activities.support.group import ActivityGroup
 from activities.support.parallel import run_both
 from activities.tasks import NodeTask
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import NotFoundError
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Verification, VerificationKind
@@ -29,6 +28,7 @@ from wdrip.nodes.backup_operations import parse_ciphertext_facts, parse_uploaded
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.planning.sandbox.backups import bad_backup_error
 from wdrip.security.machine_files import sandbox_archive
+from wdrip.store.backups import BackupStore
 
 
 class SandboxDumps(ActivityGroup):

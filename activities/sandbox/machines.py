@@ -19,11 +19,11 @@ from activities.support.group import ActivityGroup
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import ForbiddenError, OutOfStockError, QuotaExceededError
-from wdrip.clients.sandbox_store import SandboxStore
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.infrastructure.sandbox_rules import sandbox_egress
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, InfrastructureOutputs, MachineRecord, Phase
 from wdrip.models.sandbox.machine import MACHINE_LIFETIME, SandboxMachine
+from wdrip.store.sandboxes import SandboxStore
 
 RELEASE_PAUSES = (2, 4, 8, 16)
 """Seconds between tries to delete the security group, which a deleted machine leaves with a delay."""

@@ -4,8 +4,8 @@ from functools import partial
 
 from activities.support.clients import Clients
 from wdrip.clients.oss import Bucket
-from wdrip.clients.second_copies import select_source_bucket
 from wdrip.models.backup.index import BackupEntry
+from wdrip.store.second_copies import select_source_bucket
 
 
 def find_backup_bucket(clients: Clients, provider: str, entry: BackupEntry) -> Bucket:

@@ -11,12 +11,12 @@ from activities.store.records import DOCUMENTS, require_owner
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.clients.owners import find_owner, write_owner
 from wdrip.errors import InvalidInput, PermanentError, TakenOverError, WdripError
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.base.stored import Stored, read_stored
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.store.owners import find_owner, write_owner
 
 
 class Index:

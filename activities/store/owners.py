@@ -8,11 +8,11 @@ from activities.store.index import store_record
 from activities.store.records import read_record
 from activities.support.clients import Clients
 from activities.tasks import OwnershipTask
-from wdrip.clients.owners import find_owner, write_owner
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.ownership import choose_epoch
+from wdrip.store.owners import find_owner, write_owner
 
 
 class Owners:

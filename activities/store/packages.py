@@ -4,12 +4,12 @@ from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.errors import ForbiddenError
-from wdrip.clients.keys.package_hashes import is_trusted, package_hash, read_signed
 from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.package import AddonEntry, PackageEntry, PackageIndex, PackageManifest
+from wdrip.store.keys.package_hashes import is_trusted, package_hash, read_signed
 
 
 def read_package_index(bucket: Bucket) -> PackageIndex:

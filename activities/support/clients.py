@@ -14,7 +14,6 @@ from wdrip.clients.kubernetes.stream import ClusterStream
 from wdrip.clients.notifications.settings import NotificationSettings, read_settings
 from wdrip.clients.oss import Bucket
 from wdrip.clients.ros import RosClient
-from wdrip.clients.second_copies import second_bucket
 from wdrip.clients.slb import SlbClient
 from wdrip.clients.temporal.connection import installation
 from wdrip.clients.vpc import VpcClient
@@ -25,6 +24,7 @@ from wdrip.models.cluster.owner import Installation
 from wdrip.models.config.backup_policy import CopyTarget
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.security.bundle import SecretsBundle
+from wdrip.store.second_copies import second_bucket
 
 _log = getLogger(__name__)
 

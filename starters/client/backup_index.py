@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from starters.client.session import find_record, no_such_cluster
-from starters.log import log, log_verbose
+from starters.runtime.logging import log, log_verbose
 from wdrip import names
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Verification, VerificationKind
@@ -26,7 +26,7 @@ def read_backups(bucket: "Bucket", cluster: str) -> BackupIndex:
     A backup whose object is missing or has the wrong size is marked bad. Logs warnings for bad or unreadable
     backups, a damaged index and overdue backups. Raises InvalidInput if there is no such cluster.
     """
-    from wdrip.clients.backup_store import BackupStore
+    from wdrip.store.backups import BackupStore
 
     log_verbose(f"oss get object from [oss://{bucket.name}/{names.backup_index_key(cluster)}]")
     store = BackupStore(bucket, cluster)
@@ -73,7 +73,7 @@ def read_backup_details(
 
 
 def require_backup(bucket: "Bucket", cluster: str, date: str) -> None:
-    from wdrip.clients.backup_store import BackupStore
+    from wdrip.store.backups import BackupStore
 
     index = BackupStore(bucket, cluster).index()
     if index.find_entry(date) is None and date not in index.not_understood:

@@ -1,7 +1,6 @@
 """Finds the packages that a configuration needs and the bucket lacks."""
 
 from activities.store.packages import read_package_index
-from wdrip.clients.keys.package_hashes import is_trusted, read_signed
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput
 from wdrip.models.base.version import minor
@@ -11,6 +10,7 @@ from wdrip.models.config.provider import Provider
 from wdrip.models.package import AddonEntry, PackageEntry
 from wdrip.package.versions import companions
 from wdrip.planning.create.builds import choose_build, list_addon_builds
+from wdrip.store.keys.package_hashes import is_trusted, read_signed
 
 
 def plan_builds(

@@ -32,7 +32,7 @@ from starters.client.session import (
 from starters.client.temporal import translate_application_error, translate_rpc_errors
 from starters.client.updates import Update
 from starters.client.waiting import retry_read
-from starters.log import log
+from starters.runtime.logging import log
 from wdrip import names
 from wdrip.clients.temporal.workflow_service import query_in_full
 from wdrip.errors import InvalidInput, PermanentError, WdripError

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import chain
 from pathlib import Path
 
-from starters.log import log
+from starters.runtime.logging import log
 from wdrip.errors import InvalidInput
 from wdrip.models.base.files.characters import find_lookalike
 from wdrip.models.base.files.limits import MANIFESTS, SETTINGS, Limits

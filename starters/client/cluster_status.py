@@ -114,7 +114,7 @@ async def _read_statuses(
     records: Sequence[ClusterRecord],
     context: str,
 ) -> list[ClusterStatus]:
-    from wdrip.clients.keys.index import key_reminders
+    from wdrip.store.keys.index import key_reminders
 
     management, facts, reminders = await asyncio.gather(
         observe_management(client, records, partial(describe_other_owner, config, bucket)),
@@ -127,7 +127,7 @@ async def _read_statuses(
 
 
 async def _read_facts(client: Service | str, bucket: "Bucket", record: ClusterRecord) -> Facts:
-    from wdrip.clients.sandbox_store import SandboxStore
+    from wdrip.store.sandboxes import SandboxStore
 
     facts, store = Facts(record=record), SandboxStore(bucket, record.name, record.uid)
 
@@ -184,7 +184,7 @@ async def _query_progress(client: Service, workflow_id: str) -> Progress:
 
 
 def _read_backups(bucket: "Bucket", record: ClusterRecord) -> BackupIndex:
-    from wdrip.clients.backup_store import BackupStore
+    from wdrip.store.backups import BackupStore
 
     return BackupStore(bucket, record.name).index().of_cluster(record.uid)
 

@@ -9,16 +9,16 @@ from functools import partial
 from activities.create.checklist import CREATE_CHECKS, Candidate
 from activities.support.clients import ConfiguredClients
 from starters.client.session import open_bucket
-from starters.log import log
+from starters.runtime.logging import log
 from wdrip import names
-from wdrip.clients.keys.master_key import ensure_key, require_key, resolve_key_index
 from wdrip.clients.oss import Bucket
-from wdrip.clients.second_copies import require_second_bucket
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
 from wdrip.security.encryption import encrypt_object
 from wdrip.security.key_file import LOSS, is_missing
+from wdrip.store.keys.master_key import ensure_key, require_key, resolve_key_index
+from wdrip.store.second_copies import require_second_bucket
 
 
 def check_config(provider: Provider, cluster: ClusterConfig) -> None:

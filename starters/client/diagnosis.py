@@ -13,11 +13,9 @@ from activities.machine.lookup import list_instances
 from starters.client.last_seen import read_memory
 from starters.client.logs import list_logs
 from starters.client.machine_logs import choose_machines, read_machine_logs
-from starters.log import log_verbose
+from starters.runtime.logging import log_verbose
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.ecs import EcsClient, Instance
-from wdrip.clients.history import read_history
 from wdrip.clients.oss import Bucket
 from wdrip.clients.ros import RosClient
 from wdrip.errors import InvalidInput, PermanentError, WdripError
@@ -29,6 +27,8 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.provider import Provider
 from wdrip.models.reconcile.memory import Memory
 from wdrip.security.redaction import redact, redact_document
+from wdrip.store.backups import BackupStore
+from wdrip.store.history import read_history
 
 MAX_EVENTS = 5000
 MAX_STORED_LOGS = 50

@@ -6,16 +6,16 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from starters.log import log, log_verbose
+from starters.runtime.logging import log, log_verbose
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.clients.second_copies import second_bucket, select_source_bucket
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.backup.index import BackupEntry, ObjectFacts, SecondCopy
 from wdrip.models.config.provider import Provider
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
 from wdrip.security.snapshot_cipher import decrypt
+from wdrip.store.second_copies import second_bucket, select_source_bucket
 
 _CONFIG_FLAG = "--write-encryption-config"
 

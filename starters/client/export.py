@@ -12,13 +12,13 @@ from typing import IO, Any
 
 import yaml
 
-from wdrip.clients.dumps import DumpReader
 from wdrip.errors import InvalidInput
 from wdrip.models.objects.reports import Action, group_warnings
 from wdrip.models.objects.requests import FindRequest
 from wdrip.planning.objects.export import plan_export
 from wdrip.planning.objects.plan import describe_object
 from wdrip.planning.objects.selection import resolve_selection
+from wdrip.store.dumps import DumpReader
 
 STANDARD_OUTPUT = "-"
 

@@ -21,10 +21,10 @@ from wdrip.models.sandbox.drill import FullDrills
 from wdrip.models.sandbox.machine import SandboxMachine
 from wdrip.planning.backup.health import evaluate_backup_health
 from wdrip.planning.backup.schedule import format_duration
-from wdrip.planning.certificates import describe_expiry
 from wdrip.planning.etcd.consistency import describe_corrupt_alarm, describe_data_difference
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
-from wdrip.planning.maintenance import describe_windows
+from wdrip.planning.facts.maintenance_windows import describe_windows
+from wdrip.planning.masters.certificates import describe_expiry
 from wdrip.planning.pools.outdated import count_outdated
 
 

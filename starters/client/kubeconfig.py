@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from starters.client.session import open_bucket, require_record
-from starters.log import log, log_verbose
+from starters.runtime.logging import log, log_verbose
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.config.provider import Provider

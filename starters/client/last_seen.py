@@ -64,7 +64,7 @@ def _read_symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
     if not memory.first_seen:
         return None, {}
     # The planners are slow to import, and a healthy cluster does not need them.
-    from wdrip.planning.healing import symptoms
+    from wdrip.planning.facts import symptoms
 
     machines = {
         instance: state
@@ -81,6 +81,6 @@ def _are_members_unread(memory: Memory, at: datetime, *, api_down: bool) -> bool
         return api_down or memory.split
     if memory.members_read == at or (not memory.first_seen and at - memory.members_read < timedelta(hours=1)):
         return False
-    from wdrip.planning.healing.etcd_health import must_query_masters
+    from wdrip.planning.facts.etcd_health import must_query_masters
 
     return must_query_masters(memory, at)

@@ -13,7 +13,6 @@ from temporalio.service import RPCError
 
 from starters.client.waiting import retry_read
 from wdrip import names
-from wdrip.clients.owners import find_owner
 from wdrip.clients.temporal.connection import connect_service, is_this_installation
 from wdrip.clients.temporal.worker_deployment import live_workers, pinned_build
 from wdrip.clients.temporal.workflow_service import HasService, Service, describe_workflow
@@ -21,6 +20,7 @@ from wdrip.errors import PermanentError, WdripError
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import WdripConfig
 from wdrip.models.deployment import LiveWorker
+from wdrip.store.owners import find_owner
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket

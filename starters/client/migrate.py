@@ -11,7 +11,7 @@ from starters.client.cluster import WORKFLOW, require_same_cluster
 from starters.client.legacy_state import read_legacy_state
 from starters.client.management import describe_unmanaged, needs_workflow
 from starters.client.temporal import list_legacy_workers
-from starters.log import log
+from starters.runtime.logging import log
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.base.text import singular_or_plural

@@ -26,14 +26,14 @@ from starters.client.session import cluster_ref, load_config, open_bucket, requi
 from starters.client.temporal import connect_with_worker, translate_application_error, translate_rpc_errors
 from starters.client.updates import SIGN_OF_LIFE
 from starters.client.waiting import PREFLIGHT_SECONDS, retry_call
-from starters.log import log
+from starters.runtime.logging import log
 from wdrip import names
-from wdrip.clients.stored_lists import Item, StoredLists
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.requests import OwnedRef
 from wdrip.models.objects.reports import ObjectsState, RestorePlan, RestoreResult, StoredList
 from wdrip.models.objects.requests import QUERY_STATE, DiffRequest, RestoreDecision, RestoreRequest
 from wdrip.security.encryption import load_key
+from wdrip.store.lists import Item, StoredLists
 
 _POLL_SECONDS = 0.5
 

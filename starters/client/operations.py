@@ -7,9 +7,8 @@ from typing import TYPE_CHECKING
 from starters.client.cluster import find_expected_ref, require_same_cluster
 from starters.client.session import find_record
 from starters.client.temporal import connect_with_worker, translate_rpc_errors
-from starters.log import log
+from starters.runtime.logging import log
 from wdrip import names
-from wdrip.clients.history import find_latest_uid, read_history
 from wdrip.clients.temporal.workflow_service import query_in_full
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.base.times import DURATION_EXAMPLES, TIME_EXAMPLES, parse_duration, parse_time
@@ -18,6 +17,7 @@ from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import WdripConfig
 from wdrip.models.events.event import Event
 from wdrip.models.reconcile.memory import Outcome
+from wdrip.store.history import find_latest_uid, read_history
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket

@@ -5,8 +5,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from starters.client.lazy import lazy_imports
-from starters.context import chosen_context
-from starters.log import log, log_verbose
+from starters.runtime.context import chosen_context
+from starters.runtime.logging import log, log_verbose
 from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.base.stored import NotUnderstoodError, read_stored

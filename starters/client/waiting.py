@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from temporalio.service import RPCError, RPCStatusCode
 
-from starters.log import log
+from starters.runtime.logging import log
 from wdrip.errors import PermanentError
 
 MAX_OUTAGE_SECONDS = 600.0

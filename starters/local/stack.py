@@ -14,14 +14,14 @@ from urllib.parse import quote, urlsplit
 
 from temporalio.client import Client
 
-from starters.client.rollout import describe_rollout, promote
+from starters.client.worker_versions import describe_rollout, promote
 from starters.local.access import remove_access, temporal_address, write_access
 from starters.local.ports import is_listening, load_or_assign_ports, ports_file
 from starters.local.processes import BackgroundProcess
 from wdrip import names
 from wdrip.clients.temporal.worker_deployment import describe_queue
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.planning.rollout.plan import VersionUse, describe_stranded
+from wdrip.planning.worker_versions.plan import VersionUse, describe_stranded
 
 DEFAULT_STATE = Path("~/.wdrip/local")
 

@@ -3,7 +3,7 @@
 import sys
 from collections.abc import Iterator
 
-from starters.terminal import wrap_for_terminal
+from starters.runtime.terminal import wrap_for_terminal
 from starters.view.documents import TABLES, format_document
 from starters.view.tables import table
 from wdrip.models.apply.plan import ChangePlan, Effect

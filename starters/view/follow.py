@@ -16,8 +16,8 @@ from starters.client.cluster import query_progress, query_record, require_same_c
 from starters.client.management import describe_unmanaged, is_open, needs_workflow
 from starters.client.temporal import translate_rpc_errors
 from starters.client.waiting import retry_call
-from starters.log import log
-from starters.run import DONE, FAILED, print_error
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, FAILED, print_error
 from starters.view.documents import format_json_line
 from starters.view.progress import RECONCILE, STAGE, STEP, Row, changed_lines, step_rows, summary, table
 from starters.view.stack_resources import StackResources

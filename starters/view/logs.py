@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from starters.log import log
-from starters.terminal import escape_controls
+from starters.runtime.logging import log
+from starters.runtime.terminal import escape_controls
 from starters.view.backups import format_bytes
 from starters.view.tables import table
 from wdrip import names

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, TextIO
 
-from starters.terminal import wrap_for_terminal
+from starters.runtime.terminal import wrap_for_terminal
 from starters.view.documents import TABLES, format_document
 from starters.view.tables import table
 from wdrip.models.base.text import abbreviate_list

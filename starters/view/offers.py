@@ -4,7 +4,7 @@ import sys
 
 import click
 
-from starters.terminal import wrap_for_terminal
+from starters.runtime.terminal import wrap_for_terminal
 from starters.view.documents import TABLES, format_document
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.recovery.plan import (

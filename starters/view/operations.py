@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from starters.client.logs import logs_by_operation
 from starters.client.operations import parse_since, read_operations
 from starters.client.session import open_bucket
-from starters.log import log
+from starters.runtime.logging import log
 from starters.view.documents import TABLES, format_list
 from starters.view.tables import table
 from wdrip import names

@@ -8,7 +8,7 @@ from rich.console import Console, Group
 from rich.table import Table
 from rich.text import Text
 
-from starters.terminal import escape_controls
+from starters.runtime.terminal import escape_controls
 from wdrip.models.cluster.progress import Progress, Step, StepStatus
 from wdrip.models.cluster.record import Phase
 

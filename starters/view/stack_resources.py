@@ -4,7 +4,7 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from starters.log import log
+from starters.runtime.logging import log
 from starters.view.progress import Row
 from wdrip.errors import WdripError
 

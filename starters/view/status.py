@@ -11,7 +11,7 @@ from rich.tree import Tree
 
 from starters.client.last_seen import GONE
 from starters.client.status_models import BackupStatus, ClusterHealth, ClusterStatus, MasterStatus, PoolStatus
-from starters.terminal import escape_controls
+from starters.runtime.terminal import escape_controls
 from starters.view.ages import describe_age
 from starters.view.progress import step_mark
 from starters.view.sandboxes import add_sandboxes

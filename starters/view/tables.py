@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from shutil import get_terminal_size
 
-from starters.terminal import count_columns, escape_controls, wrap_columns
+from starters.runtime.terminal import count_columns, escape_controls, wrap_columns
 
 _GAP = " " * 3
 _INDENT = " " * 4

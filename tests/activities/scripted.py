@@ -20,7 +20,7 @@ from wdrip.models.api.resources import (
     REVISION_ANNOTATION,
 )
 from wdrip.models.observation.cluster import NodeState
-from wdrip.planning.topology import address_of
+from wdrip.planning.facts.topology import address_of
 
 Json = dict[str, Any]
 

@@ -8,12 +8,12 @@ from activities.recovery.identity import RecoveryIdentity
 from activities.tasks import SecretsTask
 from tests.activities.recovery.recoveries import Recovery
 from wdrip import names
-from wdrip.clients.keys.index import update_index
-from wdrip.clients.keys.secrets_lock import rotation_lock
 from wdrip.errors import TemporaryError
 from wdrip.models.keys import KeyIndex
 from wdrip.security.encryption import load_key, read_key_id
 from wdrip.security.key_file import MasterKey
+from wdrip.store.keys.index import update_index
+from wdrip.store.keys.secrets_lock import rotation_lock
 
 
 def calls(recovery):

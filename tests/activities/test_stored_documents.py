@@ -18,12 +18,12 @@ from tests.activities.conftest import Run
 from tests.localcloud.running import RunningCloud, running_cloud
 from tests.wdrip.backup_entries import entry
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
 from wdrip.models.backup.index import DATE_FORMAT
 from wdrip.models.backup.requests import RetentionResult
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.store.backups import BackupStore
 
 PROVIDER = "alibaba.local"
 DATES = tuple(
@@ -172,7 +172,7 @@ def test_abandoned_claim_is_removed_once_it_is_old(stored: Stored, monkeypatch: 
     stored.bucket.put(names.backup_key(stored.record.name, date), b"half of it")
     assert stored.retain() == RetentionResult()
     assert len(stored.objects(date)) == 2, "it may still go on"
-    monkeypatch.setattr("wdrip.clients.backup_store.IN_FLIGHT", timedelta(0))
+    monkeypatch.setattr("wdrip.store.backups.IN_FLIGHT", timedelta(0))
     assert stored.retain() == RetentionResult()
     assert stored.objects(date) == {}
 

@@ -28,7 +28,7 @@ from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.models.sandbox.drill import FullDrills
 from wdrip.models.sandbox.machine import SandboxMachine
 from wdrip.names import Queue
-from wdrip.planning.rollout.features import SUPPORTED
+from wdrip.planning.worker_versions.features import SUPPORTED
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, encrypt_object, generate_key_file
 from wdrip.security.key_file import read_keys

@@ -19,9 +19,9 @@ from tests.deploy.image import image_environment
 from tests.localcloud.running import running_cloud
 from tests.ports import free_address
 from tests.starters.conftest import Backend
-from wdrip.clients.keys.master_key import ensure_key
 from wdrip.clients.oss import Bucket
 from wdrip.models.config.provider import WdripConfig
+from wdrip.store.keys.master_key import ensure_key
 
 _ROOT = Path(__file__).parents[2]
 _UNIT = (_ROOT / "deploy/systemd/wdrip-worker@.service").read_text()

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from hack.configuration_reference import reference
-from starters.commands import COMMANDS
+from starters.runtime.commands import COMMANDS
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.kubelet_arguments import POOL_ARGUMENTS
 from wdrip.models.config.provider import ConfigFile

@@ -13,10 +13,10 @@ import pytest
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.stack import BIN, Output, Stack
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
+from wdrip.store.backups import BackupStore
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(600)]
 

@@ -21,13 +21,13 @@ from tests.activities.scripted import ScriptedCloud
 from tests.objects.control_plane import run_control_plane
 from tests.world.networks import config_with
 from wdrip import names
-from wdrip.clients.keys.master_key import ensure_key
 from wdrip.errors import PermanentError
 from wdrip.models.change.change import StageKind
 from wdrip.models.change.template import Template, Transition
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Versions
 from wdrip.nodes.kubeadm import init_config
 from wdrip.package import NEWEST_VERSION
+from wdrip.store.keys.master_key import ensure_key
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(600)]
 

@@ -24,7 +24,7 @@ from wdrip.clients.credentials.policy import least_policy
 from wdrip.clients.credentials.session import session
 from wdrip.clients.errors import CredentialsError
 from wdrip.nodes.launcher import MAX_TOKEN_CHARACTERS
-from wdrip.planning.images import RECOMMENDED
+from wdrip.planning.create.images import RECOMMENDED
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
 

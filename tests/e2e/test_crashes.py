@@ -17,8 +17,8 @@ from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
 from tests.e2e.serving import back_up, reach_by_name, serving_cluster
 from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
+from wdrip.store.backups import BackupStore
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
 

@@ -18,7 +18,7 @@ from tests.world.examples import with_version
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.package import NEWEST_VERSION
-from wdrip.planning.healing.remediation import REMEDIATIONS
+from wdrip.planning.facts.remediation import REMEDIATIONS
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(1500)]
 

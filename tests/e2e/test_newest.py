@@ -15,7 +15,7 @@ from tests.e2e.serving import REQUEST, back_up, in_pod, pods, serving_cluster
 from tests.e2e.stack import Stack
 from wdrip import names
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
-from wdrip.planning.healing.remediation import REMEDIATIONS
+from wdrip.planning.facts.remediation import REMEDIATIONS
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(1500)]
 

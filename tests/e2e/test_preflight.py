@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.activities.change.preflight.preflight_cluster import PreflightCluster
 from tests.activities.conftest import record, recovery, run  # noqa: F401 - fixtures
-from tests.activities.upgrade.preflight_cluster import PreflightCluster
 from tests.objects.control_plane import run_control_plane
 from wdrip.models.api import resources
 from wdrip.nodes.launcher import render

@@ -24,11 +24,11 @@ from tests.e2e.serving import back_up
 from tests.e2e.stack import Stack
 from tests.world.examples import with_version
 from wdrip import names
-from wdrip.clients.dumps import open_dump
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
+from wdrip.store.dumps import open_dump
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]
 

@@ -27,8 +27,6 @@ from tests.starters.conftest import Backend, User, cloud_at, make_user
 from tests.wdrip.backup_entries import entry
 from tests.world.examples import example_config
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
-from wdrip.clients.keys.master_key import load_active_key
 from wdrip.clients.kubernetes.any_objects import ObjectsApi
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import UnreachableError, WdripError
@@ -39,6 +37,8 @@ from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
 from wdrip.planning.objects.kinds import collection_path
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object
+from wdrip.store.backups import BackupStore
+from wdrip.store.keys.master_key import load_active_key
 from worker import activities, running_workers
 
 OpenApi = Callable[[], AbstractContextManager[ClusterApi]]

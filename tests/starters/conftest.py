@@ -41,7 +41,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.package import PackageIndex
-from wdrip.planning.rollout.plan import StartupDecision
+from wdrip.planning.worker_versions.plan import StartupDecision
 from wdrip.security.encryption import generate_key_file
 from worker import check_versions, running_workers
 from workflows.cluster.state import ClusterState

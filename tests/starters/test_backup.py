@@ -18,9 +18,7 @@ from tests.wdrip.backup_entries import UID, entry
 from tests.world.examples import example_config
 from tests.world.world import Fault
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket, BucketSettings
-from wdrip.clients.second_copies import second_bucket
 from wdrip.models.backup.index import (
     DATE_FORMAT,
     BackupEntry,
@@ -30,6 +28,8 @@ from wdrip.models.backup.index import (
     VerificationKind,
 )
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
+from wdrip.store.backups import BackupStore
+from wdrip.store.second_copies import second_bucket
 
 Output = pytest.CaptureFixture[str]
 

@@ -12,8 +12,8 @@ import pytest
 from click.testing import CliRunner
 
 from starters import cli, token, version
-from starters.commands import COMMANDS
-from starters.run import HELP_OPTIONS, run
+from starters.runtime.commands import COMMANDS
+from starters.runtime.run import HELP_OPTIONS, run
 from tests.starters.errors import error_line
 from tests.starters.terminal import in_terminal
 from wdrip import __version__

@@ -9,7 +9,7 @@ import pytest
 
 from hack.command_reference import EXAMPLES, GROUPS, command_contexts, reference
 from starters import cli
-from starters.commands import COMMANDS
+from starters.runtime.commands import COMMANDS
 
 _PAGE = Path(__file__).parents[2] / "docs" / "commands.md"
 

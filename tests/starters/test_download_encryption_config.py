@@ -9,8 +9,8 @@ from starters import backup
 from tests.activities.recovery.recoveries import NEWEST, SNAPSHOT, secrets_of
 from tests.wdrip.backup_entries import entry
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.security.encryption import encrypt_object, load_key
+from wdrip.store.backups import BackupStore
 
 FLAG = "--write-encryption-config"
 

@@ -15,7 +15,7 @@ import yaml
 from cryptography import x509
 
 from starters import cli, get
-from starters.commands import COMMANDS
+from starters.runtime.commands import COMMANDS
 from starters.view.documents import camel_case_keys
 from tests.starters.conftest import TOKEN, User
 from tests.starters.errors import assert_invalid, error_line

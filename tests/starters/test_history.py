@@ -10,9 +10,9 @@ from starters.client.operations import parse_since
 from tests.receivers import T0, event
 from tests.starters.conftest import User
 from tests.starters.errors import assert_invalid, error_line
-from wdrip.clients.history import append_events
 from wdrip.errors import InvalidInput
 from wdrip.models.base.event_kind import EventKind
+from wdrip.store.history import append_events
 
 
 def listed(capsys, *arguments: str) -> tuple[list[dict], str]:

@@ -11,7 +11,7 @@ import yaml
 from starters import logs, scale
 from starters.client.operations import query_operations
 from starters.client.session import load_config
-from starters.run import print_error
+from starters.runtime.run import print_error
 from starters.view.tables import table
 from tests.starters.conftest import User
 from tests.starters.errors import assert_invalid, error_line

@@ -5,8 +5,8 @@ import shlex
 from starters import cli
 from tests.receivers import event
 from tests.starters.conftest import User
-from wdrip.clients.history import append_events
 from wdrip.planning.events.messages import describe_event
+from wdrip.store.history import append_events
 
 
 def test_the_command_for_a_create_that_was_rolled_back_shows_why(user: User, name: str, capsys) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from starters import get, maintenance, pause, recover, resume, scale, status, watch
 from starters.cli import main
-from starters.terminal import wrap_for_terminal
+from starters.runtime.terminal import wrap_for_terminal
 from tests.starters.errors import assert_invalid, error_line
 from tests.starters.test_recover import NEWEST, Terminal
 from tests.wdrip.backup_entries import entry

@@ -209,7 +209,7 @@ def test_workflow_that_cannot_be_rescued_stays_on_its_version(
         monkeypatch.setattr(worker_deployment, "describe_queue", hide_workers(describe, OLD))
         until(lambda: clusters_on(capsys, OLD) == [name])
         with monkeypatch.context() as impatient:
-            impatient.setattr("starters.client.rollout._PROPAGATION_SECONDS", 5)
+            impatient.setattr("starters.client.worker_versions._PROPAGATION_SECONDS", 5)
             assert rollout.main(["rescue"]) == 1
         assert f"{name}: version {NEW} cannot" in capsys.readouterr().err
     monkeypatch.setattr("worker.WORKFLOWS", WORKFLOWS)
@@ -235,7 +235,7 @@ def hide_workers(describe: Callable[..., object], build: str) -> Callable[..., o
 def test_bad_input_is_refused_in_a_line(
     operator: User, running: Running, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("starters.client.rollout._PROPAGATION_SECONDS", 0)
+    monkeypatch.setattr("starters.client.worker_versions._PROPAGATION_SECONDS", 0)
     with running(OLD):
         for arguments, message in (
             (["ramp", "0"], "is not in the range"),

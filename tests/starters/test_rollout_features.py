@@ -33,7 +33,7 @@ def released(running, monkeypatch):
     @contextmanager
     def start():
         with monkeypatch.context() as patch:
-            patch.setattr("wdrip.planning.rollout.features.SUPPORTED", frozenset())
+            patch.setattr("wdrip.planning.worker_versions.features.SUPPORTED", frozenset())
             with running(OLD):
                 patch.undo()
                 yield
@@ -51,7 +51,7 @@ def test_no_command_moves_an_encrypted_cluster_to_a_version_without_encryption(
 ):
     def refused(*arguments):
         with monkeypatch.context() as patch:
-            patch.setattr("starters.client.rollout._PROPAGATION_SECONDS", 0)
+            patch.setattr("starters.client.worker_versions._PROPAGATION_SECONDS", 0)
             assert rollout.main(arguments) == 2
         refusal = capsys.readouterr().err.splitlines()[-1]
         assert all(part in refusal for part in (OLD, name, FEATURE)), refusal

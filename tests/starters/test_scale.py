@@ -12,7 +12,7 @@ from tests.world.planned import PlannedCluster
 from wdrip import names
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
 
 Output = pytest.CaptureFixture[str]
 

@@ -20,7 +20,7 @@ from wdrip.models.observation.cluster import ClusterObservation, MachineState
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import KnownMachine, Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
-from wdrip.planning.healing.symptoms import API_DOWN, refresh_memory, symptom
+from wdrip.planning.facts.symptoms import API_DOWN, refresh_memory, symptom
 
 MINUTE = timedelta(minutes=1)
 

@@ -6,7 +6,7 @@ from starters import upgrade
 from tests.starters.conftest import User
 from tests.starters.test_apply import Output, cluster
 from tests.wdrip.backup_entries import entry
-from tests.wdrip.planning.upgrade.upgrades import versions_of
+from tests.wdrip.planning.change.upgrades import versions_of
 from tests.world.change_activities import OLD
 from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.digests import worker_digest

@@ -5,7 +5,7 @@ import sys
 import pytest
 from rich.cells import cell_len
 
-from starters.terminal import wrap_for_terminal
+from starters.runtime.terminal import wrap_for_terminal
 from starters.view.tables import table
 
 REASON = "更换第二台 master 的系统盘 " * 6

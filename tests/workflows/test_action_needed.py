@@ -138,7 +138,7 @@ def test_a_held_machine_hides_no_other_wait_and_leaves_the_cluster_settled(clust
 
 
 def test_a_held_master_leaves_the_masters_settled(cluster, monkeypatch):
-    monkeypatch.setattr("wdrip.planning.decide.plan_masters", lambda *_: held("i-1"))
+    monkeypatch.setattr("wdrip.planning.reconcile.decide.plan_masters", lambda *_: held("i-1"))
     result = cluster.run_pass()
     assert (result.decision, result.masters_settled) == (Settled(), True)
     assert EventKind.UNHEALTHY not in result.unknown

@@ -136,7 +136,7 @@ def sockets(versions: Versions, tmp_path: Path) -> Iterator[Path]:
 
 def with_pools_first(code: Path) -> Path:
     """Change a planner in this copy of the code: pools grow before masters."""
-    planner = code / "wdrip/planning/decide.py"
+    planner = code / "wdrip/planning/reconcile/decide.py"
     lines = planner.read_text(encoding="utf-8").splitlines(keepends=True)
     (masters,) = (number for number, line in enumerate(lines) if line.strip() == "growth,")
     (pools,) = (number for number, line in enumerate(lines) if line.strip().startswith("gate(plan_pools("))

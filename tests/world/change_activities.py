@@ -12,7 +12,7 @@ from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.memory import Memory
 from wdrip.package.versions import companions
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_premises
-from wdrip.planning.upgrade.back import plan_back, plan_finalize
+from wdrip.planning.change.rollback import plan_back, plan_finalize
 
 
 def package_of(version: str) -> PackageEntry:

@@ -31,8 +31,8 @@ from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import describe_quorum, has_quorum
-from wdrip.planning.healing.etcd_health import confirmed_members
-from wdrip.planning.machine_inventory import LookupResult, MachineInventory
+from wdrip.planning.facts.etcd_health import confirmed_members
+from wdrip.planning.facts.machine_inventory import LookupResult, MachineInventory
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,7 @@ from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.healing.remediation import REMEDIATIONS
+from wdrip.planning.facts.remediation import REMEDIATIONS
 
 ZONES = ("cn-hangzhou-k", "cn-hangzhou-h", "cn-hangzhou-i")
 

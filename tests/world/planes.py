@@ -9,7 +9,7 @@ from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase, Ver
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 
 
 @cache

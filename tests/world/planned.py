@@ -13,9 +13,9 @@ from tests.world.planes import plane, record
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Wait, first_of
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
-from wdrip.planning.decide import plan_healing
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.masters.scale import plan_masters
+from wdrip.planning.reconcile.decide import plan_healing
 from workflows.cluster.steps import make_failed_attempts
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)

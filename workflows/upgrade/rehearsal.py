@@ -9,8 +9,8 @@ from temporalio.exceptions import FailureError, WorkflowAlreadyStartedError
 from temporalio.workflow import ParentClosePolicy
 
 with workflow.unsafe.imports_passed_through():
+    from activities.change.rehearsal import Rehearsals
     from activities.sandbox.dumps import SandboxDumps
-    from activities.sandbox.rehearsals import Rehearsals
     from activities.sandbox.tasks import RehearsalTask
     from wdrip import names
     from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest

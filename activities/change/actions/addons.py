@@ -31,7 +31,7 @@ from wdrip.planning.change.addons import (
 )
 from wdrip.planning.change.former import list_known_packages
 from wdrip.planning.create.addons import DNS, PROXY
-from wdrip.planning.topology import instance_of
+from wdrip.planning.facts.topology import instance_of
 
 STALL_SECONDS = 180
 """How long an add-on may take to replace its next pod, and to become healthy after the last."""

@@ -14,14 +14,14 @@ from activities.support.parallel import run_parallel
 from activities.support.waiting import Pending, pause
 from wdrip import names
 from wdrip.clients.errors import extract_refusal
-from wdrip.clients.keys.master_key import require_key
-from wdrip.clients.keys.package_hashes import package_hash
-from wdrip.clients.keys.secrets_lock import lock_secrets
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object
+from wdrip.store.keys.master_key import require_key
+from wdrip.store.keys.package_hashes import package_hash
+from wdrip.store.keys.secrets_lock import lock_secrets
 
 PARALLEL_NAMESPACES = 4
 MAX_REFUSALS = 3

@@ -5,16 +5,16 @@ from activities.store.packages import read_package_index
 from wdrip import names
 from wdrip.clients.bucket_errors import BucketDeniedError
 from wdrip.clients.errors import NotFoundError
-from wdrip.clients.keys.index import key_reminders
-from wdrip.clients.keys.master_key import require_bucket_without_key, require_key
 from wdrip.clients.oss import Bucket
-from wdrip.clients.second_copies import second_bucket
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.config.backup_policy import CopyTarget
 from wdrip.models.config.provider import Provider
 from wdrip.planning.backup.buckets import describe_public_access
 from wdrip.security.key_file import is_missing
+from wdrip.store.keys.index import key_reminders
+from wdrip.store.keys.master_key import require_bucket_without_key, require_key
+from wdrip.store.second_copies import second_bucket
 
 
 def check_bucket(bucket: Bucket) -> Finding:

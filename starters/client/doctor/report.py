@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from activities.create.checklist import Finding
-from starters.log import log_verbose
+from starters.runtime.logging import log_verbose
 from wdrip.errors import InvalidInput, PermanentError, SeveralInvalid, UnreachableError, WdripError
 
 

@@ -17,7 +17,6 @@ from tests.activities.step_helpers import REPORT
 from tests.world.cloud import MemoryBucket
 from tests.world.stocked import stock
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.ecs import CommandResult
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.requests import BackupRequest, RetentionResult, VerifyResult
@@ -27,6 +26,7 @@ from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.nodes.exit_codes import ExitCode
+from wdrip.store.backups import BackupStore
 
 SNAPSHOT = b"a snapshot of etcd"
 CIPHERTEXT = b"what nobody can read"

@@ -31,7 +31,6 @@ from tests.activities.scripted import ScriptedCloud
 from tests.wdrip.backup_entries import entry
 from tests.world.cloud import MemoryBucket
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ThrottledError
 from wdrip.clients.oss import ObjectInfo
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
@@ -41,6 +40,7 @@ from wdrip.models.backup.requests import BackupRequest, RetentionResult
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.nodes.exit_codes import ExitCode
+from wdrip.store.backups import BackupStore
 
 
 @pytest.fixture

@@ -21,14 +21,14 @@ from tests.activities.backup.harness import (
 )
 from tests.activities.conftest import Run
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.errors import ImmutableError
-from wdrip.clients.keys.secrets_lock import rotation_lock
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.backup.index import BackupEntry, Quality
 from wdrip.models.backup.requests import RetentionResult
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
+from wdrip.store.backups import BackupStore
+from wdrip.store.keys.secrets_lock import rotation_lock
 
 
 @pytest.fixture

@@ -17,10 +17,10 @@ from tests.activities.step_helpers import indexed
 from tests.wdrip.backup_entries import entry
 from tests.world.cloud import MemoryCloud
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.backup.index import DATE_FORMAT, Quality
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.store.backups import BackupStore
 
 
 @workflow.defn(name="Backup", sandboxed=False)

@@ -11,7 +11,7 @@ from activities.support import clock
 from tests.activities.backup.harness import Harness, backed_up_cloud, running, store_members
 from tests.activities.conftest import Run
 from tests.wdrip.planning.change.clusters import NOW, V36, V37
-from tests.wdrip.planning.upgrade.upgrades import AFTER, BEFORE, NEW_MASTER, OLD_MASTER, backup, upgrading
+from tests.wdrip.planning.change.upgrades import AFTER, BEFORE, NEW_MASTER, OLD_MASTER, backup, upgrading
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Quality

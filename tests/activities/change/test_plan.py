@@ -57,7 +57,7 @@ def cloud(tmp_path: Path) -> ScriptedCloud:
 @pytest.fixture
 def plan(cloud: ScriptedCloud, run: Run, monkeypatch: pytest.MonkeyPatch) -> Plan:
     # The checks of the running cluster have their own tests.
-    monkeypatch.setattr("activities.upgrade.preflight.run._select_rules", lambda _scope: [])
+    monkeypatch.setattr("activities.change.preflight.run._select_rules", lambda _scope: [])
     key = add_to_index(cloud, cluster())
 
     def plan(edits: dict[str, Any] | None = None, **fields: Any) -> ChangePlan:

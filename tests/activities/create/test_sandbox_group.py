@@ -17,10 +17,10 @@ from tests.activities.create.on_local_cloud import delete, with_policy
 from tests.policies import previous_policy
 from wdrip import names
 from wdrip.clients.credentials.policy import least_policy
-from wdrip.clients.sandbox_store import SandboxStore
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import Phase
 from wdrip.models.sandbox.machine import Purpose
+from wdrip.store.sandboxes import SandboxStore
 
 
 def launch(local, run, record):

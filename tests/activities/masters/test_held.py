@@ -17,7 +17,7 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.masters.held import make_hold_tag, plan_held
 
 __all__ = ["cloud", "record"]

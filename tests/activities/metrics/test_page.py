@@ -15,7 +15,7 @@ from activities.metrics.server import MetricsServer
 from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.cluster.listed import ListedCluster
-from wdrip.planning.metrics import Sample
+from wdrip.planning.events.metrics import Sample
 
 K8S = ListedCluster("k8s", uid="uid-1", region="cn-hangzhou", phase="Running")
 HEALTHY = 'wdrip_cluster_healthy{cluster="k8s"} 1'

@@ -25,8 +25,8 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.crds import describe_crd_problem
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
+from wdrip.planning.gates.crds import describe_crd_problem
 from wdrip.security.encryption import encrypt_object, load_key
 
 

@@ -16,7 +16,7 @@ from wdrip.errors import TemporaryError
 from wdrip.models.observation.cluster import LEADER_LEASES, ApiRead
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
 
 # ruff: noqa: F811 - the imported fixtures are arguments
 

@@ -30,13 +30,13 @@ from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.decide import decide
-from wdrip.planning.healing.symptoms import refresh_memory
-from wdrip.planning.masters.outage import plan_control_plane
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.symptoms import refresh_memory
+from wdrip.planning.facts.topology import is_node_healthy
+from wdrip.planning.healing.outage import plan_control_plane
 from wdrip.planning.masters.status import masters_status
 from wdrip.planning.pools.scale import plan_pools
-from wdrip.planning.topology import is_node_healthy
+from wdrip.planning.reconcile.decide import decide
 from wdrip.security.encryption import encrypt_object, load_key
 from workflows.cluster.wakeup import IDLE
 

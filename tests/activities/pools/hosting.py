@@ -15,8 +15,8 @@ from wdrip.models.change.template import Template
 from wdrip.models.cluster.changes import begin_change
 from wdrip.models.observation.workload import HOSTNAME, ZONE
 from wdrip.models.reconcile.decision import Settled, first_of
+from wdrip.planning.healing.workers import heal_workers
 from wdrip.planning.masters.orphans import plan_orphaned_node
-from wdrip.planning.pools.heal import heal_workers
 
 LOCAL = {"local": {"path": "/data"}}
 EDIT = {"strategy": {}, "kubeletArguments": {"max-pods": "64"}}

@@ -25,11 +25,11 @@ from wdrip.models.reconcile.decision import Act, Decision, Settled
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.stored_memory import StoredMemory
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.healing.symptoms import refresh_memory
-from wdrip.planning.pause import record_pauses
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.symptoms import refresh_memory
+from wdrip.planning.gates.pause import record_pauses
+from wdrip.planning.healing.workers import record_held
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling, record_scaling
-from wdrip.planning.pools.heal import record_held
 from wdrip.planning.pools.rollout import pools_rollout
 from wdrip.planning.pools.scale import plan_pool, plan_pools
 from wdrip.planning.pools.status import pool_status

@@ -21,7 +21,7 @@ from wdrip.models.observation.cluster import Observed
 from wdrip.models.observation.workload import ScalingDecision
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 
 

@@ -17,7 +17,7 @@ from wdrip.models.change.template import Template
 from wdrip.models.cluster.changes import begin_change
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
-from wdrip.planning.healing.symptoms import retain_workers
+from wdrip.planning.facts.symptoms import retain_workers
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound
 from wdrip.planning.pools.outdated import count_outdated
 

@@ -11,7 +11,6 @@ from tests.activities.scripted import ScriptedCloud
 from tests.wdrip.backup_entries import entry
 from tests.world.examples import example_config
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.ecs import Instance
 from wdrip.models.backup.index import BackupEntry, Quality
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
@@ -19,6 +18,7 @@ from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.models.recovery.stages import list_stages
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
+from wdrip.store.backups import BackupStore
 
 NEWEST, OLDER = "20211002-1024", "20211002-1014"
 ATTEMPT = "attempt"

@@ -12,8 +12,6 @@ from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER, Recovery
 from tests.activities.scripted import pool_item
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
-from wdrip.clients.keys.index import update_index
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import Quality
@@ -21,6 +19,8 @@ from wdrip.models.cluster.record import Phase
 from wdrip.models.keys import KeyIndex
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, Size, Stage
 from wdrip.security.encryption import load_key
+from wdrip.store.backups import BackupStore
+from wdrip.store.keys.index import update_index
 
 GIB = 1024**3
 

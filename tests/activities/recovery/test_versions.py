@@ -10,7 +10,7 @@ from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER, Recovery
 from tests.activities.recovery.test_offers import make_offer
 from tests.activities.recovery.test_settings import STAGED, back_up, task_of
 from tests.wdrip.planning.change.clusters import NOW, V35, V36, V37, apply, cluster
-from tests.wdrip.planning.upgrade.upgrades import (
+from tests.wdrip.planning.change.upgrades import (
     AFTER,
     BEFORE,
     GATE,
@@ -32,7 +32,7 @@ from wdrip.models.cluster.changes import finish_stage, stop_change
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.backup.versions import record_of_master
-from wdrip.planning.upgrade.back import plan_back
+from wdrip.planning.change.rollback import plan_back
 
 MIDDLE = upgrading(StageKind.ROLL_MASTERS)
 FINISH = [StageKind.WRITE_CONFIG, StageKind.FINISH_CONTROL_PLANE, StageKind.UPDATE_ADDONS]

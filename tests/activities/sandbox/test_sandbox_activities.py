@@ -23,7 +23,6 @@ from tests.activities.scripted import ZONES
 from tests.world.stocked import PACKAGE
 from wdrip import names
 from wdrip.clients.errors import QuotaExceededError
-from wdrip.clients.sandbox_store import SandboxStore
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.record import Phase
@@ -32,6 +31,7 @@ from wdrip.models.recovery.plan import Stage
 from wdrip.models.sandbox.dump import DumpRequest
 from wdrip.models.sandbox.machine import MACHINE_LIFETIME, Purpose
 from wdrip.security.machine_files import sandbox_archive
+from wdrip.store.sandboxes import SandboxStore
 
 NOW = datetime.now(UTC)
 

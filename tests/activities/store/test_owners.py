@@ -13,10 +13,10 @@ from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.clients.oss import ObjectContent
-from wdrip.clients.owners import find_owner
 from wdrip.errors import InvalidInput, PermanentError, TakenOverError, TemporaryError
 from wdrip.models.backup.requests import BackupRequest
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase
+from wdrip.store.owners import find_owner
 
 
 @pytest.fixture

@@ -14,9 +14,9 @@ from starters import build
 from tests.activities.recovery.recoveries import ATTEMPT
 from tests.world.stocked import PACKAGE
 from wdrip import names
-from wdrip.clients.keys.package_hashes import package_hash, require_trusted, sign_package
 from wdrip.errors import InvalidInput
 from wdrip.models.package import PackageIndex
+from wdrip.store.keys.package_hashes import package_hash, require_trusted, sign_package
 
 OTHER = PACKAGE.model_copy(update={"sha256": "cd" * 32})
 REFUSED = r"^package: .*not uploaded with the encryption key.*wdrip build --upload --kubernetes 1\.20\.2"

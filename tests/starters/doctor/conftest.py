@@ -27,10 +27,10 @@ from tests.world.stocked import PACKAGE
 from tests.world.world import World
 from wdrip import names
 from wdrip.clients.credentials.policy import least_policy
-from wdrip.clients.keys.master_key import ensure_key
 from wdrip.clients.oss import Bucket
 from wdrip.models.config.provider import WdripConfig
 from wdrip.models.package import PackageIndex
+from wdrip.store.keys.master_key import ensure_key
 
 SOLD_OUT, ARM = "ecs.c6.2xlarge", "ecs.g8y.large"
 NO_NAT, NO_CLB = "cn-hangzhou-b", "cn-hangzhou-g"

@@ -11,7 +11,7 @@ from wdrip import names
 from wdrip.clients.errors import NotFoundError
 from wdrip.errors import TemporaryError
 from wdrip.models.cluster.record import Phase
-from wdrip.planning.images import RECOMMENDED
+from wdrip.planning.create.images import RECOMMENDED
 
 pytestmark = pytest.mark.slow
 

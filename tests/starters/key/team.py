@@ -17,14 +17,14 @@ from tests.localcloud.running import RunningCloud
 from tests.wdrip.backup_entries import entry
 from tests.world.examples import example_config
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
 from wdrip.clients.oss import Bucket
-from wdrip.clients.second_copies import second_bucket
 from wdrip.models.backup.index import SecondCopy
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.security.encryption import decrypt_object, encrypt_object, generate_key_file, read_key_id
 from wdrip.security.key_file import MasterKey, read_keys
+from wdrip.store.backups import BackupStore
+from wdrip.store.second_copies import second_bucket
 
 ROOT = Path(__file__).parents[3]
 DATE = "20260101-0000"
@@ -178,7 +178,7 @@ class Team:
     def worker(self, **environment: str) -> AbstractContextManager[Program]:
         """`python -m worker` on this machine. It checks its keys every second."""
         base = {"HOME": str(self.home), "TEMPORAL_ADDRESS": self.address, "PATH": os.environ["PATH"]}
-        constants = {"wdrip.clients.keys.worker_check.CHECK_SECONDS": 1}
+        constants = {"wdrip.store.keys.worker_check.CHECK_SECONDS": 1}
         return run_module("worker", environment=base | environment, constants=constants)
 
 

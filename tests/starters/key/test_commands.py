@@ -12,12 +12,12 @@ from starters import create, get, key, status
 from tests.starters.conftest import User
 from tests.starters.key.team import DATE, Team, error_line
 from wdrip import names
-from wdrip.clients.keys.index import key_reminders, read_index
-from wdrip.clients.keys.master_key import ensure_key, load_active_key, require_key
 from wdrip.errors import InvalidInput
 from wdrip.models.config.provider import WdripConfig
 from wdrip.security.encryption import generate_key_file
 from wdrip.security.key_file import MasterKey, read_keys
+from wdrip.store.keys.index import key_reminders, read_index
+from wdrip.store.keys.master_key import ensure_key, load_active_key, require_key
 
 OTHER = MasterKey(bytes(range(32)))
 

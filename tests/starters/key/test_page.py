@@ -21,8 +21,8 @@ from tests.starters.conftest import TOKEN, Backend, User
 from tests.starters.key.team import ROOT, Team
 from tests.world.world import World
 from wdrip import names
-from wdrip.clients.keys.index import key_reminders
 from wdrip.security.bundle import SecretsBundle
+from wdrip.store.keys.index import key_reminders
 
 pytestmark = pytest.mark.slow
 

@@ -18,20 +18,20 @@ from tests.starters.key.team import DATE, Team, error_line
 from tests.wdrip.backup_entries import entry
 from tests.world.world import World
 from wdrip import names
-from wdrip.clients.backup_store import BackupStore
-from wdrip.clients.keys import secrets_lock
-from wdrip.clients.keys.index import key_reminders, read_index
-from wdrip.clients.keys.master_key import load_active_key, resolve_key_index, usable_fingerprints
-from wdrip.clients.keys.rotation import Rotation
-from wdrip.clients.keys.secrets_lock import LockedError, lock_secrets, rotation_lock
 from wdrip.clients.oss import Bucket
-from wdrip.clients.owners import write_owner
-from wdrip.clients.second_copies import second_bucket
 from wdrip.errors import TemporaryError
 from wdrip.models.backup.requests import UploadedSnapshot
 from wdrip.models.cluster.owner import Owner
 from wdrip.security.encryption import read_key_id
 from wdrip.security.key_file import MasterKey, read_keys
+from wdrip.store.backups import BackupStore
+from wdrip.store.keys import secrets_lock
+from wdrip.store.keys.index import key_reminders, read_index
+from wdrip.store.keys.master_key import load_active_key, resolve_key_index, usable_fingerprints
+from wdrip.store.keys.rotation import Rotation
+from wdrip.store.keys.secrets_lock import LockedError, lock_secrets, rotation_lock
+from wdrip.store.owners import write_owner
+from wdrip.store.second_copies import second_bucket
 
 
 def as_released_code_reads(path):

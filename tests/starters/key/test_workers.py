@@ -14,15 +14,15 @@ from starters import key
 from tests.starters.conftest import Backend
 from tests.starters.key.team import Team, error_line
 from wdrip import names
-from wdrip.clients.keys.encrypted_objects import find_record
-from wdrip.clients.keys.index import read_index
-from wdrip.clients.owners import write_owner
 from wdrip.clients.temporal.connection import namespace_id
 from wdrip.clients.temporal.worker_deployment import describe_deployment
 from wdrip.models.backup.requests import BackupRequest
 from wdrip.models.cluster.owner import Installation, Owner
 from wdrip.security.encryption import generate_key_file
 from wdrip.security.key_file import MasterKey
+from wdrip.store.keys.encrypted_objects import find_record
+from wdrip.store.keys.index import read_index
+from wdrip.store.owners import write_owner
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 

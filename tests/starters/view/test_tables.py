@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from starters.terminal import wrap_for_terminal
+from starters.runtime.terminal import wrap_for_terminal
 from starters.view.tables import table
 
 HEAD = ("TIME", "OPERATION", "SUBJECT", "OUTCOME", "WHY")

@@ -6,10 +6,10 @@ import pytest
 
 from tests.receivers import T0, event
 from wdrip import names
-from wdrip.clients import history
-from wdrip.clients.history import append_events, find_latest_uid, read_history, remove_history
 from wdrip.clients.oss import ObjectInfo
 from wdrip.errors import TemporaryError
+from wdrip.store import history
+from wdrip.store.history import append_events, find_latest_uid, read_history, remove_history
 
 FOLDER = names.history_folder("c1", "u1")
 

@@ -14,11 +14,11 @@ from tests.localcloud.running import STRANGER, RunningCloud, running_cloud
 from tests.wdrip.clients.conftest import MakeProvider
 from wdrip.clients.errors import NotFoundError
 from wdrip.clients.oss import PART_BYTES, Bucket
-from wdrip.clients.owners import find_owner, write_owner
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.config.provider import Provider
 from wdrip.names import owner_key
+from wdrip.store.owners import find_owner, write_owner
 
 
 @pytest.fixture(scope="module")

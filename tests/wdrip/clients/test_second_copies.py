@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from pydantic import SecretStr
 
-from wdrip.clients.second_copies import second_bucket
 from wdrip.errors import InvalidInput
 from wdrip.models.config.provider import Endpoints, Provider
+from wdrip.store.second_copies import second_bucket
 
 PROVIDER = Provider(
     key="alibaba.test",

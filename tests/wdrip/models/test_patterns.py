@@ -7,7 +7,7 @@ import pytest
 from wdrip import names
 from wdrip.models.base import patterns
 from wdrip.models.base.version import minor, parse_version
-from wdrip.planning.topology import address_of, instance_of
+from wdrip.planning.facts.topology import address_of, instance_of
 from wdrip.security.tokens import new_token
 
 

@@ -21,7 +21,7 @@ from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MAX_ATTEMPTS, RETENTION, Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 LOG = "begins " + "x" * 16_000 + " log: wdrip/logs/c1/uid/20260102-000000-join-worker-ab12.log"

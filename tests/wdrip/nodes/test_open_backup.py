@@ -9,9 +9,9 @@ from tests.e2e.test_sandbox import CRD
 from tests.wdrip.backup_entries import entry
 from tests.wdrip.nodes.put_server import put_server
 from tests.world.examples import example_config
-from wdrip.clients.dumps import DumpReader
 from wdrip.nodes import sandbox_operations as operations
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
+from wdrip.store.dumps import DumpReader
 
 pytestmark = [pytest.mark.machines, pytest.mark.long]
 

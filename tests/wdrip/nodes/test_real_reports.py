@@ -22,9 +22,9 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes import operations
 from wdrip.nodes.launcher import NodeOperation
-from wdrip.planning.decide import decide
-from wdrip.planning.healing.symptoms import refresh_memory
-from wdrip.planning.topology import instance_of
+from wdrip.planning.facts.symptoms import refresh_memory
+from wdrip.planning.facts.topology import instance_of
+from wdrip.planning.reconcile.decide import decide
 from wdrip.security.bundle import SecretsBundle
 
 # They need the software package.

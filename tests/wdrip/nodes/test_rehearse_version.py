@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from activities.change.api_inventory import parse_survey
 from activities.create.first_master import kubeadm_input
 from localcloud.images import default_cache
 from tests.e2e.test_rehearsal import BLOCKING_WEBHOOK
@@ -12,7 +13,6 @@ from tests.e2e.test_sandbox import AGGREGATED, CRD
 from tests.wdrip.backup_entries import entry
 from tests.wdrip.nodes.test_open_backup import _FILL, _KUBECTL
 from tests.world.examples import CONFIG, with_version
-from wdrip.clients.surveys import parse_survey
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.nodes import rehearsal_operations as operations
@@ -20,7 +20,7 @@ from wdrip.nodes import sandbox_operations
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.kubeadm import shared_configurations
 from wdrip.package import NEWEST_VERSION, build_package
-from wdrip.planning.sandbox.rehearsal import judge_rehearsal
+from wdrip.planning.change.rehearsal import judge_rehearsal
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(600)]
 

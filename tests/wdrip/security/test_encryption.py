@@ -8,10 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.world.cloud import MemoryCloud
-from wdrip.clients.keys.master_key import ensure_key
 from wdrip.errors import PermanentError
 from wdrip.security.encryption import decrypt_object, encrypt_object, generate_key_file
 from wdrip.security.key_file import MasterKey, read_keys
+from wdrip.store.keys.master_key import ensure_key
 
 KEY = MasterKey(bytes(range(32)))
 

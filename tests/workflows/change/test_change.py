@@ -157,7 +157,7 @@ async def test_upgrade_replaces_the_masters_and_then_the_worker_nodes(stage: Sta
 
 @pytest.mark.slow
 async def test_change_whose_new_master_fails_stops_and_a_corrected_one_follows(stage: Stage, monkeypatch):
-    monkeypatch.setattr("wdrip.planning.healing.retries.FIRST_PAUSE", timedelta())
+    monkeypatch.setattr("wdrip.planning.facts.retries.FIRST_PAUSE", timedelta())
     await running(stage)
     cluster, before, config = stage.world.cluster, record_of(stage), config_of(stage, ARGUMENT)
     cluster.bad_specs[master_digest(before.model_copy(update={"config": config}))] = StepKind.CHECK_MASTER

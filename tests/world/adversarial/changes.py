@@ -33,8 +33,8 @@ from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.change.rollback import plan_back
 from wdrip.planning.change.stages import list_stages
-from wdrip.planning.upgrade.back import plan_back
 
 FIRST_MINOR = 35
 

@@ -29,7 +29,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.shrink import confirm_removals
 from workflows.cluster.state import ReconcileState
 from workflows.cluster.steps import STEP_SPECS, get_deadline, make_failed_attempts

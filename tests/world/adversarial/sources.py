@@ -13,7 +13,7 @@ from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.planning.etcd.quorum import choose_report
-from wdrip.planning.machine_inventory import LookupResult
+from wdrip.planning.facts.machine_inventory import LookupResult
 
 
 class Word(StrEnum):

@@ -119,3 +119,11 @@ class Change(Stored):
     def position(self) -> str:
         """Identifies the change and its progress: a decision for another position is stale."""
         return f"change {self.id}, stage {self.index + 1}, {self.phase}"
+
+
+# The stages that both a change and the follow-up of a recovery can need.
+FINISH_CONTROL_PLANE = ChangeStage(
+    kind=StageKind.FINISH_CONTROL_PLANE, title="Do what `kubeadm upgrade` does once"
+)
+UPDATE_ADDONS = ChangeStage(kind=StageKind.UPDATE_ADDONS, title="Update the add-ons")
+REWRITE_SECRETS = ChangeStage(kind=StageKind.REWRITE_SECRETS, title="Write every Secret again, encrypted")

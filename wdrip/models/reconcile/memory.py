@@ -262,7 +262,7 @@ class Memory(WorkflowState):
     machines: dict[str, KnownMachine] = Field(default_factory=dict)
     """By instance id: those of the last observation, and for a day those that are gone."""
     repeats: dict[str, Repeat] = Field(default_factory=dict)
-    """By digest of `Act.key`; see `wdrip/planning/pacing.py`."""
+    """By digest of `Act.key`; see `wdrip/planning/gates/backoff.py`."""
     obstacles: tuple[Obstacle, ...] = ()
     """Of the last pass, for `wdrip status`."""
     pools: dict[str, PoolMemory] | None = None

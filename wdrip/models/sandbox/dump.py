@@ -28,7 +28,7 @@ class DumpRequest(ClusterRef):
 
 
 class ObjectDump(BaseModel):
-    """Refers to a dump. `wdrip.clients.dumps.open_dump` reads it."""
+    """Refers to a dump. `wdrip.store.dumps.open_dump` reads it."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 

@@ -15,12 +15,12 @@ from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.healing.retries import MAX_TRIES
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.retries import MAX_TRIES
+from wdrip.planning.facts.topology import describe_masters
 from wdrip.planning.masters.backup_first import backup_first
 from wdrip.planning.masters.rollout import masters_rollout
 from wdrip.planning.pools.rollout import pools_rollout
-from wdrip.planning.topology import describe_masters
 
 _MINUTES = {
     StageKind.WRITE_CONFIG: 2,

@@ -5,7 +5,14 @@ from itertools import takewhile
 
 from wdrip.models.apply.plan import Difference, Effect
 from wdrip.models.base.version import minor
-from wdrip.models.change.change import ChangePhase, ChangeStage, StageKind
+from wdrip.models.change.change import (
+    FINISH_CONTROL_PLANE,
+    REWRITE_SECRETS,
+    UPDATE_ADDONS,
+    ChangePhase,
+    ChangeStage,
+    StageKind,
+)
 from wdrip.models.change.template import Template, Transition
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
@@ -16,9 +23,6 @@ from wdrip.planning.change.differences import with_differences, with_fields, wit
 from wdrip.planning.change.effects import VERSIONS
 
 _BACK_UP = ChangeStage(kind=StageKind.BACK_UP, title="Take a backup")
-_FINISH = ChangeStage(kind=StageKind.FINISH_CONTROL_PLANE, title="Do what `kubeadm upgrade` does once")
-_ADDONS = ChangeStage(kind=StageKind.UPDATE_ADDONS, title="Update the add-ons")
-REWRITE = ChangeStage(kind=StageKind.REWRITE_SECRETS, title="Write every Secret again, encrypted")
 _STRATEGY_POOLS = ChangeStage(
     kind=StageKind.ROLL_POOLS, title="Replace the outdated worker nodes of pools with a strategy"
 )
@@ -52,7 +56,7 @@ def list_stages(
     phases = plan_phases(record, config, upgrades=bool(chain))
     if chain:
         config = with_fields(config, desired, *VERSIONS)
-        upgrade = [_FINISH] * (StageKind.FINISH_CONTROL_PLANE in owed)
+        upgrade = [FINISH_CONTROL_PLANE] * (StageKind.FINISH_CONTROL_PLANE in owed)
         upgrade += _list_chain(record, config, chain, rehearse)
         # If the first step has a rehearsal, nothing is touched before it.
         first = next((stage for stage in upgrade[:2] if stage.kind is StageKind.REHEARSE), None)
@@ -71,15 +75,15 @@ def list_stages(
         stages += _switch_addons(record, with_differences(config, desired, differences, Effect.ADDONS))
     # Last, since one Secret that a rule protects stops it in every change.
     encrypts = config.kubernetes.encrypt_secrets
-    if encrypts and (REWRITE.kind in owed or not record.config.kubernetes.encrypt_secrets):
-        stages.append(REWRITE)
+    if encrypts and (REWRITE_SECRETS.kind in owed or not record.config.kubernetes.encrypt_secrets):
+        stages.append(REWRITE_SECRETS)
     return stages
 
 
 def list_unfinished(record: ClusterRecord) -> list[ChangeStage]:
     """Return the stages that the last change has not done, and that are due whichever version runs."""
     remaining = record.change.remaining if record.change else []
-    due = [_STRATEGY_POOLS, *[REWRITE] * record.config.kubernetes.encrypt_secrets]
+    due = [_STRATEGY_POOLS, *[REWRITE_SECRETS] * record.config.kubernetes.encrypt_secrets]
     return [
         stage for stage in due if any((left.kind, left.template) == (stage.kind, None) for left in remaining)
     ]
@@ -100,7 +104,7 @@ def _list_owed(record: ClusterRecord) -> set[StageKind]:
     change = record.change
     remaining = change.remaining if change and change.phase is ChangePhase.STOPPED else []
     # These are owed only for masters that were replaced.
-    owed = takewhile(lambda stage: stage.kind in (_FINISH.kind, _ADDONS.kind), remaining)
+    owed = takewhile(lambda stage: stage.kind in (FINISH_CONTROL_PLANE.kind, UPDATE_ADDONS.kind), remaining)
     return {stage.kind for stage in (*owed, *list_unfinished(record)) if stage.template is None}
 
 
@@ -117,11 +121,11 @@ def _list_chain(
         rehearses = rehearse and (is_minor or minor(old.etcd) != minor(new.etcd))
         yield from _upgrade_masters(step, workers, package, rehearses)
         if is_minor or following is None:
-            yield from (_FINISH, _ADDONS, _upgrade_pools(package))
+            yield from (FINISH_CONTROL_PLANE, UPDATE_ADDONS, _upgrade_pools(package))
             workers = package
         else:
             # A step for etcd alone: the worker nodes wait for the next one.
-            yield _ADDONS
+            yield UPDATE_ADDONS
         masters = package
 
 
@@ -163,8 +167,8 @@ def _list_rest(
 ) -> list[ChangeStage]:
     """Return the stages after the masters'. package: the one that the worker nodes are upgraded to."""
     if package:
-        return [_FINISH, _ADDONS, _upgrade_pools(package)]
-    rest = [stage for stage in (_FINISH, _ADDONS) if stage.kind in owed]
+        return [FINISH_CONTROL_PLANE, UPDATE_ADDONS, _upgrade_pools(package)]
+    rest = [stage for stage in (FINISH_CONTROL_PLANE, UPDATE_ADDONS) if stage.kind in owed]
     return rest + [_STRATEGY_POOLS] * (replaces_workers or _STRATEGY_POOLS.kind in owed)
 
 

@@ -5,7 +5,7 @@ from typing import Protocol
 
 from wdrip.errors import InvalidInput
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.planning.alternatives import suggest_alternatives
+from wdrip.planning.create.alternatives import suggest_alternatives
 
 
 class ZoneOffer(Protocol):

@@ -11,7 +11,7 @@ from wdrip.models.base.cron import Cron
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.planning.alternatives import suggest_alternatives
+from wdrip.planning.create.alternatives import suggest_alternatives
 
 IDLE_COMMANDS_A_DAY = 31
 """Cloud Assistant commands of an idle cluster, without its backups (docs/sizing.md)."""

@@ -10,13 +10,13 @@ from wdrip.models.events.alerts import MAX_ALERTS, Problem, rate_severity
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import ActionNeeded
-from wdrip.planning.certificates import RENEW_BEFORE_EXPIRY, describe_expiry, expires_soon
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.decide import Plan
 from wdrip.planning.etcd.consistency import describe_corrupt_alarm, describe_data_difference
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
-from wdrip.planning.healing import symptoms
-from wdrip.planning.system_events import list_events
+from wdrip.planning.facts import symptoms
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.system_events import list_events
+from wdrip.planning.masters.certificates import RENEW_BEFORE_EXPIRY, describe_expiry, expires_soon
+from wdrip.planning.reconcile.decide import Plan
 
 RENEWAL_OVERDUE = "RenewalOverdue"
 

@@ -1,1 +1,1 @@
-"""What healing of masters and pools shares: symptoms, remediations and circuit breakers."""
+"""Plans the repair of unhealthy masters and worker nodes, and of a control plane that is down."""

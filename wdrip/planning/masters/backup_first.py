@@ -6,11 +6,11 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.remediation import CONFIRM_AFTER
-from wdrip.planning.machine_guards import RECHECK_AFTER
-from wdrip.planning.topology import Master
+from wdrip.planning.facts import symptoms
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.remediation import CONFIRM_AFTER
+from wdrip.planning.facts.topology import Master
+from wdrip.planning.gates.machine_guards import RECHECK_AFTER
 
 MAX_BACKUP_AGE = timedelta(minutes=5)
 """The maximum age of the backup before a change: a restore would lose everything written since."""

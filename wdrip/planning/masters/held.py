@@ -13,9 +13,9 @@ from wdrip.models.observation.cluster import RetiredMachine
 from wdrip.models.observation.workload import LocalVolume, NodeData, VolumeState
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning import system_events
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.pause import wait_for_annotation
+from wdrip.planning.facts import system_events
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.workloads.volumes import why_held
 
 UNKNOWN_VOLUMES = "unknown"

@@ -7,11 +7,11 @@ from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.quorum import ChangeKind, voters
-from wdrip.planning.healing import symptoms
+from wdrip.planning.facts import symptoms
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.topology import Master
 from wdrip.planning.masters.backup_first import backup_first
-from wdrip.planning.topology import Master
 
 BOOT_DEADLINE = timedelta(minutes=10)
 """From RunInstances to a running machine; the local cloud takes seconds, ECS one to two minutes."""

@@ -7,12 +7,12 @@ again, remove the etcd member, and delete the machine, or hold it for its local 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.quorum import ChangeKind
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.outdated_masters import list_failed_drains
+from wdrip.planning.facts.topology import Master
 from wdrip.planning.masters.backup_first import backup_first, is_dead
 from wdrip.planning.masters.held import make_hold_tag
-from wdrip.planning.outdated_masters import list_failed_drains
-from wdrip.planning.topology import Master
 
 MAX_LEADER_MOVES = 2
 """Attempts to move the leadership before the leader is removed anyway; etcd then elects another one. An

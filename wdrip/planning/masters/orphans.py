@@ -6,12 +6,12 @@ from wdrip.models.reconcile.decision import Act, Gate, Target, Wait, first_of
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.quorum import ChangeKind
-from wdrip.planning.healing import symptoms
-from wdrip.planning.healing.remediation import CONFIRM_AFTER
+from wdrip.planning.facts import symptoms
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.remediation import CONFIRM_AFTER
+from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.masters.backup_first import backup_first
-from wdrip.planning.topology import instance_of
 
 
 def plan_orphaned_member(plane: ControlPlane) -> Act | Wait | None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from wdrip.models.change.rollout import RolloutStatus
 from wdrip.models.observation.workload import Workload
 from wdrip.models.reconcile.decision import Target
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.drain import DrainRound
 from wdrip.planning.workloads.readiness import EvictionPlan, plan_evictions
 from wdrip.planning.workloads.removal import assess_removal, count_ready, count_replicas, is_serving

@@ -9,16 +9,16 @@ from wdrip.models.reconcile.decision import Act, Gate, Launch, Settled, Target, 
 from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.quorum import describe_quorum, has_quorum
-from wdrip.planning.machine_guards import guard_step, wait_for_uncertain
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.outdated_masters import list_failed_drains
+from wdrip.planning.facts.topology import Master, describe_masters
+from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
+from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.masters.held import plan_held
 from wdrip.planning.masters.join import plan_attempt, plan_join
 from wdrip.planning.masters.leave import plan_leave
 from wdrip.planning.masters.orphans import plan_orphaned_member
-from wdrip.planning.outdated_masters import list_failed_drains
-from wdrip.planning.pause import wait_for_annotation
-from wdrip.planning.topology import Master, describe_masters
 
 MAX_PARALLEL_JOINS = 2
 """Masters that join together: from one odd number of voters to the next. An even number tolerates no more

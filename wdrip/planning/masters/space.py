@@ -6,12 +6,12 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.quorum import ChangeKind, voters
 from wdrip.planning.etcd.space import describe_database_size, free_bytes, is_nearly_full
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.topology import Master
 from wdrip.planning.masters.backup_first import backup_first
 from wdrip.planning.masters.leave import move_leader
-from wdrip.planning.topology import Master
 
 MIN_FREE_BYTES = 512 * 1024**2
 """Free bytes that justify pausing a member. The pause is about ten seconds per GiB in use."""

@@ -12,11 +12,11 @@ from wdrip.models.base.text import Text
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Decision, Wait
 from wdrip.models.reconcile.master_replicas import check_replicas
-from wdrip.planning.certificates import describe_expiry, expires_soon
-from wdrip.planning.control_plane import ControlPlane
 from wdrip.planning.etcd.consistency import describe_data_difference
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
-from wdrip.planning.healing import problems
+from wdrip.planning.facts import problems
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.masters.certificates import describe_expiry, expires_soon
 from wdrip.planning.pools.status import with_transition_times
 
 _PHASES = {

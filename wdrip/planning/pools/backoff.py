@@ -11,7 +11,7 @@ from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.machines import classify_machines, find_refused_join
 
 MAX_WRITE_BACKOFF = timedelta(minutes=10)

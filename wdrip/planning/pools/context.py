@@ -9,7 +9,7 @@ from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, StepKind, Target
 from wdrip.models.reconcile.memory import PoolMemory, pool_group
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.machines import PoolMachines
 from wdrip.planning.pools.outdated import Rollout
 

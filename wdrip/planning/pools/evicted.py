@@ -8,7 +8,7 @@ from wdrip.models.observation.workload import EvictedWorkloads, PoolObservation,
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import RETENTION, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.outdated import why_stalled
 

@@ -7,8 +7,9 @@ from dataclasses import replace
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.decision import Act, Decision, Launch, StepKind, Target, Wait, first_of
-from wdrip.planning.healing.symptoms import JOIN_DEADLINE
-from wdrip.planning.images import why_pool_image_fails
+from wdrip.planning.create.images import why_pool_image_fails
+from wdrip.planning.facts.symptoms import JOIN_DEADLINE
+from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.pools.backoff import (
     MAX_IDENTICAL_FAILURES,
     LaunchFailures,
@@ -17,7 +18,6 @@ from wdrip.planning.pools.backoff import (
 )
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.spec import zones_for
-from wdrip.planning.topology import describe_machines
 
 MAX_LAUNCHES = 10
 """How many machines start in parallel, across all pools: ECS throttles RunInstances, and each machine puts

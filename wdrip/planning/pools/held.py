@@ -3,10 +3,10 @@
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.reconcile.decision import Wait
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.system_events import find_due
 from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.outdated import find_rollout
-from wdrip.planning.system_events import find_due
 
 
 def list_held(plane: ControlPlane, pool: NodePoolState) -> list[Wait]:

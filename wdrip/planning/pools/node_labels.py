@@ -12,8 +12,8 @@ from pydantic import ValidationError
 from wdrip import names
 from wdrip.models.api.node_pool import NodeMarks
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.healing.symptoms import JOIN_DEADLINE
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.symptoms import JOIN_DEADLINE
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.spec import find_spec_problems
 

@@ -19,7 +19,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.spec import SpecProblem
 

@@ -5,9 +5,9 @@ The pool grows by one machine. It is then above its size, and shrinks by the mac
 
 from wdrip.models.reconcile.decision import Act, StepKind
 from wdrip.models.reconcile.memory import Outcome
+from wdrip.planning.facts.system_events import find_due
 from wdrip.planning.pools import grow
 from wdrip.planning.pools.context import PoolContext
-from wdrip.planning.system_events import find_due
 
 
 def launch_replacement(context: PoolContext) -> Act | None:

@@ -14,8 +14,9 @@ from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Decision, Settled, StepKind, Wait
 from wdrip.models.reconcile.memory import Outcome
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.pause import wait_for_annotation
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.topology import describe_machines
+from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.pools import grow, shrink
 from wdrip.planning.pools.backoff import is_undeletable, removal_backoff
 from wdrip.planning.pools.context import PoolContext
@@ -24,7 +25,6 @@ from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.outdated import Rollout, find_rollout, why_stalled
 from wdrip.planning.pools.size import effective_size
 from wdrip.planning.pools.surge import pair_replacements
-from wdrip.planning.topology import describe_machines
 
 
 def pools_rollout(plane: ControlPlane, pools: Mapping[str, PoolObservation]) -> RolloutStatus:

@@ -17,10 +17,11 @@ from wdrip.models.base.text import abbreviate_list, singular_or_plural
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, Gate, Settled, StepKind, Target, Wait, first_of
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.crds import describe_crd_problem
-from wdrip.planning.machine_guards import guard_step, wait_for_uncertain
-from wdrip.planning.pause import wait_for_annotation
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.topology import describe_machines
+from wdrip.planning.gates.crds import describe_crd_problem
+from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
+from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.pools import grow, renewal, rollout, shrink
 from wdrip.planning.pools.backoff import join_backoff, write_backoff
 from wdrip.planning.pools.context import PoolContext
@@ -31,7 +32,6 @@ from wdrip.planning.pools.size import contested_until, effective_size
 from wdrip.planning.pools.spec import find_name_problems, find_spec_problems
 from wdrip.planning.pools.surge import remove_unused
 from wdrip.planning.pools.turns import choose_step
-from wdrip.planning.topology import describe_machines
 
 
 def plan_pools(

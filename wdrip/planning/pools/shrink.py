@@ -15,11 +15,13 @@ from wdrip.models.observation.cluster import ApiRead, MachineState
 from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
-from wdrip.planning.control_plane import ControlPlane
-from wdrip.planning.crds import describe_crd_problem
-from wdrip.planning.healing.circuit_breakers import TRIP_THRESHOLD, is_tripped
-from wdrip.planning.healing.symptoms import JOIN_DEADLINE
-from wdrip.planning.machine_guards import wait_for_uncertain
+from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.symptoms import JOIN_DEADLINE
+from wdrip.planning.facts.system_events import find_near
+from wdrip.planning.facts.topology import describe_machines, instance_of
+from wdrip.planning.gates.crds import describe_crd_problem
+from wdrip.planning.gates.machine_guards import wait_for_uncertain
 from wdrip.planning.pools.backoff import is_undeletable, removal_backoff, write_backoff
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.evicted import wait_for_workloads
@@ -28,8 +30,6 @@ from wdrip.planning.pools.held import report_held
 from wdrip.planning.pools.machines import classify_machines, has_failed_rollout
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.size import effective_size, is_being_removed
-from wdrip.planning.system_events import find_near
-from wdrip.planning.topology import describe_machines, instance_of
 
 MAX_REMOVALS = 5
 """How many machines are drained in parallel: their pods all need new Nodes at once."""

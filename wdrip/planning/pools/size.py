@@ -14,10 +14,10 @@ from wdrip.models.api.node_pool import AutoscalingBounds
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.reconcile.memory import Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.pools.machines import classify_machines, find_replacements
 from wdrip.planning.pools.outdated import find_rollout
-from wdrip.planning.system_events import find_near
 
 CONTESTED_FOR = timedelta(hours=6)
 """How long a reverted field is not written. Not forever: a user may have asked for the same size twice."""

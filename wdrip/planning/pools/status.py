@@ -10,7 +10,7 @@ from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.backoff import REMOVAL_BACKOFF
 from wdrip.planning.pools.drain import BlockedPod
 from wdrip.planning.pools.machines import PoolMachines, classify_machines

@@ -3,12 +3,12 @@
 from wdrip.models.change.change import ChangePhase
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.decision import Decision, StepKind, Target
+from wdrip.planning.facts.system_events import find_near
+from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.pools import shrink
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.held import report_held
 from wdrip.planning.pools.machines import find_replacements
-from wdrip.planning.system_events import find_near
-from wdrip.planning.topology import describe_machines
 
 
 def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineState]]:

@@ -10,7 +10,7 @@ from itertools import chain, zip_longest
 
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target
 from wdrip.models.reconcile.memory import pool_group
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 
 MIN_DRAIN_TIME = timedelta(minutes=2)
 """Only healing preempts a drain during this time. Most drains take less."""

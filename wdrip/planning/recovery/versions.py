@@ -4,21 +4,23 @@ from collections.abc import Collection, Sequence
 
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.base.version import minor
-from wdrip.models.change.change import ChangeStage, StageKind
+from wdrip.models.change.change import (
+    FINISH_CONTROL_PLANE,
+    REWRITE_SECRETS,
+    UPDATE_ADDONS,
+    ChangeStage,
+    StageKind,
+)
 from wdrip.models.change.template import Template, Transition
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.recovery.plan import Difference, RecoveredSettings
 from wdrip.planning.backup.versions import Minors, are_workers_old, template_of
-from wdrip.planning.change.stages import REWRITE
 from wdrip.planning.recovery.plan import RecoveryTarget
 from wdrip.planning.recovery.settings import merge_settings
 
 _WRITE_CONFIG = ChangeStage(kind=StageKind.WRITE_CONFIG, title="Configure kubeadm and the kubelets")
-_FINISH = (
-    ChangeStage(kind=StageKind.FINISH_CONTROL_PLANE, title="Do what `kubeadm upgrade` does once"),
-    ChangeStage(kind=StageKind.UPDATE_ADDONS, title="Update the add-ons"),
-)
+_FINISH = (FINISH_CONTROL_PLANE, UPDATE_ADDONS)
 
 
 def without_rollout(record: ClusterRecord) -> ClusterRecord:
@@ -97,7 +99,7 @@ def plan_settings(
     settings = settings.model_copy(update={"template": template})
     written = _find_written_template(settings.applied_to(record), at_backup)
     stages = _list_owed_stages(chosen, at_backup, encrypted=encrypts)
-    if written is not None or _FINISH[0] in stages:
+    if written is not None or FINISH_CONTROL_PLANE in stages:
         stages = (_WRITE_CONFIG, *stages)
     return settings.model_copy(update={"follow_up": stages, "written": written})
 
@@ -180,5 +182,8 @@ def _list_owed_stages(
         and any(stage.kind is StageKind.UPDATE_ADDONS for stage in owed)
     )
     is_before_encryption = chosen.change is not None and not at_backup.config.kubernetes.encrypt_secrets
-    has_plain_secrets = is_before_encryption or any(stage.kind is REWRITE.kind for stage in owed)
-    return (*(_FINISH if is_older or is_unfinished else ()), *[REWRITE] * (encrypted and has_plain_secrets))
+    has_plain_secrets = is_before_encryption or any(stage.kind is REWRITE_SECRETS.kind for stage in owed)
+    return (
+        *(_FINISH if is_older or is_unfinished else ()),
+        *[REWRITE_SECRETS] * (encrypted and has_plain_secrets),
+    )

@@ -28,12 +28,12 @@ from tests.activities.change.actions.changes import (
 from tests.activities.recovery.recoveries import secrets_of
 from tests.world.networks import config_with
 from wdrip import names
-from wdrip.clients.keys.master_key import ensure_key
-from wdrip.clients.keys.package_hashes import package_hash, sign_package
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.change.template import Template, Transition
 from wdrip.nodes.api_server import ENCRYPTION_FILE
 from wdrip.nodes.kubeadm import dump_yaml
+from wdrip.store.keys.master_key import ensure_key
+from wdrip.store.keys.package_hashes import package_hash, sign_package
 
 SECRETS = names.secrets_key("c1")
 READS = Template(transition=Transition(reads_encrypted=True))

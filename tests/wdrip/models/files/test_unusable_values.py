@@ -7,9 +7,9 @@ import pytest
 from activities.support.clients import ConfiguredClients
 from tests.wdrip.models.files.samples import edited, load_access, refusal
 from tests.world.examples import ACCESS
-from wdrip.clients.keys.worker_check import KeyWatch
 from wdrip.clients.temporal.connection import connect_settings
 from wdrip.errors import InvalidInput
+from wdrip.store.keys.worker_check import KeyWatch
 
 OTHER = ACCESS.partition("providers:\n")[2].replace("alibaba.dev", "other")
 

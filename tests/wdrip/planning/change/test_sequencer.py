@@ -15,9 +15,9 @@ from wdrip.models.reconcile.decision import Settled, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.pause import Pause
 from wdrip.planning.change.status import change_conditions
-from wdrip.planning.decide import decide
-from wdrip.planning.healing.symptoms import refresh_memory
-from wdrip.planning.rollout.features import SUPPORTED, StoredCluster, find_obstacle
+from wdrip.planning.facts.symptoms import refresh_memory
+from wdrip.planning.reconcile.decide import decide
+from wdrip.planning.worker_versions.features import SUPPORTED, StoredCluster, find_obstacle
 
 REFUSAL = 'admission webhook "policy.example.com" denied the request: not here'
 

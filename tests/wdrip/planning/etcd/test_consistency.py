@@ -15,7 +15,7 @@ from wdrip.planning.etcd.consistency import (
     find_differing_members,
     needs_comparison,
 )
-from wdrip.planning.healing.symptoms import UNREADY, refresh_memory, symptom
+from wdrip.planning.facts.symptoms import UNREADY, refresh_memory, symptom
 from wdrip.planning.masters.scale import plan_masters
 
 

@@ -9,8 +9,8 @@ from wdrip.models.observation.cluster import ClusterObservation, Observed
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.planning.backup.source import choose_surviving_member
-from wdrip.planning.decide import decide
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
+from wdrip.planning.reconcile.decide import decide
 
 
 class Alarmed(PlannedCluster):

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from starters.commands import COMMANDS
+from starters.runtime.commands import COMMANDS
 from tests.receivers import T0, event, receiver
 from wdrip.models.base.event_kind import EventKind as Kind
 from wdrip.models.cluster.record import ClusterKey

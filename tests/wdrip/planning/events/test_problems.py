@@ -9,9 +9,9 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.event_kind import EventKind as Kind
 from wdrip.models.reconcile.memory import CertificateEnd, Memory
-from wdrip.planning.decide import decide
 from wdrip.planning.events.problems import list_problems, list_unknown
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
+from wdrip.planning.reconcile.decide import decide
 
 GOOD = BackupHealth(ok=True, reason=Reason.BACKUP_RECENT, message="")
 

@@ -13,7 +13,7 @@ from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import Settled, StepKind, Wait
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
 from wdrip.planning.etcd.quorum import ChangeKind
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
 
 
 @pytest.mark.parametrize("masters", [3, 5, 7])

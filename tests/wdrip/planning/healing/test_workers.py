@@ -11,8 +11,8 @@ from tests.world.planned import PlannedCluster
 from wdrip import names
 from wdrip.models.reconcile.decision import Settled, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
-from wdrip.planning.healing.remediation import GRACE_PERIODS, REMEDIATIONS, UNHEALTHY_AFTER, next_remediation
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.remediation import GRACE_PERIODS, REMEDIATIONS, UNHEALTHY_AFTER, next_remediation
+from wdrip.planning.facts.symptoms import refresh_memory
 
 
 @pytest.mark.parametrize("fix", ORDER)

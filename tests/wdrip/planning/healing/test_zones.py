@@ -9,7 +9,7 @@ from tests.world.machines import ZONES, Host
 from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
-from wdrip.planning.healing.circuit_breakers import CONFIRM_GONE_AFTER
+from wdrip.planning.facts.circuit_breakers import CONFIRM_GONE_AFTER
 from wdrip.planning.pools.scale import plan_pools
 
 DISRUPTED = ZONES[0]

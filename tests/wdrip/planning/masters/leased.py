@@ -9,9 +9,9 @@ from tests.world.planned import RECORD, PlannedCluster
 from wdrip.models.observation.cluster import LEADER_LEASES, ClusterObservation, NodeState
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.planning.decide import decide
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.masters.status import masters_status
+from wdrip.planning.reconcile.decide import decide
 
 MARKED_AFTER = timedelta(seconds=50)
 DROPPED_AFTER = timedelta(seconds=15)

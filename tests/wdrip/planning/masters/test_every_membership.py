@@ -16,7 +16,7 @@ from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
 
 STATES = ("healthy", "unhealthy", "unknown", "learner", "unstarted")
 TURNS = 6

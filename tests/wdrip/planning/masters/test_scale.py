@@ -15,7 +15,7 @@ from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
 from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.masters.backup_first import SHORT_BACKUP_SECONDS
 from wdrip.planning.masters.scale import plan_masters
 

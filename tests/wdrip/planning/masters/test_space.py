@@ -11,8 +11,8 @@ from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.decide import Plan, decide
 from wdrip.planning.etcd.space import describe_database_size
+from wdrip.planning.reconcile.decide import Plan, decide
 
 GIB = 1024**3
 

@@ -18,8 +18,8 @@ from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, 
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.recovery.plan import RecoveryPlan
-from wdrip.planning.healing.symptoms import refresh_memory
-from wdrip.planning.masters.outage import plan_control_plane
+from wdrip.planning.facts.symptoms import refresh_memory
+from wdrip.planning.healing.outage import plan_control_plane
 from wdrip.planning.recovery.approval import AutoApproval, decide_auto_approval
 
 Decision = Act | Wait | Settled | QuorumLost

@@ -17,9 +17,9 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.workload import LocalVolume, NodeData
 from wdrip.models.reconcile.decision import Act, StepKind
 from wdrip.models.reconcile.system_events import SystemEvent, SystemEvents
-from wdrip.planning.decide import Plan, decide
-from wdrip.planning.healing.symptoms import refresh_memory
+from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.masters.held import make_hold_tag
+from wdrip.planning.reconcile.decide import Plan, decide
 
 DATA = NodeData(volumes=(LocalVolume(name="pv-1", claim="shop/data", pods=("shop/db-0",)),))
 UNKNOWN = NodeData(unknown="cannot list the volumes")

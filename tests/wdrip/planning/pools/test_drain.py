@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.wdrip.planning.workloads import NOW, ago, budget, pod
+from tests.wdrip.planning.pods_and_nodes import NOW, ago, budget, pod
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState, Toleration
 from wdrip.planning.pools.drain import (

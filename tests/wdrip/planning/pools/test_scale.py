@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.wdrip.planning.workloads import NOW, ago
+from tests.wdrip.planning.pods_and_nodes import NOW, ago
 from tests.world.planes import plane
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.activities.recovery.test_settings import with_kubernetes
-from tests.wdrip.planning.test_features import cluster
+from tests.wdrip.planning.worker_versions.test_features import cluster
 from wdrip.nodes.api_server import api_server_arguments, api_server_files
 from wdrip.planning.recovery.settings import list_differences, merge_settings
 

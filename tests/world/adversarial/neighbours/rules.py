@@ -17,7 +17,7 @@ from tests.world.adversarial.rules import Judge
 from tests.world.machines import Host
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.memory import Attempt, Outcome
-from wdrip.planning.healing.retries import RECENT
+from wdrip.planning.facts.retries import RECENT
 
 WORK_BOUND = timedelta(minutes=25)
 """How long work may stay undone while it is possible: a few of the longest steps on other subjects."""

@@ -337,7 +337,7 @@ def test_a_webhook_that_hangs_for_half_a_minute_is_named_by_a_drain(start, monke
 
 
 def test_the_judge_demands_healing_beside_a_startup_taint(start, monkeypatch) -> None:
-    monkeypatch.setattr("wdrip.planning.decide.heal_workers", lambda *_: Settled())
+    monkeypatch.setattr("wdrip.planning.reconcile.decide.heal_workers", lambda *_: Settled())
     stage = start(1, 3, manifest=autoscaled(0, 0))
     stage.happen([TaintStays(0, CILIUM), Jobs(0, 1), Breaks(900, 1, StepKind.RESTART_SERVICES)])
     with pytest.raises(RuleBroken, match="not done: heal"):

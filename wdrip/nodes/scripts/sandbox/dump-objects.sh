@@ -1,6 +1,6 @@
 #!/bin/bash
 # Lists objects from the API server in the sandbox's network, and uploads them compressed and encrypted.
-# wdrip/clients/dumps.py describes the format.
+# wdrip/store/dumps.py describes the format.
 discovery=$SANDBOX/open/discovery
 work=$SNAPSHOTS/$WDRIP_DATE
 export KUBECONFIG=$WDRIP_KUBECONFIG

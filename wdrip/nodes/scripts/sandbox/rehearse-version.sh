@@ -1,6 +1,6 @@
 #!/bin/bash
 # Starts one version's components on the data of the open backup, with the cluster's settings, and lists every object.
-# What does not start is a result. wdrip/clients/surveys.py describes what it writes.
+# What does not start is a result. activities/change/api_inventory.py describes what it writes.
 open=$SANDBOX/open
 settings=/etc/wdrip/rehearsal
 work=$SANDBOX/rehearsal/$WDRIP_SIDE

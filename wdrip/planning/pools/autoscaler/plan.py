@@ -21,7 +21,7 @@ from wdrip.models.observation.workload import (
 )
 from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.control_plane import ControlPlane
+from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools import backoff
 from wdrip.planning.pools.autoscaler.gpus import AWAITING_FIRST_GPU, with_expected_gpus
 from wdrip.planning.pools.autoscaler.pool import ScaledPool

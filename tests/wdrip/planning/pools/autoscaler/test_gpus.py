@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.wdrip.planning.workloads import GIB, NOW, ago, node, pod
+from tests.wdrip.planning.pods_and_nodes import GIB, NOW, ago, node, pod
 from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
 from wdrip.models.observation.workload import NodeCapacity, PodState, ScalingDecision
 from wdrip.planning.pools.autoscaler.gpus import (

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from tests.wdrip.planning.workloads import GIB, NOW, ago, budget, node, pod
+from tests.wdrip.planning.pods_and_nodes import GIB, NOW, ago, budget, node, pod
 from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
 from wdrip.models.observation.workload import (
     ATTACHABLE_VOLUMES_PREFIX,

@@ -1,0 +1,118 @@
+"""The preflight of a change: which checks apply, and what a failed read means."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial, wraps
+from logging import getLogger
+
+from activities.change.preflight import cloud_checks as cloud
+from activities.change.preflight import cluster_checks as cluster
+from activities.change.preflight.reads import Reads
+from activities.support.clients import Clients
+from activities.support.parallel import run_parallel
+from wdrip.errors import WdripError
+from wdrip.models.apply.plan import ChangePlan
+from wdrip.models.change.change import ChangeStage
+from wdrip.models.change.findings import PreflightCheck as Check
+from wdrip.models.change.findings import PreflightFinding, Severity
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.planning.change.preflight.report import Problem, summarize
+from wdrip.planning.change.preflight.scope import Scope
+
+_Rule = Callable[[Reads], Iterable[Problem]]
+
+_CHECKS_OF_WAY_BACK = (Check.WEBHOOKS, Check.BUDGETS, Check.NODES, Check.CAPACITY)
+
+_log = getLogger(__name__)
+
+
+def run_preflight(
+    clients: Clients, record: ClusterRecord, stages: Sequence[ChangeStage]
+) -> list[PreflightFinding]:
+    """Return what would make these stages fail, errors first. What cannot be read is a finding, too.
+
+    Raises InvalidInput if a create would refuse the new configuration, or else the cloud's errors.
+    """
+    scope = Scope.of(record, stages)
+    cloud.require_valid_target(clients, scope)
+    return _run_rules(clients, scope, _select_rules(scope))
+
+
+def check_way_back(clients: Clients, record: ClusterRecord, plan: ChangePlan) -> list[PreflightFinding]:
+    """Return what the way back would wait for or lose. It may be urgent, so only lost data is an error."""
+    scope = Scope.of_way_back(record, plan)
+    rules = [
+        (check, rule if rule is cluster.check_volumes else _only_warning(rule))
+        for check, rule in _select_rules(scope)
+        if check in _CHECKS_OF_WAY_BACK or rule is cluster.check_new_kubelet_gates
+    ]
+    return _run_rules(clients, scope, rules)
+
+
+def _only_warning(rule: _Rule) -> _Rule:
+    @wraps(rule)
+    def warn(reads: Reads) -> Iterator[Problem]:
+        return (replace(problem, severity=Severity.WARNING) for problem in rule(reads))
+
+    return warn
+
+
+def _run_rules(
+    clients: Clients, scope: Scope, rules: Sequence[tuple[Check, _Rule]]
+) -> list[PreflightFinding]:
+    with Reads(clients, scope) as reads:
+        results = run_parallel([partial(_run_rule, rule, reads) for _, rule in rules], len(rules))
+    return summarize(
+        (check, problem) for (check, _), found in zip(rules, results, strict=True) for problem in found
+    )
+
+
+def _select_rules(scope: Scope) -> list[tuple[Check, _Rule]]:
+    masters, workers, machines = scope.replaces_masters, scope.replaces_workers, scope.replaces_machines
+    table: list[tuple[Check, _Rule, bool]] = [
+        (Check.SKEW, cluster.check_skew, scope.is_upgrade),
+        (Check.HEALTH, cluster.check_nodes_ready, machines),
+        (Check.HEALTH, cluster.check_joins, machines),
+        (Check.ETCD, cluster.check_members, masters),
+        (Check.ARGUMENTS, cluster.check_configured_gates, machines),
+        (Check.ARGUMENTS, cluster.check_new_kubelet_gates, machines),
+        (Check.ARGUMENTS, cluster.check_edited_gates, machines),
+        (Check.ARGUMENTS, cluster.check_edited_flags, masters),
+        (Check.ARGUMENTS, cluster.check_pool_gates, workers),
+        (Check.MANIFESTS, cluster.check_static_pods, machines),
+        (Check.APIS, cluster.check_requests, scope.raises_minor),
+        (Check.APIS, cluster.check_alpha_objects, scope.raises_minor),
+        (Check.CRDS, cluster.check_crds, masters),
+        (Check.WEBHOOKS, cluster.check_admission, machines),
+        (Check.WEBHOOKS, cluster.check_webhooks, machines),
+        (Check.CERTIFICATES, cluster.check_served_certificates, scope.is_upgrade),
+        (Check.CERTIFICATES, cluster.check_authorities, scope.is_upgrade),
+        (Check.BUDGETS, cluster.check_budgets, machines),
+        (Check.NODES, cluster.check_volumes, machines),
+        (Check.NODES, cluster.check_pods, machines),
+        (Check.NODES, cluster.check_daemon_sets, machines),
+        (Check.NODES, cluster.check_taints, machines),
+        (Check.POOLS, cloud.check_pool_images, workers),
+        (Check.POOLS, cloud.check_pool_specs, workers),
+        (Check.CAPACITY, cloud.check_master_stock, masters),
+        (Check.CAPACITY, cloud.check_pool_stock, workers),
+        (Check.CAPACITY, cloud.check_quota, machines),
+    ]
+    return [(check, rule) for check, rule, applies in table if applies]
+
+
+def _run_rule(rule: _Rule, reads: Reads) -> list[Problem]:
+    """Return the rule's problems, including those that it found before a read failed."""
+    found = list[Problem]()
+    try:
+        found.extend(rule(reads))
+    except WdripError as error:
+        found.append(_unknown(str(error)))
+    except (ValueError, TypeError, LookupError, AttributeError):
+        _log.exception("cannot parse what %s has read", rule.__name__)
+        found.append(_unknown("an object or a response cannot be parsed (see the worker's log)"))
+    return found
+
+
+def _unknown(reason: str) -> Problem:
+    return Problem(f"not checked: {reason}", "plan again later, or check it yourself", Severity.UNKNOWN)

@@ -1,1 +1,0 @@
-"""Activities that check an upgrade before it begins."""

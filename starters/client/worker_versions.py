@@ -1,0 +1,268 @@
+"""Shows which version of wdrip manages which clusters, and moves them to another version."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+
+from temporalio.client import Client
+from temporalio.service import RPCError, RPCStatusCode
+
+from starters.client.session import load_config
+from starters.client.temporal import translate_rpc_errors
+from wdrip.clients.temporal.worker_deployment import (
+    cancel_workflow_move,
+    describe_deployment,
+    get_features,
+    get_pinned_build,
+    live_workers,
+    move_workflow,
+    open_workflows,
+    set_current_version,
+    set_ramping_version,
+)
+from wdrip.errors import InvalidInput
+from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow
+from wdrip.planning.worker_versions.features import SUPPORTED, find_obstacle
+from wdrip.planning.worker_versions.plan import (
+    CLUSTER,
+    VersionUse,
+    find_clusters_leaving_ramp,
+    find_workflows_to_rescue,
+    list_version_uses,
+    missing_features_error,
+    version_to_ramp,
+    version_to_undo_to,
+)
+
+_SIGNAL = "go_over"
+_RETRYABLE = (RPCStatusCode.FAILED_PRECONDITION, RPCStatusCode.RESOURCE_EXHAUSTED)
+"""Statuses worth a retry: another change came first, or many workers registered at the same time."""
+_PROPAGATION_SECONDS = 15
+"""A new worker, or a change of versions, takes some seconds to reach every task queue."""
+_MAX_PARALLEL = 10
+"""Clusters that are signalled at the same time."""
+
+
+@dataclass(frozen=True)
+class Rollout:
+    """The current state of all versions."""
+
+    deployment: Deployment
+    versions: tuple[VersionUse, ...]
+    """Newest first."""
+    unversioned: tuple[OpenWorkflow, ...]
+    """Workflows of wdrip 0.2.0 or earlier, and those that no worker has started yet."""
+    unversioned_workers: tuple[LiveWorker, ...]
+
+    @property
+    def clusters(self) -> list[OpenWorkflow]:
+        return [workflow for use in self.versions for workflow in use.clusters]
+
+
+@dataclass(frozen=True)
+class Rescue:
+    """The result for a workflow whose version has no worker."""
+
+    workflow: OpenWorkflow
+    moved: bool
+    """True if the current version has taken it over; otherwise that version cannot continue its history."""
+    obstacle: str = ""
+    """If no rescue was tried: the cluster's feature that the current version lacks."""
+
+
+async def describe_rollout(client: Client) -> Rollout:
+    """Return which version manages which clusters. Raises PermanentError if Temporal refuses."""
+    with translate_rpc_errors():
+        deployment = await describe_deployment(client)
+        workers = await live_workers(client)
+        workflows = await open_workflows(client)
+    return Rollout(
+        deployment,
+        tuple(list_version_uses(deployment, workers, workflows)),
+        tuple(workflow for workflow in workflows if not workflow.build_id),
+        tuple(worker for worker in workers if not worker.build_id),
+    )
+
+
+async def ramp(client: Client, percentage: float, build_id: str, *, force: bool = False) -> str:
+    """Move a percentage of the clusters to a version and return its build ID.
+
+    Raises InvalidInput if there is no suitable version.
+    """
+    state, build = await _await_target_version(client, build_id, force)
+    going_back = find_clusters_leaving_ramp(state.versions, state.deployment, build, percentage)
+    await _require_features(client, going_back, state.deployment.current, force)
+    await _change_deployment(client, lambda latest: set_ramping_version(client, latest, build, percentage))
+    await _signal_clusters(client)
+    return build
+
+
+async def promote(client: Client, build_id: str, *, force: bool = False) -> str:
+    """Move all clusters to a version and return its build ID. Raises InvalidInput if none is suitable."""
+    state, build = await _await_target_version(client, build_id, force)
+    await _make_current(client, state.deployment, build)
+    return build
+
+
+async def _await_target_version(client: Client, build_id: str, force: bool) -> tuple[Rollout, str]:
+    """Return the versions and the target's build ID. Retries for a while, because a worker that has just
+    started may not have advertised its features yet."""
+    deadline = asyncio.get_running_loop().time() + _PROPAGATION_SECONDS
+    while True:
+        state = await describe_rollout(client)
+        try:
+            build = version_to_ramp(state.versions, state.deployment, build_id).version.build_id
+            # Check all clusters even for a ramp: only Temporal knows which ones it selects.
+            await _require_features(client, state.clusters, build, force)
+        except InvalidInput:
+            if asyncio.get_running_loop().time() > deadline:
+                raise
+            await asyncio.sleep(0.5)
+        else:
+            return state, build
+
+
+async def undo(client: Client, build_id: str, *, force: bool = False) -> str:
+    """End a ramp, or roll back to the previous version. Return the build ID that is current afterwards.
+
+    Raises InvalidInput if there is no such version, it has no worker, or it lacks a feature in use.
+    """
+    state = await describe_rollout(client)
+    back = version_to_undo_to(state.versions, state.deployment, build_id)
+    if back is None:
+        going_back = find_clusters_leaving_ramp(state.versions, state.deployment)
+        await _require_features(client, going_back, state.deployment.current, force)
+        await _end_ramp(client)
+        await _signal_clusters(client)
+        return state.deployment.current
+    await _require_features(client, state.clusters, back.version.build_id, force)
+    await _make_current(client, state.deployment, back.version.build_id, back=True)
+    return back.version.build_id
+
+
+async def _require_features(client: Client, moving: Sequence[OpenWorkflow], build: str, force: bool) -> None:
+    if obstacles := await _find_obstacles(client, moving, build, force):
+        raise missing_features_error(build, obstacles)
+
+
+async def _find_obstacles(
+    client: Client, workflows: Sequence[OpenWorkflow], build: str, force: bool
+) -> dict[str, str]:
+    """Return why workflows must not move to `build`, by cluster. `force` ignores unreadable features."""
+    from wdrip.store.features import read_stored_clusters
+
+    moving = [workflow for workflow in workflows if workflow.build_id != build]
+    with translate_rpc_errors():
+        builds = {build, *(workflow.build_id for workflow in moving)} if moving else set()
+        advertised = {version: await get_features(client, version) for version in builds}
+    # If the target has every feature, the bucket need not be read.
+    moving = [
+        workflow for workflow in moving if (SUPPORTED | advertised[workflow.build_id]) - advertised[build]
+    ]
+    if not moving:
+        return {}
+    stored = await asyncio.to_thread(
+        read_stored_clusters, load_config, {workflow.cluster for workflow in moving}
+    )
+    return {
+        workflow.cluster: reason
+        for workflow in moving
+        for cluster in stored[workflow.cluster]
+        if (
+            reason := find_obstacle(
+                cluster, present=advertised[workflow.build_id], target=advertised[build], force=force
+            )
+        )
+    }
+
+
+async def rescue(client: Client, *, force: bool = False) -> tuple[str, list[Rescue]]:
+    """Move workflows that have no running worker, or that fail on another version, to the current version.
+
+    Return that version and each workflow's result. Raises InvalidInput if it has no running worker either.
+    """
+    state = await describe_rollout(client)
+    current = next((use for use in state.versions if use.version.build_id == state.deployment.current), None)
+    if current is None or not current.workers:
+        raise InvalidInput("worker", "no worker of the current version runs", "start one, then try again")
+    build = current.version.build_id
+    workflows = find_workflows_to_rescue(state.versions, build)
+    obstacles = await _find_obstacles(client, workflows, build, force)
+    slots = asyncio.Semaphore(_MAX_PARALLEL)
+
+    async def rescue_one(workflow: OpenWorkflow) -> Rescue:
+        if workflow.cluster in obstacles:
+            return Rescue(workflow, moved=False, obstacle=obstacles[workflow.cluster])
+        async with slots:
+            return Rescue(workflow, await _try_move(client, workflow, build))
+
+    with translate_rpc_errors():
+        return build, list(await asyncio.gather(*map(rescue_one, workflows)))
+
+
+async def _try_move(client: Client, workflow: OpenWorkflow, build: str) -> bool:
+    """Return True if the workflow continues on `build`; otherwise it still waits for its own version."""
+    await move_workflow(client, workflow.id, build)
+    # Temporal backs off between the attempts of a failing workflow task.
+    timeout = _PROPAGATION_SECONDS * (4 if workflow.failing else 1)
+    deadline = asyncio.get_running_loop().time() + timeout
+    while (actual := await get_pinned_build(client, workflow.id)) not in (build, ""):
+        if asyncio.get_running_loop().time() > deadline:
+            await cancel_workflow_move(client, workflow.id)
+            return False
+        await asyncio.sleep(0.2)
+    return bool(actual)
+
+
+async def _make_current(client: Client, deployment: Deployment, build: str, *, back: bool = False) -> None:
+    await _change_deployment(client, lambda latest: set_current_version(client, latest, build, back=back))
+    # End the ramp last: its clusters must not return to the old version, which may lack their features.
+    if deployment.ramping and deployment.ramping != build:
+        await _end_ramp(client)
+    await _signal_clusters(client)
+
+
+async def _end_ramp(client: Client) -> None:
+    await _change_deployment(client, lambda latest: set_ramping_version(client, latest, "", 0))
+
+
+async def _change_deployment(client: Client, change: Callable[[Deployment], Awaitable[None]]) -> None:
+    """Change the deployment and wait until every task queue knows. Raises PermanentError if Temporal
+    refuses."""
+    with translate_rpc_errors():
+        deadline = asyncio.get_running_loop().time() + _PROPAGATION_SECONDS
+        while True:
+            try:
+                await change(await describe_deployment(client))
+                break
+            except RPCError as error:
+                late = asyncio.get_running_loop().time() > deadline
+                if late or error.status not in _RETRYABLE:
+                    raise
+            await asyncio.sleep(0.5)
+        while not (await describe_deployment(client)).propagated:
+            if asyncio.get_running_loop().time() > deadline:
+                # Temporal may never report it (temporalio/temporal#11842). The remaining clusters notice the
+                # change within minutes.
+                break
+            await asyncio.sleep(0.1)
+
+
+async def _signal_clusters(client: Client) -> None:
+    """Signal the clusters; otherwise each notices the change in its next pass, within five minutes."""
+    with translate_rpc_errors():
+        workflows = await open_workflows(client)
+    clusters = [workflow for workflow in workflows if workflow.type == CLUSTER and workflow.build_id]
+    slots = asyncio.Semaphore(_MAX_PARALLEL)
+
+    async def send_signal(cluster: OpenWorkflow) -> None:
+        async with slots:
+            try:
+                await client.get_workflow_handle(cluster.id).signal(_SIGNAL)
+            except RPCError as error:
+                # The workflow has ended in the meantime.
+                if error.status is not RPCStatusCode.NOT_FOUND:
+                    raise
+
+    with translate_rpc_errors():
+        await asyncio.gather(*map(send_signal, clusters))

@@ -1,0 +1,1 @@
+"""What every command runs on: the list of commands, exit codes, logging and the terminal."""

@@ -1,0 +1,1 @@
+"""The options and the dialogues that several commands share."""

@@ -1,0 +1,165 @@
+"""What `wdrip apply` and `wdrip upgrade` do: plan, ask, request and follow a change."""
+
+import asyncio
+import getpass
+import sys
+from dataclasses import dataclass
+from typing import Self
+
+import click
+from temporalio.client import Client
+
+from starters.client.backup import read_rehearsals, request_rehearsal
+from starters.client.cluster import request_apply, request_plan, request_stop
+from starters.client.session import cluster_ref, find_record, load_config, open_bucket, require_running
+from starters.client.temporal import connect_with_worker
+from starters.runtime.logging import log
+from starters.runtime.run import DONE, FAILED
+from starters.runtime.terminal import require_terminal, wrap_for_terminal
+from starters.shared.change_options import ChangeOptions
+from starters.shared.rollback import offer_control_plane
+from starters.view.change import format_plan
+from starters.view.documents import TABLES, format_document
+from starters.view.follow import follow
+from starters.view.rehearsal import format_report
+from wdrip.errors import InvalidInput, SeveralInvalid
+from wdrip.models.apply.plan import ChangePlan, ChangeRequest
+from wdrip.models.apply.rehearsal import RehearsalRequest
+from wdrip.models.change.change import StageKind
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.cluster.requests import StopRequest
+from wdrip.models.config.provider import Provider
+from wdrip.store.second_copies import require_second_bucket
+
+
+@dataclass(frozen=True)
+class _Target:
+    """A running cluster, and the way to its workflow."""
+
+    client: Client
+    provider: Provider
+    record: ClusterRecord
+
+    @classmethod
+    async def find(cls, name: str, *, from_file: bool = False) -> Self:
+        config = load_config()
+        provider = config.provider()
+        bucket = open_bucket(provider)
+        if from_file and await asyncio.to_thread(find_record, bucket, name) is None:
+            remedy = "check the file and the context, or create it with `wdrip create`"
+            raise InvalidInput("clusterid", f"there is no cluster `{name}`", remedy)
+        record = await asyncio.to_thread(require_running, bucket, name)
+        return cls(await connect_with_worker(config), provider, record)
+
+    @property
+    def ref(self) -> ClusterRef:
+        return cluster_ref(self.provider, self.record)
+
+    def address(self, request: ChangeRequest, options: ChangeOptions) -> ChangeRequest:
+        fields = {"rehearse": not options.no_rehearsal, "ignored_checks": list(options.ignored_checks)}
+        return request.model_copy(update={**dict(self.ref), **fields, "requested_by": getpass.getuser()})
+
+
+async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptions) -> int:
+    """Show the plan and carry it out, as the options say. Return the exit code."""
+    target = await _Target.find(name, from_file=request.config is not None)
+    request = target.address(request, options)
+    plan = await request_plan(target.client, request, target.record)
+    print(format_plan(plan, options.output), flush=True)
+    if plan.blocking:
+        raise SeveralInvalid(plan.blocking)
+    if options.plan:
+        return DONE
+    if plan.restores or not plan.is_empty:
+        require_terminal(options.yes)
+    if not plan.is_empty:
+        question = f"Change {name} ({target.ref.describe()})?"
+        if not (
+            options.yes or click.confirm(wrap_for_terminal(question, sys.stderr, len(" [y/N]: y")), err=True)
+        ):
+            log("nothing was changed")
+            return DONE
+        await _begin(target, request, plan)
+    if plan.stages:
+        log(f"watch the change with command:  [ wdrip watch --name {name} ]")
+        if not options.wait:
+            if plan.restores:
+                log(f"when it is done, `wdrip upgrade {name} --back` offers to return the control plane")
+            return DONE
+        if (code := await _follow(target, plan, options.output)) != DONE:
+            return code
+    if plan.restores:
+        return await offer_control_plane(
+            name, plan.restores, ask=not options.yes, wait=options.wait, output=options.output
+        )
+    return DONE
+
+
+async def stop_change(name: str) -> int:
+    """Stop the running change."""
+    target = await _Target.find(name)
+    request = StopRequest(requested_by=getpass.getuser(), **dict(target.ref))
+    for note in (await request_stop(target.client, request, target.record)).notes:
+        log(f"note: {note}")
+    log(f"the change of {name} stops; watch it with command:  [ wdrip watch --name {name} ]")
+    return DONE
+
+
+async def rehearse_upgrade(name: str, request: ChangeRequest, options: ChangeOptions) -> int:
+    """Rehearse the first step of an upgrade, whatever its preflight checks find."""
+    target = await _Target.find(name)
+    request = target.address(request, options)
+    plan = await request_plan(target.client, request, target.record)
+    package = next((stage.package for stage in plan.stages if stage.package), None)
+    if package is None:
+        raise InvalidInput("--kubernetes", f"the masters of {name} run that version", "name a newer one")
+    for finding in plan.findings:
+        log(f"warning: preflight check {finding}")
+    log(f"rehearsing Kubernetes {package.versions.kubernetes} in a sandbox; that takes some minutes")
+    report = await request_rehearsal(
+        target.client,
+        RehearsalRequest(
+            cluster=name,
+            uid=target.record.uid,
+            provider=target.record.provider,
+            reason="wdrip upgrade --rehearse",
+            requested_by=request.requested_by,
+            package=package,
+        ),
+    )
+    if options.output in TABLES:
+        print(format_report(report))
+    else:
+        print(format_document("Rehearsal", report.model_dump(mode="json"), options.output))
+    return DONE if report.passed else FAILED
+
+
+async def _begin(target: _Target, request: ChangeRequest, plan: ChangePlan) -> None:
+    if plan.config and plan.config.backup.copy_to != target.record.config.backup.copy_to:
+        await asyncio.to_thread(require_second_bucket, target.provider, plan.config.backup)
+    approved = request.model_copy(update={"premises": plan.premises})
+    for note in (await request_apply(target.client, approved, target.record)).notes:
+        if note not in plan.notes:
+            log(f"note: {note}")
+    if not plan.stages:
+        log(f"cluster {plan.cluster} is changed")
+
+
+async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
+    name, on_stderr = plan.cluster, output not in TABLES
+    rehearsals = sum(stage.kind is StageKind.REHEARSE for stage in plan.stages)
+    earlier = await read_rehearsals(target.client, name, target.record.uid, rehearsals)
+    code = await follow(
+        target.client,
+        name,
+        target.ref,
+        target.provider,
+        on_stderr=on_stderr,
+        printed_notes=target.record.notes,
+        change=True,
+    )
+    for report in await read_rehearsals(target.client, name, target.record.uid, rehearsals):
+        if report not in earlier:
+            print(format_report(report), file=sys.stderr if on_stderr else sys.stdout)
+    return code

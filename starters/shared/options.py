@@ -1,0 +1,191 @@
+"""Options that several commands share, and their shell completion."""
+
+from collections.abc import Callable
+from datetime import timedelta
+from functools import wraps
+from typing import Any
+
+import click
+from click.shell_completion import CompletionItem
+
+from starters.runtime.context import CONTEXT
+from starters.runtime.logging import verbose_option
+from starters.view.documents import TABLES
+from wdrip.models.base.times import DURATION_EXAMPLES, duration_to_seconds, parse_duration
+
+_Function = Callable[..., Any]
+Decorator = Callable[[_Function], _Function]
+
+
+def name_argument(*, required: bool = True, help: str = "The cluster's name (`clusterid`).") -> Decorator:  # noqa: A002
+    """Add the parameter `name`: the cluster's name, given as an argument or with -n."""
+    metavar = "NAME" if required else "[NAME]"
+
+    def decorate(function: _Function) -> _Function:
+        @click.argument("argument", metavar=metavar, required=False, shell_complete=complete_names)
+        @click.option("-n", "--name", metavar="NAME", help=help, shell_complete=complete_names)
+        @wraps(function)
+        def command(*arguments: Any, name: str | None, argument: str | None, **options: Any) -> Any:
+            chosen = resolve_name(argument, name) if required or (argument and name) else argument or name
+            return function(*arguments, name=chosen, **options)
+
+        return command
+
+    return decorate
+
+
+def resolve_name(argument: str | None, option: str | None) -> str:
+    """Return the name given as an argument or with -n. Raises UsageError if it is missing or the two
+    differ."""
+    if argument and option and argument != option:
+        raise click.UsageError(f"two names are given, {argument} and {option}: name one cluster")
+    if not argument and not option:
+        raise click.UsageError("the cluster's name is missing: write it last, or with -n")
+    return argument or option or ""
+
+
+def _store_context(context: click.Context, parameter: click.Parameter, value: str | None) -> None:
+    del parameter
+    if value:
+        context.meta[CONTEXT] = value
+
+
+def context_option(function: _Function) -> _Function:
+    """Add --context, which `starters.client.session.load_config` reads, and -v."""
+    option = click.option(
+        "--context",
+        metavar="NAME",
+        expose_value=False,
+        callback=_store_context,
+        help="Context of the configuration file to use instead of the current one.",
+        shell_complete=complete_contexts,
+    )
+    return option(verbose_option(function))
+
+
+def wait_option(default: bool) -> Decorator:
+    return click.option(
+        "--wait/--no-wait",
+        default=default,
+        show_default=True,
+        help="Wait until the operation ends; the exit code is its result.",
+    )
+
+
+def backup_option(default: str) -> Decorator:
+    """Add --backup as the parameter `date`. `default` describes the default in the help text."""
+    return click.option(
+        "--backup",
+        "date",
+        metavar="DATE",
+        default="",
+        help=f"DATE of the backup; by default {default}.",
+        shell_complete=complete_dates,
+    )
+
+
+class Duration(click.ParamType[timedelta]):
+    """A positive duration such as `90s`, `1h30m` or `7d`."""
+
+    name = "duration"
+
+    def convert(
+        self, value: str | timedelta, param: click.Parameter | None, ctx: click.Context | None
+    ) -> timedelta:
+        if isinstance(value, timedelta):
+            return value
+        try:
+            duration = parse_duration(value)
+        except ValueError as error:
+            self.fail(f"`{value.strip()}` {error}; write e.g. {DURATION_EXAMPLES}", param, ctx)
+        if not duration:
+            self.fail(
+                f"`{value.strip()}` is not a duration above zero; write e.g. {DURATION_EXAMPLES}", param, ctx
+            )
+        return duration
+
+
+class Seconds(click.FloatRange):
+    """A number of seconds, which may also be written as a duration."""
+
+    def __init__(self) -> None:
+        super().__init__(min=0)
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        try:
+            return super().convert(duration_to_seconds(value), param, ctx)
+        except click.BadParameter:
+            remedy = f"write seconds, or e.g. {DURATION_EXAMPLES}"
+            self.fail(f"`{str(value).strip()}` is not a duration; {remedy}", param, ctx)
+
+
+def output_option(*forms: str) -> Decorator:
+    """Add -o. `forms` are the formats that the command supports, including `table`; by default all."""
+    return click.option(
+        "-o",
+        "--output",
+        type=click.Choice(forms or (*TABLES, "yaml", "json")),
+        default="table",
+        show_default=True,
+        help="Output format.",
+    )
+
+
+def _complete(candidates: Callable[[], list[str]], incomplete: str) -> list[CompletionItem]:
+    """Return the matching candidates, or none on any error: the shell must not show errors while
+    completing."""
+    try:
+        return [CompletionItem(word) for word in candidates() if word.startswith(incomplete)]
+    except Exception:  # noqa: BLE001
+        return []
+
+
+def complete_contexts(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[CompletionItem]:
+    del context, parameter
+
+    def candidates() -> list[str]:
+        from wdrip.models.config.provider import WdripConfig
+
+        return [entry.name for entry in WdripConfig.load().file.contexts]
+
+    return _complete(candidates, incomplete)
+
+
+def complete_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[CompletionItem]:
+    del parameter
+
+    def candidates() -> list[str]:
+        from starters.client.session import list_cluster_names, open_bucket
+        from wdrip.models.config.provider import WdripConfig
+
+        config = WdripConfig.load(context=context.meta.get(CONTEXT))
+        return list_cluster_names(open_bucket(config.provider()))
+
+    return _complete(candidates, incomplete)
+
+
+def complete_dates(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[CompletionItem]:
+    """Complete the backup dates of the cluster named on the command line."""
+    del parameter
+
+    def candidates() -> list[str]:
+        from starters.client.session import open_bucket
+        from wdrip.models.config.provider import WdripConfig
+        from wdrip.store.backups import BackupStore
+
+        given = context.params
+        name = given.get("source") or given.get("name") or given.get("argument")
+        if not name and context.args:
+            # click gives up on arguments when an option still lacks its value, as --backup does here.
+            name = context.args[0]
+        config = WdripConfig.load(context=context.meta.get(CONTEXT))
+        index = BackupStore(open_bucket(config.provider()), str(name)).index()
+        return [entry.date for entry in index.entries]
+
+    return _complete(candidates, incomplete)

@@ -1,0 +1,88 @@
+"""The versions of wdrip as a table."""
+
+from collections.abc import Mapping
+
+from starters.client.worker_versions import Rollout
+from starters.view.tables import table
+from wdrip.models.deployment import VersionState
+from wdrip.planning.worker_versions.plan import CLUSTER, MAX_LISTED, VersionUse, describe_dependents, list_ids
+
+_HEAD = ("VERSION", "STATE", "WORKERS", "CLUSTERS", "OTHERS", "WHAT TO DO")
+
+
+def versions_table(rollout: Rollout, output: str = "table") -> str:
+    """Return a line for each version, newest first; then what has no version."""
+    rows = [_version_row(use) for use in rollout.versions]
+    if rollout.unversioned or rollout.unversioned_workers:
+        clusters = sum(workflow.type == CLUSTER for workflow in rollout.unversioned)
+        others = len(rollout.unversioned) - clusters
+        hint = "of wdrip 0.2.0 or earlier (`wdrip migrate`), or not started yet"
+        rows.append(("none", "-", str(len(rollout.unversioned_workers)), str(clusters), str(others), hint))
+    return table(_HEAD, rows, output, below="WHAT TO DO")
+
+
+def _version_row(use: VersionUse) -> tuple[str, ...]:
+    counts = (len(use.workers), len(use.clusters), len(use.others))
+    return (use.version.build_id, _format_state(use), *map(str, counts), describe_version(use))
+
+
+def _format_state(use: VersionUse) -> str:
+    if use.version.state is VersionState.RAMPING and use.percentage is not None:
+        return f"{use.version.state} {use.percentage:g} %"
+    return str(use.version.state)
+
+
+def version_contents(rollout: Rollout) -> list[Mapping[str, object]]:
+    return [
+        {
+            "version": use.version.build_id,
+            "state": str(use.version.state),
+            "percentage": use.percentage,
+            "workers": list(use.workers),
+            "clusters": [workflow.id for workflow in use.clusters],
+            "others": [workflow.id for workflow in use.others],
+            "may_stop": use.may_stop,
+            "stranded": use.stranded,
+        }
+        for use in rollout.versions
+    ]
+
+
+_ADVICE_IF_ACTIVE = {
+    VersionState.CURRENT: (
+        "START A WORKER of this version, or promote another version",
+        "takes new workflows",
+    ),
+    VersionState.RAMPING: (
+        "START A WORKER of this version, or `undo`",
+        "then `wdrip rollout promote`, or `undo`",
+    ),
+}
+"""Advice for a version that gets new workflows: without and with a running worker."""
+
+
+_ADVICE_IF_UNUSED = {
+    VersionState.INACTIVE: "waits for `wdrip rollout ramp` or `promote`",
+    VersionState.DRAINING: "leave its workers running until Temporal confirms that it is drained (minutes)",
+    VersionState.DRAINED: "its workers can be stopped",
+}
+"""Advice for a version that has running workers and no workflows."""
+
+
+def describe_version(use: VersionUse) -> str:
+    """Say in one sentence what the user must know about a version."""
+    if use.stranded:
+        return f"START A WORKER of this version: {describe_dependents(use)} on it"
+    if use.failing:
+        return f"FAILS for {list_ids(use.failing)}: `wdrip rollout undo`, then `rescue`"
+    state = use.version.state
+    if state in _ADVICE_IF_ACTIVE:
+        return _ADVICE_IF_ACTIVE[state][bool(use.workers)]
+    if use.in_use:
+        waits = [
+            f"{workflow.id}: {workflow.operation}"
+            for workflow in use.clusters[:MAX_LISTED]
+            if workflow.operation
+        ]
+        return "leave its workers running" + (f" ({', '.join(waits)})" if waits else "")
+    return _ADVICE_IF_UNUSED[state] if use.workers else "nothing depends on it"

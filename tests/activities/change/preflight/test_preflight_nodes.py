@@ -1,0 +1,177 @@
+"""The preflight names what depends on a Node that the change replaces."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.activities.change.actions.changes import hold
+from tests.activities.change.preflight.preflight_cluster import PreflightCluster, assert_finds
+from wdrip import names
+from wdrip.clients.ecs import InstanceType
+
+NO_SURGE = {"maxSurge": 0, "maxUnavailable": 1}
+
+
+@pytest.fixture
+def cluster(recovery):
+    return PreflightCluster(recovery)
+
+
+def set_by_hand(node, key, manager="kubectl-label"):
+    node["metadata"]["labels"][key] = "yes"
+    node["metadata"]["managedFields"] = [
+        {"manager": manager, "fieldsV1": {"f:metadata": {"f:labels": {f"f:{key}": {}}}}}
+    ]
+
+
+def test_selected_label_that_was_set_by_hand_must_move_into_the_spec(cluster):
+    node = cluster.nodes[cluster.workers[0]]
+    set_by_hand(node, "reflector")
+    selector = {"nodeSelector": {"reflector": "yes"}}
+    cluster.add_pod("db", cluster.workers[0], **selector)
+    metadata = {"namespace": "net", "name": "routes", "creationTimestamp": "2026-01-01T00:00:00Z"}
+    cluster.server.add(
+        "/apis/apps/v1/daemonsets", {"metadata": metadata, "spec": {"template": {"spec": selector}}}
+    )
+    # The label is copied to a surge machine.
+    assert cluster.upgrade() == []
+    cluster.pool["spec"]["strategy"] = NO_SURGE
+    assert_finds(
+        cluster.upgrade(),
+        ("nodes", "Error", "pod default/db selects the label reflector"),
+        ("nodes", "Error", "DaemonSet net/routes"),
+    )
+    cluster.pool["spec"]["labels"] = {"reflector": "yes"}
+    assert cluster.upgrade() == []
+    cluster.pool["spec"]["labels"] = {}
+    set_by_hand(node, "reflector", manager="nfd-master")
+    assert cluster.upgrade() == []
+
+
+def test_what_is_tied_to_a_node_name_is_named(cluster):
+    name, cluster.pool["spec"]["strategy"] = cluster.workers[0], NO_SURGE
+    cluster.add_pod("pinned", name, nodeSelector={"kubernetes.io/hostname": name})
+    cluster.add_pod("bare", name)["metadata"]["ownerReferences"] = []
+    cluster.add_local_volume("local-1", name)
+    taints = ("dedicated", "node.kubernetes.io/unschedulable")
+    cluster.nodes[name]["spec"]["taints"] = [{"key": key, "effect": "NoSchedule"} for key in taints]
+    assert_finds(
+        cluster.upgrade(),
+        ("nodes", "Error", "PersistentVolume local-1"),
+        ("nodes", "Error", "default/pinned selects the name of its Node"),
+        ("nodes", "Warning", "default/bare has no controller"),
+        ("nodes", "Warning", "taint dedicated"),
+    )
+
+
+def test_labels_and_taints_of_a_master_move_to_its_replacement(cluster):
+    for name in cluster.masters:
+        # As a recovery does.
+        set_by_hand(cluster.nodes[name], "node-role.kubernetes.io/control-plane", "kubectl-patch")
+        cluster.nodes[name]["spec"]["taints"] = [{"key": "dedicated", "effect": "NoSchedule"}]
+    cluster.add_pod(
+        "cloud",
+        cluster.masters[0],
+        nodeSelector={"node-role.kubernetes.io/control-plane": "yes"},
+        tolerations=[{"operator": "Exists"}],
+    )
+    assert cluster.upgrade() == []
+
+
+@pytest.mark.parametrize(("surge", "severities"), [(1, ["Error"]), (2, [])])
+def test_copied_label_is_lost_if_a_node_is_drained_before_its_replacement_exists(cluster, surge, severities):
+    node = cluster.nodes[cluster.workers[0]]
+    set_by_hand(node, "reflector", manager="wdrip")
+    node["metadata"]["annotations"] = {"wdrip/carried-labels": "reflector"}
+    cluster.add_pod("db", cluster.workers[0], nodeSelector={"reflector": "yes"})
+    cluster.pool["spec"]["strategy"] = {"maxSurge": surge, "maxUnavailable": 1}
+    assert [found.severity for found in cluster.upgrade()] == severities
+
+
+@pytest.mark.parametrize(
+    ("source", "label"),
+    [
+        ({"local": {"path": "/data"}}, "example.com/set-by-hand"),
+        ({"csi": {"driver": "topolvm.io"}}, "topology.topolvm.io/node"),
+        ({"hostPath": {"path": "/data"}}, ""),
+    ],
+)
+def test_local_volume_is_named_with_its_claim_its_pod_and_the_consent_command(cluster, source, label):
+    name = cluster.workers[0]
+    cluster.nodes[name]["metadata"]["labels"] |= {label: "first"} if label else {}
+    cluster.add_volume("pv", source, label, "first")
+    cluster.add_pod("db-0", name, volumes=[{"name": "d", "persistentVolumeClaim": {"claimName": "data-pv"}}])
+    command = f"kubectl annotate node {name} wdrip/delete-local-volumes=true"
+    assert_finds(cluster.upgrade(), ("nodes", "Error", "claim default/data-pv of pod db-0", command))
+
+
+def test_host_path_volume_that_cannot_be_located_is_a_warning(cluster):
+    cluster.add_volume("pv", {"hostPath": {"path": "/data"}})
+    assert_finds(cluster.upgrade(), ("nodes", "Warning", "default/data-pv", "no pod mounts"))
+
+
+def test_consent_of_the_node_or_of_its_pool_makes_a_local_volume_a_warning(cluster):
+    first, second = cluster.workers
+    cluster.add_local_volume("a", first)
+    cluster.add_local_volume("b", second)
+    cluster.nodes[first]["metadata"]["annotations"] = {"wdrip/delete-local-volumes": "true"}
+    assert_finds(cluster.upgrade(), ("nodes", "Error", "data-b"), ("nodes", "Warning", "data-a"))
+    cluster.pool["spec"]["drain"] = {"deleteLocalVolumes": True}
+    assert_finds(cluster.upgrade(), ("nodes", "Warning", "data-a"), ("nodes", "Warning", "data-b"))
+
+
+def test_replacements_count_as_room_and_smaller_ones_cause_only_a_warning(cluster, monkeypatch):
+    cluster.pool["spec"]["strategy"] = NO_SURGE
+    for name in cluster.masters:
+        cluster.nodes[name]["spec"]["taints"] = [{"key": "master", "effect": "NoSchedule"}]
+    apart = {"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": "kubernetes.io/hostname"}
+    affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [apart]}}
+    for number, name in enumerate(cluster.workers):
+        cluster.nodes[name]["spec"]["unschedulable"] = True
+        cluster.nodes[name]["status"]["allocatable"]["cpu"] = "8"
+        containers = [{"resources": {"requests": {"cpu": "6"}}}]
+        cluster.add_pod(f"web-{number}", name, {"app": "web"}, containers=containers, affinity=affinity)
+    assert cluster.upgrade() == []
+
+    ecs = cluster.cloud.machines
+    types = [*ecs.instance_types(), InstanceType("ecs.c6.2xlarge", 8, 8.0, "X86")]
+    monkeypatch.setattr(ecs, "instance_types", lambda: types)
+    ecs.machines["i-w1"] = replace(ecs.machines["i-w1"], type_id="ecs.c6.2xlarge")
+    assert_finds(cluster.upgrade(), ("nodes", "Warning", "pod default/web-1 may fit on no Node", "more cpu"))
+
+
+def test_selector_that_matches_no_node_even_today_does_not_refuse_the_change(cluster):
+    cluster.add_pod("web", cluster.workers[0], nodeSelector={"removed": "yes"})
+    assert_finds(cluster.upgrade(), ("nodes", "Warning", "default/web", "removed=yes"))
+
+
+def test_writable_host_path_and_a_pod_that_is_not_safe_to_evict_are_warnings(cluster):
+    node, volumes = cluster.workers[0], [{"name": "d", "hostPath": {"path": "/srv"}}]
+    for name, owner, read_only in (
+        ("db", "StatefulSet", False),
+        ("logs", "DaemonSet", False),
+        ("reader", "Job", True),
+    ):
+        containers = [{"volumeMounts": [{"name": "d", "readOnly": read_only}]}]
+        pod = cluster.add_pod(name, node, volumes=volumes, containers=containers)
+        pod["metadata"]["ownerReferences"][0]["kind"] = owner
+    annotations = {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"}
+    cluster.add_pod("batch", node)["metadata"]["annotations"] = annotations
+    assert_finds(
+        cluster.upgrade(),
+        ("nodes", "Warning", "pod default/db (/srv) can write"),
+        ("nodes", "Warning", "pod default/batch is evicted", "safe-to-evict"),
+    )
+
+
+@pytest.mark.parametrize("retired", [False, True])
+def test_held_machine_refuses_no_upgrade(cluster, retired):
+    name = cluster.workers[0]
+    cluster.add_local_volume("kept", name)
+    cluster.nodes[name]["status"] |= {"conditions": [], "nodeInfo": {"kubeletVersion": "v1.33.0"}}
+    assert {found.check for found in cluster.upgrade()} == {"skew", "health", "nodes"}
+    if retired:
+        cluster.cloud.machines.tag_instances(["i-w0"], {names.TAG_ROLE: names.ROLE_RETIRED})
+    else:
+        hold(cluster.cloud, cluster.record, "i-w0")
+    assert_finds(cluster.upgrade(), ("skew", "Warning", f"{name} is held"))

@@ -1,0 +1,91 @@
+"""Which features prevent a cluster from moving to another version."""
+
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from tests.world.examples import example_config
+from wdrip.models.api.stored_objects import StoredObject, StoredObjects
+from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
+from wdrip.models.cluster.settings import Settings
+from wdrip.models.keys import KeyIndex
+from wdrip.models.reconcile.pause import Pause
+from wdrip.planning.worker_versions.features import SUPPORTED, StoredCluster, find_obstacle
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+FIXED = {"infra": {"desiredCapacity": 0}}
+
+
+def cluster(spec=FIXED, phase=Phase.RUNNING, **objects):
+    record = ClusterRecord(
+        name="c1",
+        uid="u",
+        provider="p",
+        region="r",
+        phase=phase,
+        config=example_config("c1"),
+        asked=Versions(kubernetes="1", etcd="1", runtime="1"),
+        created=NOW,
+        updated=NOW,
+    )
+    pools, masters = (StoredObject(name="p", spec=spec),), StoredObject(name="m", spec={})
+    return StoredCluster(
+        record, StoredObjects(cluster_uid="u", seen=NOW, master_set=masters, node_pools=pools, **objects)
+    )
+
+
+def test_cluster_that_is_held_still_does_not_go_to_a_version_that_would_ignore_that():
+    plain = cluster()
+    paused = plain.record.model_copy(update={"pause": Pause(since=NOW, until=NOW)})
+    config = Settings(maintenance_windows=[{"schedule": "0 2 * * 6"}]).apply_to(plain.record.config)
+    for held, named in (
+        (replace(plain, record=paused), "a pause"),
+        (replace(plain, has_paused_nodes=True), "wdrip/paused"),
+        (replace(plain, has_held_machines=True), "local volumes"),
+        (replace(plain, record=plain.record.model_copy(update={"config": config})), "maintenanceWindows"),
+    ):
+        assert named in find_obstacle(held, present=SUPPORTED, target=())
+
+
+def test_cluster_without_new_features_may_go_back():
+    assert find_obstacle(cluster(), present=SUPPORTED, target=()) == ""
+
+
+@pytest.mark.parametrize(
+    ("spec", "field"),
+    [
+        ({**FIXED, "deletionProtection": True}, "deletionProtection"),
+        ({**FIXED, "deletionProtection": False}, "deletionProtection"),
+        ({"infra": {}, "autoscaling": {"min": 0, "max": 3}}, "desiredCapacity"),
+        ({"autoscaling": {"min": 0, "max": 3}}, "desiredCapacity"),
+    ],
+)
+def test_pool_that_the_other_version_would_not_understand_is_an_obstacle(spec, field):
+    assert find_obstacle(cluster(spec), present=SUPPORTED, target=(), force=True).endswith(field)
+    assert find_obstacle(cluster(spec), present=SUPPORTED, target=SUPPORTED) == ""
+
+
+@pytest.mark.parametrize(
+    "stored", ["the bucket does not answer", cluster(phase=Phase.RECOVERING), cluster(left_out={"large": 1})]
+)
+def test_unknown_use_is_an_obstacle_where_the_cluster_would_lose_a_feature(stored):
+    assert find_obstacle(stored, present=SUPPORTED, target=()).startswith("may use")
+    assert find_obstacle(stored, present=SUPPORTED, target=(), force=True) == ""
+    assert find_obstacle(stored, present=(), target=()) == ""
+
+
+def test_feature_of_a_newer_version_than_the_command_counts_as_unknown():
+    found = find_obstacle(cluster(), present={*SUPPORTED, "upgrades"}, target=SUPPORTED)
+    assert "upgrades (unknown" in found
+
+
+def test_key_is_an_obstacle_from_the_start_of_its_rotation():
+    first = KeyIndex.of(["a"])
+    finished = first.with_pending("b").with_active("b").model_copy(update={"resealing": False})
+    found = [
+        find_obstacle(replace(cluster(), keys=keys), present=SUPPORTED, target=())
+        for keys in (first, first.with_pending("b"), finished)
+    ]
+    assert found[0] == ""
+    assert all("encryption key" in obstacle for obstacle in found[1:])

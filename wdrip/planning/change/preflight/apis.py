@@ -1,0 +1,98 @@
+"""APIs that the new version no longer serves, and what the API servers have counted since they started."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Self
+
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.base.version import minor
+from wdrip.models.change.findings import Severity
+from wdrip.models.sandbox.dump import ApiResource
+from wdrip.planning.change.preflight.removals import REMOVED_APIS
+from wdrip.planning.change.preflight.report import Problem, error_if
+
+MIN_COUNTING_TIME = timedelta(days=1)
+"""A shorter time misses the clients that run once a day."""
+
+_SAMPLE = re.compile(r"(?m)^(\w+)(?:\{(.*)\})? (\S+)$")
+_LABEL = re.compile(r'(\w+)="([^"]*)"')
+_WEAK_CERTIFICATES = {
+    "x509_insecure_sha1_total": "is signed with SHA-1",
+    "x509_missing_san_total": "has no SAN",
+}
+
+
+@dataclass(frozen=True)
+class ServerMetrics:
+    """What one API server has counted. A restart resets it."""
+
+    started: datetime
+    deprecated: frozenset[tuple[str, str]]
+    """Each requested API, e.g. `cronjobs in batch/v1beta1`, and the release without it."""
+    counters: frozenset[str]
+    """The names of the other metrics that are not zero."""
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Parse Prometheus' text format. Raises KeyError if the start time is missing."""
+        deprecated, values = set(), {}
+        for name, labels, value in _SAMPLE.findall(text):
+            found = dict(_LABEL.findall(labels))
+            if found.get("removed_release"):
+                api = f"{found['group']}/{found['version']}".removeprefix("/")
+                deprecated.add((f"{found['resource']} in {api}", found["removed_release"]))
+            elif name.startswith(("apiserver_", "process_")):
+                values[name] = float(value)
+        started = datetime.fromtimestamp(values["process_start_time_seconds"], UTC)
+        return cls(started, frozenset(deprecated), frozenset(name for name, value in values.items() if value))
+
+
+def check_requests(servers: Sequence[ServerMetrics], version: str, now: datetime) -> Iterator[Problem]:
+    """Find removed APIs that a client has requested from any of the API servers."""
+    if not servers:
+        return
+    started = min(server.started for server in servers)
+    since = f"{started:%Y-%m-%d %H:%M} UTC"
+    for api, release in sorted({item for server in servers for item in server.deprecated}):
+        if minor(release) <= minor(version):
+            yield Problem(
+                f"a client has requested {api} since {since}, and Kubernetes {release} no longer serves that",
+                "find it by `k8s.io/removed-release` in the audit log, and update it unless it is part of "
+                "Kubernetes; then ignore this check, because an API server counts until it restarts",
+                # An alpha API is often a kind's only one, which the garbage collector and wdrip list.
+                error_if("alpha" not in api.rpartition("/")[2]),
+            )
+    if now - started < MIN_COUNTING_TIME:
+        text = f"the API servers have counted requests for removed APIs only since {since}"
+        yield Problem(text, "check clients that run rarely yourself", Severity.WARNING)
+
+
+def check_alpha_objects(objects: Mapping[ApiResource, Sequence[str]], version: str) -> Iterator[Problem]:
+    """objects: the names in each built-in resource that has only an alpha version, and is stored so."""
+    for resource, found in objects.items():
+        if not found:
+            continue
+        subject = f"{resource.kind} {abbreviate_list(found)} is stored as {resource.api_version}"
+        command = f"`kubectl delete {resource.plural}.{resource.version}.{resource.group} --all -A`"
+        removed = REMOVED_APIS.get(resource.api_version)
+        if removed is not None and removed <= minor(version)[1]:
+            text = f"{subject}, which Kubernetes 1.{removed} can neither read nor delete"
+            yield Problem(text, f"save what you need, then run {command}")
+        else:
+            text = f"{subject}, and a new minor version need not read an alpha version"
+            yield Problem(text, "see what the rehearsal reports", Severity.WARNING)
+
+
+def check_served_certificates(servers: Sequence[ServerMetrics]) -> Iterator[Problem]:
+    """Find certificates that an API server was shown, and that Go always refuses since 1.24."""
+    for counter in sorted({counter for server in servers for counter in server.counters}):
+        for suffix, flaw in _WEAK_CERTIFICATES.items():
+            if counter.endswith(suffix):
+                peer = "an aggregated API" if "aggregator" in counter else "a webhook"
+                yield Problem(
+                    f"the certificate of {peer} {flaw} ({counter}), which the new API servers refuse",
+                    "find it by `invalid-cert.kubernetes.io` in the audit log and issue a new one; "
+                    "then ignore this check, because an API server counts until it restarts",
+                )

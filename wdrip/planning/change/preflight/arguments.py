@@ -1,0 +1,182 @@
+"""Arguments that the new version rejects, and edits of static pods that a new master would lose."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from types import MappingProxyType
+
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.base.version import minor
+from wdrip.models.change.findings import Severity
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.planning.change.preflight.removals import LOCKED_GATES, REMOVED_APIS, REMOVED_GATES
+from wdrip.planning.change.preflight.report import Problem
+from wdrip.planning.change.preflight.scope import Scope
+from wdrip.planning.create.arguments import API_SERVER, CONTROLLER_MANAGER, SCHEDULER
+
+FEATURE_GATES = "feature-gates"
+
+_TRUE = ("1", "t", "true")
+
+_KUBECONFIGS = "authentication-kubeconfig authorization-kubeconfig kubeconfig"
+_CONTROLLER = f"{_KUBECONFIGS} bind-address=127.0.0.1 leader-elect=true port=0"
+_KUBEADM_ARGUMENTS: Mapping[str, str] = MappingProxyType(
+    {
+        API_SERVER: """
+            advertise-address allow-privileged=true authorization-mode=Node,RBAC client-ca-file
+            enable-admission-plugins=NodeRestriction enable-aggregator-routing=true
+            enable-bootstrap-token-auth=true etcd-cafile etcd-certfile etcd-keyfile etcd-servers
+            insecure-port=0 kubelet-client-certificate kubelet-client-key
+            kubelet-preferred-address-types=InternalIP,ExternalIP,Hostname proxy-client-cert-file
+            proxy-client-key-file requestheader-allowed-names=front-proxy-client
+            requestheader-client-ca-file requestheader-extra-headers-prefix requestheader-group-headers
+            requestheader-username-headers secure-port service-account-issuer service-account-key-file
+            service-account-signing-key-file service-cluster-ip-range tls-cert-file tls-private-key-file""",
+        CONTROLLER_MANAGER: f"""
+            {_CONTROLLER} allocate-node-cidrs=true client-ca-file cluster-cidr cluster-name
+            cluster-signing-cert-file cluster-signing-key-file controllers=*,bootstrapsigner,tokencleaner
+            requestheader-client-ca-file root-ca-file service-account-private-key-file
+            service-cluster-ip-range use-service-account-credentials=true""",
+        SCHEDULER: _CONTROLLER,
+    }
+)
+"""What kubeadm itself passes (app/phases/controlplane/manifests.go), with the value if that is fixed.
+A recovery adds `enable-aggregator-routing`, which only the first master needs."""
+
+
+@dataclass(frozen=True)
+class Argument:
+    """A flag of a component, and where a user can change it."""
+
+    component: str
+    name: str
+    value: str
+    source: str = ""
+    """E.g. `kubernetes.apiServer.extraArgs`."""
+
+    @property
+    def setting(self) -> tuple[str, str, str]:
+        return self.component, self.name, self.value
+
+    def split(self) -> Iterator[tuple[str, str]]:
+        """Return the pairs of a value like `A=true,B=false`."""
+        for item in self.value.split(","):
+            key, _, value = item.partition("=")
+            yield key.strip(), value.strip().lower()
+
+
+@dataclass(frozen=True)
+class StaticPod:
+    node: str
+    name: str
+    """Without the Node's name, e.g. `kube-apiserver`."""
+    command: Sequence[str] = ()
+
+
+def check_flags(
+    arguments: Iterable[Argument], version: str, known: Mapping[str, Collection[str]]
+) -> Iterator[Problem]:
+    """Find flags that a component lacks. known: each component's flags in that version."""
+    for argument in arguments:
+        if argument.name not in known[argument.component]:
+            yield Problem(
+                f"{argument.component} {version} has removed or deprecated --{argument.name}",
+                f"remove it from {argument.source}, or ignore this check and let the rehearsal try it",
+            )
+
+
+def check_gates(arguments: Iterable[Argument], version: str) -> Iterator[Problem]:
+    """Find feature gates and API versions with which a component of that version would not start."""
+    target = minor(version)[1]
+    for argument in arguments:
+        for key, value in argument.split():
+            if reason := _why_rejected(argument.name, key, value, target):
+                text = f"{reason}, so {argument.component} would not start"
+                yield Problem(text, f"remove it from {argument.source}")
+
+
+def check_new_kubelet_gates(scope: Scope) -> Iterator[Problem]:
+    """Find gates that an older kubelet would get for the first time: all kubelets share one ConfigMap."""
+    record = scope.record
+    tried, oldest = record.config, record.worker_software or record.software
+    if scope.returns_to and record.way_back:
+        tried, oldest = record.way_back.old.config, record.way_back.old.software
+    version = oldest.versions.kubernetes if oldest else record.kubernetes_version.removeprefix("v")
+    added = sorted(_list_kubelet_gates(scope.target) - _list_kubelet_gates(tried) - REMOVED_GATES.keys())
+    if added and minor(version) < minor(scope.version):
+        yield Problem(
+            f"new machines with Kubernetes {version} would get the feature gate {abbreviate_list(added)}, "
+            "and a kubelet does not start with a gate that it does not know",
+            "leave it out of kubernetes.kubelet.featureGates while machines run two versions",
+        )
+
+
+def _list_kubelet_gates(config: ClusterConfig) -> set[str]:
+    gates = config.kubernetes.kubelet.get("featureGates")
+    return set(gates) if isinstance(gates, dict) else set()
+
+
+def _why_rejected(flag: str, key: str, value: str, target: int) -> str:
+    if flag == "runtime-config":
+        api = "/".join(key.split("/")[:2])
+        if api in REMOVED_APIS and REMOVED_APIS[api] <= target:
+            return f"--runtime-config names {api}, which was removed in Kubernetes 1.{REMOVED_APIS[api]}"
+    elif flag == FEATURE_GATES:
+        gate = key.removeprefix("kube:")
+        if gate in REMOVED_GATES and REMOVED_GATES[gate] <= target:
+            return f"the feature gate {gate} was removed in Kubernetes 1.{REMOVED_GATES[gate]}"
+        if gate in LOCKED_GATES:
+            since, locked = LOCKED_GATES[gate]
+            if since <= target and (value in _TRUE) != locked:
+                return (
+                    f"the feature gate {gate} is locked to {str(locked).lower()} since Kubernetes 1.{since}"
+                )
+    return ""
+
+
+def check_files(edits: Iterable[Argument]) -> Iterator[Problem]:
+    """Find files that users' own arguments in kubeadm-config name. Nothing copies them."""
+    for argument in edits:
+        if argument.value.startswith("/") and not argument.name.endswith("log-path"):
+            yield Problem(
+                f"--{argument.name} of {argument.component} names a file that new masters do not get",
+                f"make sure that their image has it, or remove it from {argument.source}",
+                Severity.WARNING,
+            )
+
+
+def check_static_pods(
+    masters: Collection[str], pods: Iterable[StaticPod], configured: Iterable[Argument]
+) -> Iterator[Problem]:
+    """Find what was put into /etc/kubernetes/manifests by hand. Values are not quoted: they may be secret.
+
+    configured: the arguments in kubeadm-config, and in the configuration before and after the change.
+    """
+    settings = {argument.setting for argument in configured}
+    edited, others = dict[tuple[str, str], list[str]](), dict[str, list[str]]()
+    unseen = {(master, component) for master in masters for component in _KUBEADM_ARGUMENTS}
+    for pod in pods:
+        unseen.discard((pod.node, pod.name))
+        if pod.node not in masters or pod.name not in _KUBEADM_ARGUMENTS:
+            others.setdefault(pod.name, []).append(pod.node)
+            continue
+        defaults = _KUBEADM_ARGUMENTS[pod.name].split()
+        for word in pod.command:
+            name, _, value = word.removeprefix("--").partition("=")
+            is_default = name in defaults or f"{name}={value}" in defaults
+            if word.startswith("--") and not is_default and (pod.name, name, value) not in settings:
+                edited.setdefault((pod.name, name), []).append(pod.node)
+    for (component, name), nodes in sorted(edited.items()):
+        yield Problem(
+            f"--{name} of {component} was set by hand on {abbreviate_list(nodes, 1)}, and a new master would "
+            + ("not decrypt the Secrets" if name == "encryption-provider-config" else "not have it"),
+            "put it into the cluster's configuration or the ConfigMap kube-system/kubeadm-config",
+        )
+    for name, nodes in sorted(others.items()):
+        text = f"the static pod {name} on {abbreviate_list(nodes, 1)} is not copied to a new machine"
+        yield Problem(text, "run it from a DaemonSet, unless the image has it", Severity.WARNING)
+    if unseen:
+        missing = sorted(f"{name}-{node}" for node, name in unseen)
+        text = f"not checked: the API has no mirror pod {abbreviate_list(missing, 1)}"
+        yield Problem(
+            text, "compare /etc/kubernetes/manifests with kubeadm-config yourself", Severity.UNKNOWN
+        )

@@ -1,0 +1,84 @@
+"""Whether the cluster is healthy enough to replace machines, and stays within the version skew."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from wdrip import names
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.base.version import minor
+from wdrip.models.change.findings import Severity
+from wdrip.models.observation.cluster import MachineState
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.planning.change.preflight.nodes import NodeFacts
+from wdrip.planning.change.preflight.report import Problem, error_if
+from wdrip.planning.change.preflight.scope import Scope
+from wdrip.planning.facts.topology import runs_on
+
+MAX_KUBELET_SKEW = 3
+"""Minor versions by which a kubelet may be older than an API server (Kubernetes' version skew policy)."""
+
+_HEAL_FIRST = "wait until `wdrip status` shows that it is healed"
+
+
+def check_nodes_ready(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
+    """Only an upgrade is refused: another change, such as a new instance type, may be what healing needs."""
+    nodes = [node for node in nodes if not node.held]
+    for role in (names.ROLE_MASTER, names.ROLE_WORKER):
+        if down := [node.name for node in nodes if node.role == role and not node.node.ready]:
+            severity = error_if(bool(scope.packages) and role == names.ROLE_MASTER)
+            yield Problem(f"{role} {abbreviate_list(down)} is not Ready", _HEAL_FIRST, severity)
+    if paused := [node.name for node in nodes if node.replaced and node.paused]:
+        text = f"Node {abbreviate_list(paused)} is paused, and the change waits until it may be replaced"
+        yield Problem(text, f"remove its annotation {names.ANNOTATION_PAUSED}", Severity.WARNING)
+
+
+def check_members(
+    scope: Scope, members: Sequence[EtcdMember], masters: Sequence[MachineState], disagreement: str
+) -> Iterator[Problem]:
+    """Compare etcd's members with the masters. A rehearsal cannot: a restore writes a new membership."""
+    texts = [f"the masters disagree about the members: {disagreement}"] if disagreement else []
+    for member in members:
+        name = member.name or member.peer_url
+        if not any(runs_on(member, master) for master in masters):
+            texts.append(f"member {name} has no machine")
+        elif member.learner:
+            texts.append(f"member {name} is still a learner")
+        elif member.full or member.corrupt:
+            texts.append(f"member {name} has the alarm {'NOSPACE' if member.full else 'CORRUPT'}")
+        elif member.health is not Health.HEALTHY:
+            texts.append(f"member {name} is not healthy")
+    texts += [
+        f"master {master.instance_id} has no member"
+        for master in masters
+        if not any(runs_on(member, master) for member in members)
+    ]
+    return (Problem(text, _HEAL_FIRST, error_if(bool(scope.packages))) for text in texts)
+
+
+def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
+    """Compare each kubelet with the newest API server that it meets. A master's stands for its API server."""
+    present, last = minor(scope.record.kubernetes_version)[1], minor(scope.version)[1]
+    # A chain may begin with a step for etcd alone.
+    first = min(present + 1, last)
+    behind: dict[tuple[str, str, str], list[str]] = {}
+    for node in (node for node in nodes if not node.held):
+        # A virtual kubelet may report anything.
+        with suppress(ValueError):
+            own = minor(node.kubelet)[1]
+            if node.role == names.ROLE_MASTER and first - own > 1:
+                rule = "API servers may differ by one minor version", "finish the earlier upgrade first"
+                behind.setdefault((node.kubelet, *rule), []).append(node.name)
+            elif (first if node.replaced else last) - own > MAX_KUBELET_SKEW:
+                rule = f"a kubelet may be {MAX_KUBELET_SKEW} minor versions behind", "replace the Node first"
+                behind.setdefault((node.kubelet, *rule), []).append(node.name)
+    for (version, limit, remedy), found in sorted(behind.items()):
+        text = (
+            f"Node {abbreviate_list(found)} runs {version}, too old for Kubernetes {scope.version}: {limit}"
+        )
+        yield Problem(text, remedy)
+    if held := [node.name for node in nodes if node.held]:
+        text = f"Node {abbreviate_list(held)} is held because of its local data, and is not upgraded"
+        yield Problem(text, "see `wdrip status`", Severity.WARNING)
+    if foreign := [node.name for node in nodes if not node.role and not node.held]:
+        text = f"Node {abbreviate_list(foreign)} is not a machine of wdrip, and is not upgraded"
+        yield Problem(text, "upgrade it yourself, and give it the new kube-proxy image", Severity.WARNING)

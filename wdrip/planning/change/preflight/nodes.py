@@ -1,0 +1,161 @@
+"""What depends on the Nodes that are replaced: budgets, and labels, taints and names that no spec gives."""
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from wdrip.models.api.node_pool import NodePoolSpec, Strategy
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.change.findings import Severity
+from wdrip.models.observation.workload import HOSTNAME, BudgetState, NodeCapacity, PodState
+from wdrip.planning.change.preflight.report import Problem, error_if
+from wdrip.planning.pools.drain import find_blocked_pods
+from wdrip.planning.workloads.scheduling import matches_node, selects
+
+_SYSTEM_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", "wdrip/")
+
+
+@dataclass(frozen=True)
+class NodeFacts:
+    """A Node, and what the change does to it."""
+
+    node: NodeCapacity
+    kubelet: str
+    """Its version, e.g. `v1.36.8`."""
+    role: str = ""
+    """Of its machine; empty if that is not one of the cluster's."""
+    replaced: bool = False
+    spec: NodePoolSpec | None = None
+    """Of its pool."""
+    manual_labels: frozenset[str] = field(default_factory=frozenset)
+    """The keys that were set with kubectl. A controller sets its own labels on a new Node too."""
+    paused: bool = False
+    has_consent: bool = False
+    """True if a user has allowed wdrip to delete its local volumes."""
+    held: bool = False
+    """True if its machine is broken, and stays because of its local volumes. No change replaces it."""
+
+    @property
+    def name(self) -> str:
+        return self.node.name
+
+    @property
+    def loses_marks(self) -> bool:
+        """True if labels and taints set by hand may be lost: they are copied only to a Node that exists."""
+        if not self.replaced or self.spec is None:
+            return False
+        size = max(self.spec.requested, 1)
+        surge, unavailable = (self.spec.strategy or Strategy()).limits(size)
+        return surge < size and unavailable > 0
+
+    @property
+    def lost_labels(self) -> list[str]:
+        given = self.spec.labels if self.spec else {}
+        return sorted(self.manual_labels - set(given)) if self.loses_marks else []
+
+    @property
+    def afterwards(self) -> NodeCapacity:
+        """The Node that is in its place after the change."""
+        if not self.replaced:
+            return self.node
+        name, lost = f"replacement-of-{self.name}", self.lost_labels
+        labels = {key: value for key, value in self.node.labels.items() if key not in lost}
+        labels |= {**(self.spec.labels if self.spec else {}), HOSTNAME: name}
+        taints = tuple(taint for taint in self.node.taints if not taint.key.startswith(_SYSTEM_TAINTS))
+        return NodeCapacity(
+            name=name, pool=self.node.pool, allocatable=self.node.allocatable, labels=labels, taints=taints
+        )
+
+
+def surges(spec: NodePoolSpec) -> bool:
+    """True if the pool starts a new machine before it removes an old one."""
+    return (spec.strategy or Strategy()).limits(1)[0] > 0
+
+
+def check_budgets(
+    nodes: Sequence[NodeFacts],
+    pods: Iterable[PodState],
+    budgets: Sequence[BudgetState],
+    whole: Collection[str],
+) -> Iterator[Problem]:
+    """Find the budgets that would block a drain. whole: those whose pods are all healthy."""
+    replaced = {node.name: node for node in nodes if node.replaced}
+    blocked: dict[str, list[PodState]] = {}
+    for pod in pods:
+        if pod.node not in replaced:
+            continue
+        spec = replaced[pod.node].spec
+        ignored = spec.drain.ignore_budgets if spec else []
+        covering = (budget.full_name for budget in budgets if _selects_pod(budget, pod))
+        found = find_blocked_pods([pod], budgets)
+        # A drain deletes a pod only if every budget that covers it is ignored.
+        if found and not all(name in ignored for name in covering):
+            blocked.setdefault(found[0].budget, []).append(pod)
+    single = {budget.full_name for budget in budgets}
+    for name, held in sorted(blocked.items()):
+        names = abbreviate_list([pod.name for pod in held], 2)
+        specs = [replaced[pod.node].spec for pod in held]
+        stops = not all(spec and spec.drain.on_timeout == "Delete" for spec in specs)
+        if name not in single:
+            text = f"PodDisruptionBudgets {name} overlap, so pod {names} can never be evicted"
+            yield Problem(text, "change their selectors so that one covers each pod", error_if(stops))
+        elif name in whole:
+            text = (
+                f"PodDisruptionBudget {name} allows no eviction of {names}, though all its pods are healthy"
+            )
+            yield Problem(text, _advise_on_budget(name, in_pools=all(specs)), error_if(stops))
+        else:
+            text = f"PodDisruptionBudget {name} allows no eviction of {names} while it has unhealthy pods"
+            yield Problem(text, "make them healthy, or the drain waits for them", Severity.WARNING)
+
+
+def _selects_pod(budget: BudgetState, pod: PodState) -> bool:
+    return (
+        budget.namespace == pod.namespace
+        and budget.selector is not None
+        and selects(budget.selector, pod.labels)
+    )
+
+
+def _advise_on_budget(name: str, *, in_pools: bool) -> str:
+    advice = (
+        "add a replica, or lower its minAvailable, or raise its maxUnavailable. If an operator manages it, "
+        "leave it as it is: some allow the eviction once the Node is cordoned and their data is safe, so "
+        "use --ignore-preflight budgets"
+    )
+    override = f". To delete its pods regardless, add {name} to spec.drain.ignoreBudgets of the NodePool"
+    return advice + override if in_pools else advice
+
+
+def check_daemon_sets(nodes: Sequence[NodeFacts], templates: Iterable[PodState]) -> Iterator[Problem]:
+    """Find DaemonSets that select a Node, but not its replacement. templates: a pod for each DaemonSet."""
+    pairs = [(node, node.afterwards) for node in nodes if node.replaced]
+    for pod in templates:
+        left = (node for node, new in pairs if matches_node(pod, node.node) and not matches_node(pod, new))
+        if node := next(left, None):
+            yield lost_selector(f"DaemonSet {pod.full_name}", describe_loss(pod, node))
+
+
+def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
+    """Find taints that reserve a Node today, and that its replacement would lack."""
+    lost: dict[str, list[str]] = {}
+    for node in nodes:
+        given = {taint.key for taint in node.spec.taints} if node.spec else set()
+        for taint in node.node.taints if node.loses_marks else ():
+            if taint.key not in given and not taint.key.startswith(_SYSTEM_TAINTS):
+                lost.setdefault(taint.key, []).append(node.name)
+    for key, names in sorted(lost.items()):
+        text = f"Node {abbreviate_list(names, 1)} has the taint {key}, which no spec gives to its replacement"
+        yield Problem(text, "add it to spec.taints of a NodePool, if it must stay", Severity.WARNING)
+
+
+def describe_loss(pod: PodState, node: NodeFacts) -> str:
+    """Return what the pod selects that the Node's replacement lacks."""
+    keys = {*pod.node_selector, *(item.key for term in pod.node_affinity for item in term.requirements)}
+    labels = [key for key in node.lost_labels if key in keys]
+    return f"the label {abbreviate_list(labels)}, which was set by hand" if labels else "the name of its Node"
+
+
+def lost_selector(subject: str, lost: str) -> Problem:
+    """Return the error for a pod or DaemonSet that no new Node matches."""
+    remedy = "select a label from spec.labels of a NodePool, or node-role.kubernetes.io/control-plane"
+    return Problem(f"{subject} selects {lost}; a new Node will not match", remedy)

@@ -1,0 +1,106 @@
+"""Admission and conversion webhooks that would block a change while their own pods move."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from wdrip.models.change.findings import Severity
+from wdrip.models.observation.workload import Selector
+from wdrip.planning.change.preflight.report import Problem, error_if
+from wdrip.planning.recovery.admission import Webhook
+from wdrip.planning.workloads.scheduling import selects
+
+_LEASES = "coordination.k8s.io", "leases", "UPDATE"
+_PODS = "", "pods", "CREATE"
+
+
+@dataclass(frozen=True)
+class GuardingWebhook:
+    """An admission webhook that fails closed, and runs in the cluster."""
+
+    webhook: Webhook
+    rules: Sequence[Mapping[str, Any]]
+    namespaces: Selector
+    conditional: bool
+    """True if an objectSelector or matchConditions may exempt a request."""
+
+    def intercepts(
+        self, group: str, resource: str, operation: str, labels: Mapping[str, str] | None = None
+    ) -> bool:
+        """labels: those of the object's namespace; None if it is cluster-scoped."""
+        scope = "Cluster" if labels is None else "Namespaced"
+        return (labels is None or selects(self.namespaces, labels)) and any(
+            {group, "*"} & set(rule.get("apiGroups") or ())
+            and {resource, "*", "*/*"} & set(rule.get("resources") or ())
+            and {operation, "*"} & set(rule.get("operations") or ())
+            and rule.get("scope", "*") in (scope, "*")
+            for rule in self.rules
+        )
+
+    def list_blocked(self, namespaces: Mapping[str, Mapping[str, str]]) -> list[str]:
+        """Name what a rollout cannot have while the webhook is down. namespaces: labels by name."""
+        system, own = namespaces.get("kube-system", {}), namespaces.get(self.webhook.namespace, {})
+        needs = {
+            "new Nodes": self.intercepts("", "nodes", "CREATE")
+            or self.intercepts("storage.k8s.io", "csinodes", "CREATE")
+            or self.intercepts("certificates.k8s.io", "certificatesigningrequests", "CREATE"),
+            "changes to Nodes": self.intercepts("", "nodes", "UPDATE"),
+            "the heartbeats of Nodes": self.intercepts(*_LEASES, namespaces.get("kube-node-lease", {})),
+            "leader elections": self.intercepts(*_LEASES, system),
+            "its own pods": self.intercepts(*_PODS, own),
+            "the pods of kube-system": self.intercepts(*_PODS, system),
+        }
+        return [need for need, is_blocked in needs.items() if is_blocked]
+
+
+@dataclass(frozen=True)
+class CrdFacts:
+    name: str
+    versions: Collection[str]
+    stored: Collection[str]
+    converter: tuple[str, str] | None = None
+    """Namespace and name of the Service of its conversion webhook."""
+
+
+def check_webhook(
+    guard: GuardingWebhook, blocked: Sequence[str], backends: Collection[str], replaced: Collection[str]
+) -> Iterator[Problem]:
+    """blocked: from `list_blocked`. backends: the Nodes of its ready pods."""
+    webhook, nodes = guard.webhook, set(backends)
+    if not nodes:
+        state, remedy = "has no ready pod", "start its pods"
+    elif len(nodes) == 1 and nodes <= set(replaced):
+        state, remedy = (
+            f"runs only on Node {min(nodes)}, which is replaced",
+            "run it on two Nodes with a PodDisruptionBudget",
+        )
+    else:
+        return
+    yield Problem(
+        f'webhook "{webhook.name}" {state}, and blocks {" and ".join(blocked)} while it is down',
+        f"{remedy}, or set failurePolicy: Ignore with `kubectl edit {webhook.kind} {webhook.configuration}`",
+        error_if(not guard.conditional),
+    )
+
+
+def check_crd(crd: CrdFacts, can_convert: bool) -> Iterator[Problem]:
+    """A new API server has no cache: it must read and convert every stored object."""
+    for version in sorted(set(crd.stored) - set(crd.versions)):
+        text = f"CRD {crd.name} may have objects stored as {version}, which its spec no longer has"
+        yield Problem(
+            text, "add the version again, rewrite the objects, and remove it from status.storedVersions"
+        )
+    if crd.converter and not can_convert:
+        yield Problem(
+            f"the conversion webhook of CRD {crd.name} has no ready pod, so its objects may be impossible to "
+            "list, and garbage collection would stall",
+            f"start the pods of Service {'/'.join(crd.converter)}, or delete the CRD if it is a leftover",
+            error_if(len(crd.versions) > 1),
+        )
+
+
+def check_authorities(weak: Iterable[tuple[str, str]]) -> Iterator[Problem]:
+    """weak: each caBundle's owner and flaw. Go does not verify a root's own signature."""
+    for owner, flaw in weak:
+        text = f"the caBundle of {owner} {flaw}, and the API server refuses a certificate that does too"
+        yield Problem(text, "check the certificate that it serves, or issue both again", Severity.WARNING)

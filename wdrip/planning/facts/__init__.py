@@ -1,0 +1,1 @@
+"""The facts that several planners derive from an observation and the memory."""

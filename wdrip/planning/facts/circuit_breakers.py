@@ -1,0 +1,198 @@
+"""Circuit breakers: when many machines show a symptom at once, the cause is probably not in the machines."""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import NamedTuple
+
+from wdrip.models.api.conditions import Reason
+from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts import symptoms
+from wdrip.planning.facts.remediation import CONFIRM_AFTER
+from wdrip.planning.facts.retries import RECENT
+from wdrip.planning.facts.topology import instance_of, members_without_machine, nodes_without_machine
+
+TRIP_THRESHOLD = 0.4
+"""If more than this share of a pool fails, no destructive step runs. Cluster API has no default limit."""
+
+ZONE_TRIP_THRESHOLD = 0.55
+"""If more than this share of a zone fails while most other workers are healthy, the zone counts as disrupted.
+The value is that of kube-controller-manager's `--unhealthy-zone-threshold`."""
+
+
+CONFIRM_GONE_AFTER = timedelta(minutes=10)
+"""How long many machines must be missing before they count as gone. A fault of ECS is usually over by then.
+"""
+
+REPLACEMENTS_PER_HOUR = 3
+"""Machines of a group that may be replaced per hour, or a tenth of the group if that is more."""
+
+
+def is_tripped(affected: int, size: int, share: float = TRIP_THRESHOLD) -> bool:
+    """True if too many machines are affected. Never for only one, or a pool of one could not be healed."""
+    return affected > 1 and affected > share * size
+
+
+def find_affected(
+    memory: Memory, instance_ids: Sequence[str], kinds: Collection[str], at: datetime
+) -> tuple[str, ...]:
+    """Return the machines that show one of the symptoms, or were restarted since the first one did.
+
+    Counting the restarted ones keeps the circuit breaker tripped while some of many are being healed.
+    """
+    began = {
+        instance: min(since)
+        for instance in instance_ids
+        if (since := [seen for kind in kinds if (seen := symptoms.since(memory, kind, instance)) is not None])
+    }
+    first = min(began.values(), default=None)
+    if first is None:
+        return ()
+    return tuple(
+        instance
+        for instance in instance_ids
+        if instance in began or memory.tried(instance, (StepKind.RESTART_SERVICES,), max(first, at - RECENT))
+    )
+
+
+class GoneMachine(NamedTuple):
+    """A machine that had a Node or a vote and no longer exists."""
+
+    pool: str
+    """Empty for a master."""
+    since: datetime
+    zone: str = ""
+    """Empty when it is not known."""
+
+
+def find_gone(observation: ClusterObservation, memory: Memory) -> dict[str, GoneMachine]:
+    """Return the machines that others deleted within CONFIRM_GONE_AFTER, by instance id."""
+    gone: dict[str, GoneMachine] = {}
+    for instance, known in memory.machines.items():
+        since = symptoms.since(memory, symptoms.GONE, instance)
+        if since is not None:
+            gone[instance] = GoneMachine(known.node_pool, since, known.zone_id)
+    for node in nodes_without_machine(observation):
+        # A machine that disappeared before this memory began is known from its Node.
+        instance = instance_of(node.name)
+        since = symptoms.since(memory, symptoms.NODE_WITHOUT_MACHINE, node.name)
+        if since is not None and instance not in gone and not symptoms.was_removed_by_wdrip(memory, instance):
+            gone[instance] = GoneMachine(node.node_pool, since)
+    for member in members_without_machine(observation):
+        instance = instance_of(member.name) or member.id
+        since = symptoms.since(memory, symptoms.MEMBER_WITHOUT_MACHINE, member.id)
+        if since is not None and not member.learner and not symptoms.was_removed_by_wdrip(memory, instance):
+            gone.setdefault(instance, GoneMachine("", since))
+    recent = observation.at - CONFIRM_GONE_AFTER
+    return {instance: machine for instance, machine in gone.items() if machine.since > recent}
+
+
+def disrupted_zones(
+    observation: ClusterObservation, memory: Memory, gone: Mapping[str, GoneMachine]
+) -> dict[str, str]:
+    """Return a message for each zone that is probably disrupted. gone: see `find_gone`."""
+    zones = {
+        machine.instance_id: machine.zone_id
+        for machine in observation.machines
+        if machine.node_pool and machine.instance_id not in memory.held
+    }
+    zones |= {instance: machine.zone for instance, machine in gone.items() if machine.pool}
+
+    def count_lost(instance_ids: Sequence[str]) -> int:
+        kinds = (symptoms.UNREADY, symptoms.STOPPED)
+        affected = find_affected(memory, instance_ids, kinds, observation.at)
+        return len({*affected, *(gone.keys() & set(instance_ids))})
+
+    disrupted = {}
+    for zone in sorted(set(zones.values()) - {""}):
+        inside = [instance for instance in zones if zones[instance] == zone]
+        affected = count_lost(inside)
+        if not is_tripped(affected, len(inside), ZONE_TRIP_THRESHOLD):
+            continue
+        others = [instance for instance in zones if zones[instance] != zone]
+        if others and not is_tripped(count_lost(others), len(others)):
+            disrupted[zone] = (
+                f"{affected} of {len(inside)} workers of zone {zone} failed or disappeared at once, and most "
+                "others are healthy: the zone is probably disrupted"
+            )
+    return disrupted
+
+
+def circuit_breaker_for_gone(
+    gone: Mapping[str, GoneMachine], observation: ClusterObservation, disrupted: Mapping[str, str], pool: str
+) -> Wait | None:
+    """Return a wait if too many machines of the pool, of a zone, or of all pools have just disappeared.
+
+    It delays removing their etcd members, deleting their Nodes and launching replacements. disrupted: see
+    `disrupted_zones`. pool: empty for the masters.
+    """
+    own = [machine for machine in gone.values() if machine.pool == pool]
+    if not own:
+        return None
+    for machine in own:
+        if pool and machine.zone in disrupted:
+            return _tripped_wait(disrupted[machine.zone], "Nodes", machine.since)
+    scopes: list[tuple[str, Callable[[str], bool]]] = [
+        (f"pool {pool}" if pool else "the masters", lambda group: group == pool)
+    ]
+    if pool:
+        scopes.append(("all pools", bool))
+    for scope, in_scope in scopes:
+        since = [machine.since for machine in gone.values() if in_scope(machine.pool)]
+        first = min(since)
+        # Replacements are not counted, so that the missing machines do not look like few of many.
+        existing = [
+            machine
+            for machine in observation.machines
+            if in_scope(machine.node_pool) and machine.created < first
+        ]
+        size = len(existing) + len(since)
+        if is_tripped(len(since), size):
+            why = (
+                f"{len(since)} of {size} machines of {scope} disappeared at once, more than "
+                f"{TRIP_THRESHOLD:.0%}"
+            )
+            return _tripped_wait(why, "Nodes" if pool else "members and Nodes", first)
+    return None
+
+
+def _tripped_wait(why: str, what: str, since: datetime) -> Wait:
+    until = since + CONFIRM_GONE_AFTER
+    return Wait(
+        message=f"{why}; wdrip does not remove their {what} or replace them until {until:%H:%M:%S} UTC",
+        until=until,
+        reason_code=Reason.CIRCUIT_BREAKER,
+    )
+
+
+def wait_to_confirm_gone(gone: Mapping[str, GoneMachine], at: datetime, pool: str) -> Wait | None:
+    """Return a wait if machines of the pool have only just disappeared: the ECS list may lag."""
+    just_gone = {
+        instance: machine.since
+        for instance, machine in gone.items()
+        if machine.pool == pool and at - machine.since < CONFIRM_AFTER
+    }
+    if not just_gone:
+        return None
+    until = max(just_gone.values()) + CONFIRM_AFTER
+    return Wait(message=f"ECS no longer lists {', '.join(sorted(just_gone)[:3])}", until=until)
+
+
+def throttled_until(
+    memory: Memory, group: str, size: int, besides: Collection[str], at: datetime
+) -> datetime | None:
+    """Return when the next machine of the group may be replaced; None means now.
+
+    besides: machines whose steps do not count, such as the one to replace.
+    """
+    newest: dict[str, datetime] = {}
+    for attempt in memory.attempts:
+        is_replacement = attempt.group == group and attempt.step.traits.replaces and attempt.subject
+        if is_replacement and attempt.finished > at - RECENT and attempt.subject not in besides:
+            newest[attempt.subject] = attempt.finished
+    allowed = max(REPLACEMENTS_PER_HOUR, size // 10)
+    if len(newest) < allowed:
+        return None
+    return sorted(newest.values())[-allowed] + RECENT

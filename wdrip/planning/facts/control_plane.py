@@ -1,0 +1,529 @@
+"""A cluster at one moment: its observation, memory and configuration, and the facts derived from them.
+
+Facts that several planners need are derived here, once. This module connects to nothing and chooses no step.
+"""
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from functools import cached_property
+
+from wdrip.models.cluster.digests import DesiredSpecs
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState
+from wdrip.models.observation.refusal import Refusal
+from wdrip.models.observation.workload import NodeData
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.etcd.quorum import Change, ChangeKind, Projection, healthy, project_change
+from wdrip.planning.facts import (
+    circuit_breakers,
+    leases,
+    remediation,
+    retries,
+    symptoms,
+    system_events,
+    topology,
+)
+from wdrip.planning.facts.outdated_masters import OutdatedMasters, list_failed_drains
+from wdrip.planning.facts.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER, Remediation
+from wdrip.planning.facts.retries import MAX_TRIES, RECENT
+from wdrip.planning.facts.topology import Master
+from wdrip.planning.workloads.volumes import has_consent, why_held
+
+LEASE_OVERDUE = timedelta(seconds=12)
+"""A kubelet renews its lease every 10 s. This delay proves nothing alone, but can confirm another symptom."""
+
+_NO_DATA = NodeData()
+
+_OUTDATED = "an outdated master is being replaced"
+
+
+@dataclass(frozen=True)
+class ControlPlane:
+    """The input of every planner."""
+
+    observation: ClusterObservation
+    memory: Memory
+    """Already updated with this observation by `refresh_memory`."""
+    config: ClusterConfig
+    record: ClusterRecord | None = None
+    """None: no change runs, and no machine is outdated."""
+
+    # --- what exists ---
+
+    @property
+    def at(self) -> datetime:
+        """The time of the observation."""
+        return self.observation.at
+
+    @property
+    def members(self) -> tuple[EtcdMember, ...]:
+        """The etcd members; empty if no master listed them."""
+        return self.observation.members or ()
+
+    @property
+    def nodes_readable(self) -> bool:
+        """True if the API server is healthy and has listed its Nodes. Otherwise no Node is evaluated."""
+        return self.observation.api is Health.HEALTHY and self.observation.nodes is not None
+
+    @property
+    def is_etcd_full(self) -> bool:
+        """True if etcd rejects writes because its database has reached its quota."""
+        return any(member.full for member in self.members)
+
+    def has_different_data(self, master: Master) -> bool:
+        """True if the master's etcd data differs from the majority's."""
+        return master.member is not None and master.member.id in self.memory.different_members
+
+    @cached_property
+    def masters(self) -> tuple[Master, ...]:
+        """Every master's machine with its member and its Node, oldest first."""
+        return topology.list_masters(self._with_stopped_leases)
+
+    @cached_property
+    def nodes(self) -> dict[str, NodeState]:
+        """The Nodes by name; empty if unreadable. One whose lease has stopped counts as not Ready."""
+        return topology.nodes_by_name(self._with_stopped_leases)
+
+    @cached_property
+    def _with_stopped_leases(self) -> ClusterObservation:
+        return leases.mark_stopped(self.observation, self.memory.first_seen)
+
+    @cached_property
+    def machines_by_pool(self) -> dict[str, tuple[MachineState, ...]]:
+        """The machines of each pool that has any, by the pool's name."""
+        found: dict[str, list[MachineState]] = {}
+        for machine in self.observation.machines:
+            if machine.node_pool:
+                found.setdefault(machine.node_pool, []).append(machine)
+        return {pool: tuple(machines) for pool, machines in found.items()}
+
+    @cached_property
+    def orphaned_members(self) -> tuple[EtcdMember, ...]:
+        return topology.members_without_machine(self.observation)
+
+    @cached_property
+    def orphaned_nodes(self) -> tuple[NodeState, ...]:
+        return topology.nodes_without_machine(self.observation)
+
+    @property
+    def desired_masters(self) -> int | None:
+        """`spec.replicas` of the MasterSet; None if it could not be read."""
+        master_set = self.observation.master_set
+        return None if master_set is None else master_set.replicas
+
+    def is_paused(self, instance_id: str) -> bool:
+        """True if the machine's Node is annotated so that no step touches the machine."""
+        return instance_id in self.memory.paused_machines
+
+    @cached_property
+    def specs(self) -> DesiredSpecs | None:
+        return DesiredSpecs.of(self.record) if self.record is not None else None
+
+    @cached_property
+    def outdated(self) -> OutdatedMasters:
+        return OutdatedMasters(self.masters, self.memory, self.record)
+
+    # --- local volumes ---
+
+    def node_data(self, machine: MachineState) -> NodeData:
+        """Return what ties workloads to the machine, see `ClusterObservation.node_data`."""
+        return self.observation.node_data.get(machine.node_name, _NO_DATA)
+
+    def was_node_deleted(self, machine: MachineState) -> bool:
+        """True if a user has deleted the machine's Node, which is an order to replace the machine."""
+        if node := self.nodes.get(machine.node_name):
+            return node.deleted is not None
+        by_wdrip = machine.instance_id in self.memory.lost_nodes
+        return self.nodes_readable and machine.instance_id in self.memory.joined and not by_wdrip
+
+    @property
+    def change_ignores_nodes(self) -> bool:
+        """True while a change runs whose user has accepted the loss of what the outdated machines have."""
+        change = self.record.change if self.record else None
+        return change is not None and change.is_active and change.ignores_nodes
+
+    def why_held(self, machine: MachineState, *, planned: bool = False) -> str:
+        """Return why wdrip must not destroy the machine on its own initiative; empty if it may.
+
+        planned: the machine would be replaced because it is outdated.
+        """
+        held = why_held(machine.instance_id, machine.node_name, self.node_data(machine))
+        if not held or self.was_node_deleted(machine) or (planned and self.change_ignores_nodes):
+            return ""
+        specs = {pool.name: pool.spec for pool in self.observation.node_pools or ()}
+        return "" if has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool)) else held
+
+    def why_master_held(self, master: Master) -> str:
+        """Return why a working master must not be replaced; empty if it may."""
+        return self.why_held(master.machine, planned=master.id in self.outdated.ids)
+
+    @property
+    def is_scaling_down(self) -> bool:
+        """True if there are surplus masters because a user has lowered `replicas`, and not only because
+        wdrip has launched a replacement."""
+        desired = self.desired_masters
+        return desired is not None and desired < min(len(self.masters), self.memory.masters_scaled_from)
+
+    def is_removal_ordered(self, master: Master) -> bool:
+        """True if a user has ordered the removal of a master that is leaving, see `Target.ordered`."""
+        deleted = self.was_node_deleted(master.machine) and not self.has_lost_master_nodes
+        return (
+            deleted or self.is_scaling_down or (self.change_ignores_nodes and master.id in self.outdated.ids)
+        )
+
+    # --- symptoms and attempts ---
+
+    def since(self, kind: str, subject: str = "") -> datetime | None:
+        """Return since when the subject has had the symptom; None if it does not have it."""
+        return symptoms.since(self.memory, kind, subject)
+
+    def has_symptom_for(self, kind: str, subject: str, duration: timedelta) -> bool:
+        """True if the subject has had the symptom for at least `duration`."""
+        since = self.since(kind, subject)
+        return since is not None and self.at - since >= duration
+
+    def count_failures(self, subject: str, step: StepKind) -> int:
+        """Count the step's recent failures on the subject since its last success."""
+        return retries.count_failures(self.memory, subject, step, self.at)
+
+    def has_given_up(self, subject: str, step: StepKind) -> bool:
+        """True if the step has failed MAX_TRIES times on the subject. False while a webhook or a policy
+        refuses it, since that would refuse a replacement too."""
+        return self.count_failures(subject, step) >= MAX_TRIES and self.last_refusal(subject, step) is None
+
+    def last_refusal(self, subject: str, step: StepKind) -> Refusal | None:
+        """Return who refused the step's last attempt on the subject; None if it was not refused."""
+        return retries.last_refusal(self.memory, subject, step)
+
+    def pause_until(self, subject: str, step: StepKind) -> datetime | None:
+        """Return when the step may be retried on the subject; None means now."""
+        return retries.pause_until(self.memory, subject, step, self.at)
+
+    def recent_attempts(self, subject: str, step: StepKind) -> tuple[Attempt, ...]:
+        """Return the step's attempts on the subject within the last hour, oldest first."""
+        return self.memory.tried(subject, (step,), self.at - RECENT)
+
+    def last_error(self, subject: str, step: StepKind) -> str:
+        """Return why the step's last attempt on the subject failed, for a message."""
+        last = self.memory.last(subject, step)
+        return (last.detail if last is not None else "") or "no reason given"
+
+    def was_drained(self, subject: str) -> bool:
+        """True if a drain of the machine was attempted recently."""
+        return bool(self.recent_attempts(subject, StepKind.DRAIN))
+
+    def is_left_cordoned(self, subject: str) -> bool:
+        """True if a drain has cordoned the machine's Node, and wdrip has not uncordoned it since."""
+        last = self.memory.last(subject, StepKind.DRAIN, StepKind.UNCORDON)
+        return last is not None and (last.step is StepKind.DRAIN or last.outcome is Outcome.FAILED)
+
+    def describe_remediations(self, subject: str) -> str:
+        """List the recent remediations of the machine; empty if there were none."""
+        return remediation.describe_remediations(self.memory, subject, self.at)
+
+    # --- circuit breakers ---
+
+    @cached_property
+    def _gone(self) -> dict[str, circuit_breakers.GoneMachine]:
+        return circuit_breakers.find_gone(self.observation, self.memory)
+
+    @cached_property
+    def disrupted_zones(self) -> dict[str, str]:
+        """The zones that lost their workers at once while most others are healthy, each with a message.
+
+        These workers are neither rebooted nor replaced, and new machines go to another zone if possible.
+        """
+        return circuit_breakers.disrupted_zones(self.observation, self.memory, self._gone)
+
+    def circuit_breaker_for_gone(self, pool: str) -> Wait | None:
+        """Return a wait if too many machines have just disappeared at once. pool: empty for the masters."""
+        return circuit_breakers.circuit_breaker_for_gone(
+            self._gone, self.observation, self.disrupted_zones, pool
+        )
+
+    def wait_to_confirm_gone(self, pool: str) -> Wait | None:
+        """Return a wait if machines of the pool have only just disappeared: the ECS list may lag."""
+        return circuit_breakers.wait_to_confirm_gone(self._gone, self.at, pool)
+
+    def throttled_until(self, group: str, size: int, besides: str = "") -> datetime | None:
+        """Return when the next machine of a group of this size may be replaced; None means now."""
+        # Masters of another spec say nothing about the next one, e.g. after a change has failed.
+        ignored = {besides, *self.outdated.ids}
+        return circuit_breakers.throttled_until(self.memory, group, size, ignored, self.at)
+
+    def master_throttled_until(self, master: Master) -> datetime | None:
+        """Return when the master may be replaced; None means now."""
+        return self.throttled_until(MASTERS, len(self.masters), master.id)
+
+    @cached_property
+    def masters_without_node(self) -> tuple[str, ...]:
+        """Instance ids of masters that have lost their Nodes, see `find_affected`."""
+        return self._find_affected(symptoms.NODE_MISSING)
+
+    @property
+    def has_lost_master_nodes(self) -> bool:
+        """True if so many masters lost their Nodes at once that a user is unlikely to have deleted them."""
+        return circuit_breakers.is_tripped(len(self.masters_without_node), len(self.masters))
+
+    @cached_property
+    def unready_masters(self) -> tuple[str, ...]:
+        """Instance ids of masters whose Nodes are not Ready, see `find_affected`."""
+        return self._find_affected(symptoms.UNREADY)
+
+    def _find_affected(self, kind: str) -> tuple[str, ...]:
+        instance_ids = [master.id for master in self.masters]
+        return circuit_breakers.find_affected(self.memory, instance_ids, (kind,), self.at)
+
+    def is_tripped(self, master: Master) -> bool:
+        """True if the circuit breaker protects the master: its etcd is healthy, and so many masters are not
+        Ready at once that the cause is probably elsewhere."""
+        return master.etcd_healthy and circuit_breakers.is_tripped(
+            len(self.unready_masters), len(self.masters)
+        )
+
+    # --- quorum ---
+
+    def project_change(self, kind: ChangeKind, member_id: str = "") -> Projection:
+        """Predict whether the quorum holds before and after the change.
+
+        A master that keeps restarting may be in a reboot loop and still look healthy at each observation. Its
+        member does not count as healthy when another healthy member is taken away.
+        """
+        removed = next((member for member in self.members if member.id == member_id), None)
+        if kind in (ChangeKind.PROMOTE, ChangeKind.ADD_LEARNER) or not healthy([removed] if removed else []):
+            return project_change(self.members, Change(kind, member_id))
+        restarting = {node.name for node in self.nodes.values() if node.crashing}
+        members = [
+            member.model_copy(update={"health": Health.UNKNOWN})
+            if member.name in restarting and member is not removed
+            else member
+            for member in self.members
+        ]
+        return project_change(members, Change(kind, member_id))
+
+    # --- health of each master ---
+
+    @cached_property
+    def healthy_masters(self) -> tuple[Master, ...]:
+        """The masters that have fully joined and are healthy, behind the load balancer or not."""
+        return tuple(
+            master
+            for master in self.masters
+            if master.is_healthy_voter
+            and master.node is not None
+            and topology.is_node_healthy(master.node, self.at)
+            and not self._has_failed_join(master)
+            and not self.is_cut_off_from_etcd(master)
+        )
+
+    def is_cut_off_from_etcd(self, master: Master) -> bool:
+        """True if two independent symptoms show that the master's API server cannot write to etcd.
+
+        The API server uses only its local etcd member, and the kubelet reports only through that API server.
+        """
+        node = master.node
+        renewed = node.lease_renewed if node is not None else None
+        if renewed is None:
+            kubelet_overdue = self.since(symptoms.UNREADY, master.id) is not None
+        else:
+            age = self.at - renewed
+            # A Node that stays Ready with a much older lease has a clock that is behind.
+            kubelet_overdue = age >= LEASE_OVERDUE and (
+                age < 2 * topology.LEASE_FRESH or not (node and node.is_ready)
+            )
+        unlisted = self.since(symptoms.API_UNLISTED, master.id) is not None
+        unhealthy = master.member is not None and master.member.health is Health.UNHEALTHY
+        return kubelet_overdue + unlisted + unhealthy > 1
+
+    def _has_failed_join(self, master: Master) -> bool:
+        """True if its last join failed, in which case its Node may be Ready without an API server. False for
+        a master that is already behind the load balancer: only its health counts."""
+        last = self.memory.last(master.id, StepKind.JOIN_CONTROL_PLANE)
+        return last is not None and last.outcome is Outcome.FAILED and not master.is_backend
+
+    @cached_property
+    def serving_masters(self) -> tuple[Master, ...]:
+        """The healthy masters that are behind the load balancer."""
+        return tuple(master for master in self.healthy_masters if master.is_backend)
+
+    @cached_property
+    def unhealthy_masters(self) -> tuple[Master, ...]:
+        """The masters whose Node or etcd member has been unhealthy long enough for remediation."""
+        return tuple(master for master in self.masters if self._needs_remediation(master))
+
+    @cached_property
+    def to_replace(self) -> dict[str, str]:
+        """Why each master must be replaced, by instance id, oldest first. Empty if the Nodes or the etcd
+        members could not be read."""
+        reasons = dict(self._faults)
+        if not any(reasons.values()):
+            reasons |= self._replace_working_master(reasons.keys())
+        exempt = {*self.outdated.failed, *(id_ for id_, why in reasons.items() if why == _OUTDATED)}
+        return {
+            master.id: reasons[master.id]
+            for master in self.masters
+            if reasons.get(master.id) and (master.id in exempt or self.master_throttled_until(master) is None)
+        }
+
+    @cached_property
+    def _faults(self) -> dict[str, str]:
+        """Why healing replaces each master that it may touch, by instance id; empty for a working one."""
+        if not self.nodes_readable or self.observation.members is None:
+            return {}
+        return {
+            master.id: self.outdated.failed.get(master.id) or self._why_replace(master)
+            for master in self.masters
+            if master.machine.is_confirmed and not self.is_paused(master.id)
+        }
+
+    def _replace_working_master(self, candidates: Collection[str]) -> dict[str, str]:
+        """Return one master that is outdated or due for maintenance; none during healing or scaling."""
+        surplus = len(self.masters) - (self.desired_masters or 0)
+        # One failed read must not undo a replacement that has begun: its drain reads the volumes again.
+        held = (one for one in self.masters if surplus == 0 or self.node_data(one.machine).volumes)
+        candidates = set(candidates) - {master.id for master in held if self.why_master_held(master)}
+        if surplus == 0 and len(self.serving_masters) == len(self.masters):
+            events = system_events.find_due(self.memory, candidates, self.config.maintenance_windows, self.at)
+        elif surplus == 1 and not self.unhealthy_masters:
+            # Its replacement exists, so this goes on although the window has closed.
+            events = system_events.find_near(self.memory, candidates, self.at)
+        else:
+            return {}
+        for event in events:
+            if len(list_failed_drains(self.memory, event.instance_id)) < MAX_TRIES:
+                return {event.instance_id: event.describe()}
+        outdated = self.outdated.choose(candidates)
+        return {outdated.id: _OUTDATED} if outdated else {}
+
+    def is_replacement_planned(self, master: Master) -> bool:
+        """True if the master works, and is replaced for a change or before the cloud's maintenance."""
+        return master.id in self.to_replace and not self._faults[master.id]
+
+    def is_replaced_as_outdated(self, master: Master) -> bool:
+        """True if a change replaces the master although nothing is wrong with it."""
+        return self.to_replace.get(master.id) == _OUTDATED
+
+    @cached_property
+    def remaining_masters(self) -> tuple[Master, ...]:
+        """The masters that need no replacement."""
+        return tuple(master for master in self.masters if master.id not in self.to_replace)
+
+    @cached_property
+    def next_to_remove(self) -> Master | None:
+        """The master to remove before anything else happens; None if other work comes first.
+
+        A broken master is removed before its replacement joins (see etcd's FAQ), since it only counts against
+        the quorum. So is one that never joined the control plane, or such masters would pile up. A working
+        master is removed after its replacement has joined.
+        """
+        to_remove = [master for master in self.masters if master.id in self.to_replace]
+        broken = next((master for master in to_remove if self._is_broken(master)), None)
+        if broken is not None or not to_remove or self.desired_masters is None:
+            return broken
+        others = {master.id for master in self.serving_masters} - {*self.to_replace, *self.outdated.unchecked}
+        return to_remove[0] if len(others) >= self.desired_masters else None
+
+    def _is_broken(self, master: Master) -> bool:
+        """True unless it is a healthy voter that wdrip has not given up joining to the control plane."""
+        if master.id in self.outdated.failed or self.is_replacement_planned(master):
+            # For a planned replacement one bad observation is not enough: healing decides.
+            return master.id in self.outdated.failed
+        registered = master.node is not None and not self._has_failed_join(master)
+        joined = registered or not self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE)
+        return not (master.is_voter and master.etcd_healthy and joined)
+
+    def grace_until(self, master: Master) -> datetime | None:
+        """Return when the grace period of the master's last remediation or join ends; None if it is over."""
+        join = retries.join_grace(self.memory, master.id)
+        times = (remediation.grace_until(self.memory, master.id, self.at), join)
+        until = max((time for time in times if time is not None), default=self.at)
+        return until if until > self.at else None
+
+    def next_remediation(self, master: Master) -> Remediation:
+        """Return the next remediation for an unhealthy master, skipping those that would break the quorum or
+        wipe local volumes."""
+        skipped = {StepKind.REPLACE_SYSTEM_DISK} if self.why_held(master.machine) else set()
+        if master.member is not None:
+            if not self.project_change(ChangeKind.INTERRUPT, master.member.id).safe:
+                skipped = {StepKind.REBOOT, StepKind.REPLACE_SYSTEM_DISK}
+            elif not self.project_change(ChangeKind.REMOVE, master.member.id).safe:
+                skipped = {StepKind.REPLACE_SYSTEM_DISK}
+        first = StepKind.REPLACE_SYSTEM_DISK if master.lost_data else StepKind.RESTART_SERVICES
+        return remediation.next_remediation(self.memory, master.id, self.at, skipped, first)
+
+    def awaits_new_disk(self, master: Master) -> bool:
+        """True if the master was removed from etcd to get a new system disk, and does not have it yet."""
+        if (
+            master.member is not None
+            or master.node is None
+            or not master.running
+            or self.why_held(master.machine)
+        ):
+            return False
+        last = self.memory.last(
+            master.id, StepKind.REMOVE_MEMBER, StepKind.JOIN_ETCD, StepKind.REPLACE_SYSTEM_DISK
+        )
+        removed_for_disk = last is not None and last.step is StepKind.REMOVE_MEMBER and last.group == MASTERS
+        tried = self.recent_attempts(master.id, StepKind.REPLACE_SYSTEM_DISK)
+        needed = self.desired_masters is not None and len(self.masters) <= self.desired_masters
+        return removed_for_disk and not tried and needed and master.id not in self.outdated.failed
+
+    def has_left_etcd(self, master: Master) -> bool:
+        """True if the machine was a master and is no etcd member now. It is then deleted, or held.
+
+        False once it has a new system disk: then it joins again.
+        """
+        if master.member is not None:
+            return False
+        last = self.memory.last(
+            master.id, StepKind.REMOVE_MEMBER, StepKind.REPLACE_SYSTEM_DISK, StepKind.JOIN_ETCD
+        )
+        if last is None:
+            return master.id in self.memory.joined
+        refused_disk = last.step is StepKind.REPLACE_SYSTEM_DISK and last.outcome is Outcome.FAILED
+        return last.step is StepKind.REMOVE_MEMBER or (refused_disk and bool(self.why_held(master.machine)))
+
+    def _needs_remediation(self, master: Master) -> bool:
+        return not self.is_paused(master.id) and self._is_unhealthy_for_long(master)
+
+    def _is_unhealthy_for_long(self, master: Master) -> bool:
+        if not master.running or not master.is_voter or retries.is_rejoining(self.memory, master.id):
+            # A master that is still joining has deadlines of its own.
+            return False
+        if master.lost_data:
+            return self.has_symptom_for(symptoms.MEMBER_UNHEALTHY, master.id, CONFIRM_AFTER)
+        grace = retries.join_grace(self.memory, master.id)
+        if grace is not None and self.at < grace:
+            return False
+        if self.has_symptom_for(symptoms.MEMBER_UNHEALTHY, master.id, UNHEALTHY_AFTER):
+            return True
+        # A refused join leaves a Node without its pod network, which no remediation fixes.
+        refused = self.last_refusal(master.id, StepKind.JOIN_CONTROL_PLANE) and not master.is_backend
+        return self.has_symptom_for(symptoms.UNREADY, master.id, UNHEALTHY_AFTER) and not refused
+
+    def _why_replace(self, master: Master) -> str:
+        """Return why the master must be replaced; empty if it need not be."""
+        lost_node = self.has_symptom_for(symptoms.NODE_MISSING, master.id, CONFIRM_AFTER)
+        if lost_node and not self.has_lost_master_nodes and master.member is not None:
+            return f"the Node of {master.id} was deleted"
+        if not master.running and self.has_given_up(master.id, StepKind.START_MACHINE):
+            return f"{master.id} cannot be started"
+        if master.is_voter and self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE):
+            return f"{master.id} cannot join the control plane"
+        return self._why_not_repaired(master) if master in self.unhealthy_masters else ""
+
+    def _why_not_repaired(self, master: Master) -> str:
+        """Return why an unhealthy master is replaced instead of repaired; empty if it is repaired."""
+        if self.is_tripped(master):
+            return ""
+        next_step = self.next_remediation(master)
+        if next_step.step is StepKind.DELETE_MACHINE and next_step.is_due(self.at):
+            return f"{master.id} is still unhealthy {self.describe_remediations(master.id)}".rstrip()
+        if self.desired_masters is not None and len(self.masters) > self.desired_masters:
+            return f"{master.id} is unhealthy, and there are more masters than desired"
+        return ""

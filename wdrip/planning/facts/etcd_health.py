@@ -1,0 +1,84 @@
+"""Inferring etcd's health from the API servers, while all masters are healthy.
+
+Only a command on a master shows everything about etcd's members, and Cloud Assistant has a daily quota of
+commands. While nothing is wrong, one an hour is enough: each API server uses only its local member, and its
+readiness probe reads through that member and the quorum every few seconds.
+"""
+
+from collections.abc import Collection, Sequence
+from datetime import datetime, timedelta
+
+from wdrip import names
+from wdrip.models.observation.cluster import MachineState, MasterSetState, NodeState
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts import leases
+from wdrip.planning.facts.symptoms import API_UNLISTED, NODE_WITHOUT_MACHINE
+from wdrip.planning.facts.topology import LEASE_FRESH, runs_on
+
+READ_EVERY = timedelta(hours=1)
+"""How often the masters are queried in any case: only they know alarms, sizes and the leader."""
+
+
+_INVALIDATING_STEPS = frozenset({StepKind.MOVE_LEADER, StepKind.DEFRAGMENT, StepKind.RENEW_CERTIFICATES})
+"""Steps that change the leader, a size or a certificate, none of which the API server shows."""
+
+
+def must_query_masters(memory: Memory, at: datetime) -> bool:
+    """True if the members must be read from the masters, whatever the API server says."""
+    unhealthy = [
+        member for member in memory.last_members if member.learner or member.full or not _is_healthy(member)
+    ]
+    read = memory.members_read
+    symptoms = [symptom for symptom in memory.first_seen if not _is_unrelated(memory, symptom)]
+    if symptoms or unhealthy or read is None or not timedelta() <= at - read < READ_EVERY:
+        return True
+    return any(attempt.step in _INVALIDATING_STEPS and attempt.finished > read for attempt in memory.attempts)
+
+
+def _is_unrelated(memory: Memory, symptom: str) -> bool:
+    """True if the symptom is no reason to doubt a member that its API server confirms. Such a symptom, e.g.
+    of a worker node, may last for days, with a pass every minute."""
+    kind, _, subject = symptom.partition("/")
+    known = memory.machines.get(subject)
+    of_worker = known is not None and known.role == names.ROLE_WORKER
+    return of_worker or kind in {*leases.KINDS, API_UNLISTED, NODE_WITHOUT_MACHINE}
+
+
+def confirmed_members(
+    memory: Memory,
+    at: datetime,
+    machines: Sequence[MachineState],
+    nodes: Sequence[NodeState],
+    master_set: MasterSetState | None,
+    ready_api_servers: Collection[str],
+) -> tuple[EtcdMember, ...] | None:
+    """Return the last known members if each is confirmed healthy; None if the masters must be queried.
+
+    ready_api_servers: names of the Nodes whose API server pod is Ready. One counts only while its kubelet
+    renews its lease.
+    """
+    members = memory.last_members
+    masters = [machine for machine in machines if machine.role == names.ROLE_MASTER]
+    reporting = {node.name for node in nodes if _has_fresh_lease(node, at)} & set(ready_api_servers)
+    confirmed = all(
+        machine.is_confirmed
+        and machine.status == "Running"
+        and machine.node_name in reporting
+        and any(runs_on(member, machine) for member in members)
+        for machine in masters
+    )
+    # Launching a master changes nothing in etcd, and may be tried for days while no zone has stock.
+    none_leaves = master_set is not None and master_set.replicas >= len(masters) == len(members)
+    return members if confirmed and none_leaves and not must_query_masters(memory, at) else None
+
+
+def _is_healthy(member: EtcdMember) -> bool:
+    return member.started and member.health is Health.HEALTHY
+
+
+def _has_fresh_lease(node: NodeState, at: datetime) -> bool:
+    """True if the Node is Ready and its lease is fresh. The API server's data may be stale otherwise."""
+    renewed = node.lease_renewed
+    return node.is_ready and renewed is not None and abs(at - renewed) < LEASE_FRESH

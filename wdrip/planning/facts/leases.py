@@ -1,0 +1,127 @@
+"""Leases that are no longer renewed: those of kubelets, kube-controller-manager and kube-scheduler.
+
+A lease has its holder's time, which may be minutes off. So a lease that looks old is only suspect. It has
+stopped when a later observation shows the same renewal time. The symptom's key contains that time, so
+`Memory.first_seen` tells since when the lease is unchanged.
+"""
+
+from collections.abc import Iterator, Mapping
+from datetime import datetime, timedelta
+
+from wdrip.models.observation.cluster import LEADER_LEASES, ClusterObservation, NodeState
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts.remediation import CONFIRM_AFTER
+from wdrip.planning.facts.topology import LEASE_FRESH
+
+API_AS_OF = "api-as-of"
+"""A digest of all kubelets' leases, recorded while anything is wrong or a machine has no Node. If it stays
+the same, the API server's data is stale."""
+LEASE_AS_OF = "lease-as-of"
+"""A Ready Node's lease looks old compared with the others."""
+LEADER_OLD = "leader-old"
+"""A leader lease looks old, or has no holder."""
+LEADER_AS_OF = "leader-as-of"
+"""The same, for one renewal time."""
+
+KINDS = frozenset({API_AS_OF, LEASE_AS_OF, LEADER_OLD, LEADER_AS_OF})
+
+STALLED_AFTER = timedelta(seconds=30)
+"""How long a leader lease that looks old must stay unchanged. A leader renews it every 2 s, and a standby
+takes over after 15 s."""
+
+_FirstSeen = Mapping[str, datetime]
+
+
+def lease_symptoms(observation: ClusterObservation) -> Iterator[str]:
+    """Yield a symptom for each lease that looks old."""
+    renewals = [node.lease_renewed for node in observation.nodes or () if node.lease_renewed]
+    # One clock that is ahead must not make all other leases look old.
+    newest = min(max(renewals, default=observation.at), observation.at)
+    for node in observation.nodes or ():
+        if node.is_ready and node.lease_renewed and newest - node.lease_renewed >= LEASE_FRESH:
+            yield _key(LEASE_AS_OF, node.name, node.lease_renewed)
+    for name, renewed in (observation.leaders or {}).items():
+        if renewed is None or observation.at - renewed >= LEASE_FRESH:
+            yield f"{LEADER_OLD}/{name}"
+            yield _key(LEADER_AS_OF, name, renewed)
+
+
+def unchanged_since(first_seen: _FirstSeen) -> datetime | None:
+    """Return since when the Nodes' leases are unchanged; None if nothing is wrong or there are no leases."""
+    return next((at for key, at in first_seen.items() if key.startswith(f"{API_AS_OF}/")), None)
+
+
+def has_stopped(node: NodeState, first_seen: _FirstSeen) -> bool:
+    """True if the Node's lease has stayed the same while other Nodes renewed theirs."""
+    since = first_seen.get(_key(LEASE_AS_OF, node.name, node.lease_renewed))
+    if since is None:
+        return False
+    others = unchanged_since(first_seen)
+    return others is not None and others - since >= CONFIRM_AFTER
+
+
+def mark_stopped(observation: ClusterObservation, first_seen: _FirstSeen) -> ClusterObservation:
+    """Mark Ready Nodes whose lease has stopped as Unknown, as kube-controller-manager would."""
+    if not observation.nodes or not any(key.startswith(LEASE_AS_OF) for key in first_seen):
+        return observation
+    unknown = {"ready": Health.UNKNOWN, "not_ready": "its kubelet no longer renews the Node's lease"}
+    nodes = tuple(
+        node.model_copy(update=unknown) if has_stopped(node, first_seen) else node
+        for node in observation.nodes
+    )
+    return observation.model_copy(update={"nodes": nodes})
+
+
+def stalls_at(name: str, observation: ClusterObservation, memory: Memory) -> datetime | None:
+    """Return from when the component counts as stalled; None if its leader lease is not suspect."""
+    renewed = (observation.leaders or {}).get(name)
+    unchanged = memory.first_seen.get(_key(LEADER_AS_OF, name, renewed))
+    if unchanged is None or name in memory.unelected:
+        return None
+    due = unchanged + STALLED_AFTER
+    # If it was renewed while it looked old, the leader's clock is behind. Waiting to confirm would never end.
+    clock_is_behind = unchanged > memory.first_seen.get(f"{LEADER_OLD}/{name}", unchanged)
+    return None if clock_is_behind and observation.at < due else due
+
+
+def find_stalled(observation: ClusterObservation, memory: Memory) -> tuple[str, ...]:
+    """Return the components that have no active instance on any master."""
+    times = {name: stalls_at(name, observation, memory) for name in LEADER_LEASES}
+    return tuple(name for name, due in times.items() if due is not None and due <= observation.at)
+
+
+def describe_stalled(observation: ClusterObservation, memory: Memory) -> str:
+    """Say which components have no active instance; empty if all have one."""
+    names = find_stalled(observation, memory)
+    if not names:
+        return ""
+    renewals = [renewed for name in names if (renewed := (observation.leaders or {}).get(name))]
+    since = f" since {max(renewals):%H:%M:%S} UTC" if renewals else ""
+    return f"no {' and no '.join(names)} has held its leader lease{since}"
+
+
+def find_unelected(
+    memory: Memory, first_seen: _FirstSeen, observation: ClusterObservation
+) -> tuple[str, ...]:
+    """Return the components that were found to run without leader election, until their lease is renewed."""
+    if observation.leaders is None:
+        return memory.unelected
+
+    def is_unelected(name: str) -> bool:
+        since = first_seen.get(f"{LEADER_OLD}/{name}")
+        return since is not None and (
+            name in memory.unelected
+            or any(
+                name in attempt.known_cause.unelected
+                for attempt in memory.attempts
+                if attempt.step is StepKind.RESTART_CONTROLLERS and attempt.finished > since
+            )
+        )
+
+    return tuple(filter(is_unelected, LEADER_LEASES))
+
+
+def _key(kind: str, name: str, renewed: datetime | None) -> str:
+    return f"{kind}/{name}@{renewed.timestamp() if renewed else ''}"

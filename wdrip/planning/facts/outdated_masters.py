@@ -1,0 +1,170 @@
+"""Which masters are outdated, and how the new ones that replace them have fared."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from functools import cached_property
+from itertools import takewhile
+
+from wdrip import names
+from wdrip.models.change.change import StageKind
+from wdrip.models.cluster.digests import DesiredSpecs
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts.retries import MAX_TRIES
+from wdrip.planning.facts.topology import Master
+
+MAX_FAILURES = 2
+"""How often a new master may fail to start its control plane, or fail its check. Until it is removed, etcd
+has an even number of voters."""
+
+_PROOFS = (StepKind.JOIN_CONTROL_PLANE, StepKind.CHECK_MASTER)
+_JOINS = (StepKind.START_MACHINE, StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER, *_PROOFS)
+_REMOVALS = tuple(kind for kind in StepKind if kind.traits.replaces)
+
+
+def list_failed_drains(memory: Memory, instance_id: str, since: datetime | None = None) -> list[Attempt]:
+    """Return the drains of the machine that have failed since its last successful one, the latest first."""
+    drains = reversed(memory.tried(instance_id, (StepKind.DRAIN,), since))
+    return list(takewhile(lambda drain: drain.outcome is Outcome.FAILED, drains))
+
+
+@dataclass(frozen=True)
+class OutdatedMasters:
+    """The masters, compared with what the cluster's record says that they should be made from."""
+
+    masters: Sequence[Master]
+    memory: Memory
+    record: ClusterRecord | None
+
+    @cached_property
+    def ids(self) -> frozenset[str]:
+        """The outdated masters, including those that are gone but still in the memory."""
+        if self.record is None:
+            return frozenset()
+        specs = DesiredSpecs.of(self.record)
+        return frozenset(instance for instance, tag in self._tags.items() if specs.is_master_outdated(tag))
+
+    @cached_property
+    def voters(self) -> tuple[Master, ...]:
+        """The outdated masters that vote in etcd."""
+        return tuple(master for master in self.masters if master.id in self.ids and master.is_voter)
+
+    @cached_property
+    def unchecked(self) -> frozenset[str]:
+        """The new masters that have not passed their check. They get no requests, and replace no master."""
+        return frozenset(instance for instance in self._new if not self._has_passed(instance))
+
+    @cached_property
+    def failed(self) -> dict[str, str]:
+        """Why each master that a change has launched must be removed, by instance id."""
+        reasons = {instance: self._why_failed(instance) for instance in sorted(self.unchecked)}
+        if self.record is not None and self.record.change is not None:
+            # The cluster's configuration for joins no longer fits them.
+            reasons |= {
+                master.id: f"{master.id} is outdated before it has joined"
+                for master in self.masters
+                if master.id in self.ids and self._is_unfinished(master)
+            }
+        return {instance: why for instance, why in reasons.items() if why}
+
+    @cached_property
+    def failure(self) -> str:
+        """Why the replacement of the outdated masters must stop; empty if it may go on."""
+        if reasons := [why for instance, why in self.failed.items() if instance in self._new]:
+            return reasons[0]
+        replaced = sorted(instance for instance in self._new if self._was_replaced(instance))
+        if len(replaced) >= MAX_FAILURES:
+            return f"the new masters {', '.join(replaced)} became unhealthy and had to be replaced"
+        return self._why_not_drained() or self._why_no_launch()
+
+    def choose(self, candidates: Collection[str]) -> Master | None:
+        """Return the next master to replace: one whose removal has begun, else the oldest, the leader last.
+
+        None unless a change is replacing the masters.
+        """
+        if self._began is None or self.failure:
+            return None
+        allowed = (master for master in self.voters if master.id in candidates)
+        return min(allowed, key=lambda master: (master.is_backend, master.is_leader), default=None)
+
+    @cached_property
+    def _began(self) -> datetime | None:
+        """When the change began, while it has outdated masters to replace. Once the last one has left etcd,
+        there is nothing to return to, and new masters are healed like any other."""
+        record = self.record
+        if record is None or record.change is None or record.stage_kind is not StageKind.ROLL_MASTERS:
+            return None
+        return record.change.started if self.voters else None
+
+    @cached_property
+    def _tags(self) -> dict[str, str]:
+        known = self.memory.machines.items()
+        remembered = {id_: machine.spec for id_, machine in known if machine.role == names.ROLE_MASTER}
+        return remembered | {master.id: master.machine.spec for master in self.masters}
+
+    @cached_property
+    def _new(self) -> tuple[str, ...]:
+        """The up-to-date masters that join, or have joined, during the change."""
+        if self._began is None:
+            return ()
+        # A pause may outlast the memory of the join.
+        waiting = {master.id for master in self.masters if not master.is_backend}
+        return tuple(
+            instance
+            for instance in self._tags.keys() - self.ids
+            if instance in waiting
+            or instance not in self.memory.joined
+            or self._tried(instance, StepKind.JOIN_CONTROL_PLANE)
+        )
+
+    def _tried(self, instance_id: str, *steps: StepKind) -> tuple[Attempt, ...]:
+        return self.memory.tried(instance_id, steps, self._began)
+
+    def _failures(self, instance_id: str, *steps: StepKind) -> list[Attempt]:
+        return [attempt for attempt in self._tried(instance_id, *steps) if attempt.outcome is Outcome.FAILED]
+
+    def _has_passed(self, instance_id: str) -> bool:
+        return any(check.outcome is Outcome.DONE for check in self._tried(instance_id, StepKind.CHECK_MASTER))
+
+    def _was_replaced(self, instance_id: str) -> bool:
+        """True if healing has begun to replace it. A new disk that made it a new master does not count."""
+        joins = self._tried(instance_id, StepKind.JOIN_ETCD)
+        if not joins and instance_id in self.memory.joined:
+            return False
+        since = joins[0].finished if joins else self._began
+        return any(attempt.group == MASTERS for attempt in self.memory.tried(instance_id, _REMOVALS, since))
+
+    def _why_failed(self, instance_id: str) -> str:
+        given_up = any(len(self._failures(instance_id, step)) >= MAX_FAILURES for step in _PROOFS)
+        if not given_up and not self._was_replaced(instance_id):
+            return ""
+        if failures := self._failures(instance_id, *_JOINS):
+            return f"{failures[-1].step.value} failed on the new master {instance_id}: {failures[-1].detail}"
+        return f"the new master {instance_id} did not become healthy"
+
+    def _is_unfinished(self, master: Master) -> bool:
+        last = self.memory.last(master.id, *_PROOFS)
+        has_failed = last is not None and last.outcome is Outcome.FAILED
+        return not master.is_backend and (has_failed or master.id not in self.memory.joined)
+
+    def _why_not_drained(self) -> str:
+        """Return what keeps the pods on an outdated master, once its drain has failed often enough."""
+        for master in self.voters if self._began else ():
+            # The drains before a remediation have a group, and block nothing.
+            failed = [one for one in list_failed_drains(self.memory, master.id, self._began) if not one.group]
+            if len(failed) >= MAX_TRIES:
+                return f"master {master.id} stays: {failed[0].detail}"
+        return ""
+
+    def _why_no_launch(self) -> str:
+        """Return the cloud's errors if the last launches in every zone have failed."""
+        if self._began is None or self.record is None:
+            return ""
+        launches = [self._tried(zone, StepKind.LAUNCH_MASTER) for zone in self.record.config.iaas.all_zones]
+        recent = [attempts[-MAX_TRIES:] for attempts in launches]
+        if any([attempt.outcome for attempt in last] != [Outcome.FAILED] * MAX_TRIES for last in recent):
+            return ""
+        errors = "; ".join(f"{last[-1].subject}: {last[-1].detail}" for last in recent)
+        return f"no zone could provide a new master: {errors}"

@@ -1,0 +1,364 @@
+"""Updating the memory from an observation: which symptoms exist since when, and which machines are known.
+
+The values of the symptom constants are stored in the bucket, so they must not change.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from hashlib import sha256
+from types import MappingProxyType
+
+from wdrip import names
+from wdrip.models.observation.cluster import ClusterObservation, Discovery, MachineState
+from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import RETENTION, KnownMachine, Memory, Outcome, PoolMemory
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.etcd.consistency import last_comparison, update_comparisons
+from wdrip.planning.facts import leases
+from wdrip.planning.facts.pool_memory import update_pools
+from wdrip.planning.facts.topology import (
+    instance_of,
+    is_node_healthy,
+    list_masters,
+    members_without_machine,
+    nodes_by_name,
+    nodes_without_machine,
+    runs_on,
+)
+
+API_DOWN = "api-away"
+STOPPED = "stopped"
+UNREADY = "unready"
+NODE_MISSING = "node-missing"
+MEMBER_UNHEALTHY = "member-ill"
+LEARNER = "learner"
+MEMBER_WITHOUT_MACHINE = "member-without-machine"
+NODE_WITHOUT_MACHINE = "node-without-machine"
+GONE = "gone"
+"""A machine that had a Node no longer exists, and wdrip did not delete it."""
+UNTAGGED = "untagged"
+CRD_MISSING = "definition-missing"
+API_UNLISTED = "api-unlisted"
+"""A master's API server is missing from the Endpoints of the Service `kubernetes`, which list another one."""
+JOINS_DAMAGED = "joins-damaged"
+"""Makes the next observation read the objects that joins need, too."""
+
+JOIN_DEADLINE = timedelta(minutes=10)
+"""From the start of a machine to its Ready Node; 90 s is usual. Cluster API allows a node the same time."""
+
+_MAX_CLOCK_SKEW = timedelta(minutes=1)
+"""A stored time that is further in the future than this came from a wrong clock."""
+
+MAX_ABSENT = 200
+"""How many machines that no longer exist are retained in the memory."""
+
+
+def symptom(kind: str, subject: str = "") -> str:
+    """Return the key of a symptom in `Memory.first_seen`."""
+    return f"{kind}/{subject}"
+
+
+def since(memory: Memory, kind: str, subject: str = "") -> datetime | None:
+    """Return since when the subject has had the symptom; None if the last observation did not show it."""
+    return memory.first_seen.get(symptom(kind, subject))
+
+
+def refresh_memory(
+    memory: Memory,
+    observation: ClusterObservation,
+    pools: Mapping[str, PoolObservation] = MappingProxyType({}),
+) -> Memory:
+    """Return the memory updated with an observation. Call it before every decision.
+
+    A symptom that the observation does not show is dropped, even if its source could not be read: when the
+    API server returns, its Nodes need time to recover too. Entries dated in the future are dropped as well,
+    since they came from a wrong clock and would block everything until then.
+
+    pools: the observations of the pools that could be read, by name.
+    """
+    memory = _without_future(memory, observation.at)
+    machines = _update_machines(memory, observation)
+    joined = _update_joined(memory, observation, machines)
+    first_seen = _update_first_seen(memory, observation, machines, joined)
+    different, compared = last_comparison(memory, observation.members or ())
+    failed = memory.comparison_failed
+    if observation.different_members is not None:
+        different, compared, failed = observation.different_members, observation.at, False
+    elif observation.comparison_failed:
+        compared, failed = observation.at, True
+    return memory.at(observation.at).model_copy(
+        update={
+            "machines": machines,
+            "joined": joined,
+            "lost_nodes": _update_lost_nodes(memory, observation),
+            "mounted_claims": _update_mounted_claims(memory, observation, machines),
+            "masters_scaled_from": _update_scaled_from(memory, observation),
+            "system_events": observation.system_events or memory.system_events,
+            "first_seen": first_seen,
+            "unelected": leases.find_unelected(memory, first_seen, observation),
+            "last_members": observation.members or memory.last_members,
+            "members_read": _members_read(memory, observation),
+            "split": bool(observation.split) or (memory.split and not _is_one_cluster(observation)),
+            "different_members": different,
+            "data_compared": compared,
+            "comparison_failed": failed,
+            "comparisons": update_comparisons(memory, observation),
+            "certificates": {
+                machine: certificate
+                for machine, certificate in {**memory.certificates, **observation.certificates}.items()
+                if machine in machines and machines[machine].seen == observation.at
+            },
+            "addons": memory.addons
+            if observation.addons is None
+            else {name: name in observation.addons for name in sorted({*memory.addons, *observation.addons})},
+            "pools": update_pools(memory, observation, pools),
+        }
+    )
+
+
+def _update_first_seen(
+    memory: Memory,
+    observation: ClusterObservation,
+    machines: Mapping[str, KnownMachine],
+    joined: Sequence[str],
+) -> dict[str, datetime]:
+    def with_times(keys: Iterable[str]) -> dict[str, datetime]:
+        return {key: memory.first_seen.get(key, observation.at) for key in sorted(set(keys))}
+
+    seen, digest = list(leases.lease_symptoms(observation)), _lease_digest_symptom(observation)
+    marked = leases.mark_stopped(observation, with_times([*seen, *digest]))
+    seen += [
+        *_find_symptoms(marked, frozenset(joined)),
+        *_gone_symptoms(memory, observation, machines, joined),
+    ]
+    return with_times([*seen, *digest] if seen or _has_machine_without_node(observation) else seen)
+
+
+def _update_mounted_claims(
+    memory: Memory, observation: ClusterObservation, machines: Mapping[str, KnownMachine]
+) -> dict[str, tuple[str, ...]]:
+    observed = {
+        node: tuple(volume.claim for volume in data.volumes if volume.by_mount)
+        for node, data in observation.node_data.items()
+        if not data.unknown
+    }
+    claims = memory.mounted_claims | observed
+    return {node: found for node, found in claims.items() if found and instance_of(node) in machines}
+
+
+def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
+    if observation.master_set is None:
+        return memory.masters_scaled_from
+    desired = observation.master_set.replicas
+    masters = list_masters(observation)
+    if len(masters) <= desired:
+        return desired
+    # A new memory has not seen the user's edit, but a planned replacement adds only one serving master.
+    serving = sum(bool(master.is_backend and master.node and master.node.is_ready) for master in masters)
+    return max(memory.masters_scaled_from or serving - 1, desired)
+
+
+def _update_lost_nodes(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
+    if observation.nodes is None:
+        return memory.lost_nodes
+    nodes = nodes_by_name(observation)
+    without = (machine.instance_id for machine in observation.machines if machine.node_name not in nodes)
+    return tuple(
+        sorted(one for one in without if one in memory.lost_nodes or memory.last(one, StepKind.DELETE_NODE))
+    )
+
+
+def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:
+    if observation.split:
+        # The API servers of both etcd clusters are ready, and would confirm the last known members.
+        return None
+    return observation.at if observation.members and observation.members_read else memory.members_read
+
+
+def _is_one_cluster(observation: ClusterObservation) -> bool:
+    """True if every master responded and has a healthy member. One that does not respond may still be split
+    off."""
+    healthy = [member for member in observation.members or () if member.health is Health.HEALTHY]
+    return bool(healthy) and all(
+        machine.instance_id in observation.responding_masters
+        and any(runs_on(member, machine) for member in healthy)
+        for machine in observation.machines
+        if machine.role == names.ROLE_MASTER
+    )
+
+
+def _without_future(memory: Memory, at: datetime) -> Memory:
+    latest = at + _MAX_CLOCK_SKEW
+    changes = {
+        "attempts": tuple(attempt for attempt in memory.attempts if attempt.finished <= latest),
+        "first_seen": {key: since for key, since in memory.first_seen.items() if since <= latest},
+        "certificates": {
+            key: certificate for key, certificate in memory.certificates.items() if certificate.read <= latest
+        },
+    }
+    wrong = any(len(retained) < len(getattr(memory, name)) for name, retained in changes.items())
+    return memory.model_copy(update=changes) if wrong else memory
+
+
+def retain_workers(memory: Memory) -> Memory:
+    """Return the memory that survives a recovery in place: that of the workers last observed.
+
+    They keep running while etcd is restored, so a worker whose Node is not in the backup has joined all the
+    same.
+    """
+    newest = max((known.seen for known in memory.machines.values()), default=None)
+    workers = {
+        instance: known
+        for instance, known in memory.machines.items()
+        if known.role == names.ROLE_WORKER
+        and known.seen == newest
+        and not was_removed_by_wdrip(memory, instance)
+    }
+    joined = tuple(id_ for id_ in memory.joined if id_ in workers)
+    # Nothing else says what machines without a spec tag were made from.
+    pools = {name: PoolMemory(first_spec=pool.first_spec) for name, pool in (memory.pools or {}).items()}
+    return Memory(
+        machines=workers,
+        joined=joined,
+        pools=pools or None,
+        held=memory.held,
+        mounted_claims=memory.mounted_claims,
+    )
+
+
+def was_removed_by_wdrip(memory: Memory, instance_id: str) -> bool:
+    """True if wdrip's last attempt to remove the machine succeeded."""
+    last = memory.last(instance_id, StepKind.SHRINK_POOL, StepKind.DELETE_MACHINE)
+    return last is not None and last.outcome is Outcome.DONE
+
+
+def _update_machines(memory: Memory, observation: ClusterObservation) -> dict[str, KnownMachine]:
+    """Return the existing machines, and those that disappeared within the last day."""
+    at = observation.at
+    existing = {machine.instance_id: _known_machine(machine, at) for machine in observation.machines}
+    absent = [
+        (instance, known)
+        for instance, known in memory.machines.items()
+        if instance not in existing and known.seen > at - RETENTION
+    ]
+    newest = sorted(absent, key=lambda item: (item[1].seen, item[0]))[-MAX_ABSENT:]
+    return {**dict(newest), **existing}
+
+
+def _known_machine(machine: MachineState, at: datetime) -> KnownMachine:
+    return KnownMachine(
+        role=machine.role,
+        node_pool=machine.node_pool,
+        zone_id=machine.zone_id,
+        private_ip=machine.private_ip,
+        created=machine.created,
+        seen=at,
+        spec=machine.spec,
+    )
+
+
+def _update_joined(
+    memory: Memory, observation: ClusterObservation, machines: Mapping[str, KnownMachine]
+) -> tuple[str, ...]:
+    """Return the machines that have ever joined.
+
+    That includes missing ones, which may reappear without their Nodes, and workers older than the memory,
+    since nothing shows that they never joined.
+    """
+    nodes = nodes_by_name(observation)
+    with_node = {machine.instance_id for machine in observation.machines if machine.node_name in nodes}
+    older = {
+        machine.instance_id
+        for machine in observation.machines
+        if _predates_memory(memory, machine, observation.at)
+    }
+    return tuple(sorted(with_node | older | (set(memory.joined) & set(machines))))
+
+
+def _predates_memory(memory: Memory, machine: MachineState, at: datetime) -> bool:
+    """True if it is a worker that existed, and had time to join, before this memory was created."""
+    is_new_memory = not memory.machines
+    launched = memory.last(machine.instance_id, StepKind.GROW_POOLS) is not None
+    in_time = at < machine.created + JOIN_DEADLINE
+    return is_new_memory and machine.role == names.ROLE_WORKER and not launched and not in_time
+
+
+def _gone_symptoms(
+    memory: Memory,
+    observation: ClusterObservation,
+    machines: Mapping[str, KnownMachine],
+    joined: Sequence[str],
+) -> Iterator[str]:
+    existing = {machine.instance_id for machine in observation.machines}
+    for instance in joined:
+        if instance in machines and instance not in existing and not was_removed_by_wdrip(memory, instance):
+            yield symptom(GONE, instance)
+
+
+def _find_symptoms(observation: ClusterObservation, joined: frozenset[str]) -> Iterator[str]:
+    if observation.api is not Health.HEALTHY:
+        yield symptom(API_DOWN)
+    if observation.join_problem:
+        yield symptom(JOINS_DAMAGED)
+    yield from _machine_symptoms(observation, joined)
+    yield from _member_symptoms(observation)
+    yield from _api_server_symptoms(observation)
+    for node in nodes_without_machine(observation):
+        yield symptom(NODE_WITHOUT_MACHINE, node.name)
+    for crd in observation.crds or ():
+        if not crd.uid:
+            yield symptom(CRD_MISSING, crd.name)
+
+
+def _has_machine_without_node(observation: ClusterObservation) -> bool:
+    """True if a running machine has no Node: it is joining, or the API server's data is stale."""
+    nodes = nodes_by_name(observation)
+    running = (machine for machine in observation.machines if machine.status == "Running")
+    return observation.nodes is not None and any(machine.node_name not in nodes for machine in running)
+
+
+def _lease_digest_symptom(observation: ClusterObservation) -> list[str]:
+    """Return a marker that changes when a kubelet renews its lease. If it stays, the API's data is stale."""
+    renewed = [f"{node.name} {node.lease_renewed}" for node in observation.nodes or () if node.lease_renewed]
+    digest = sha256("; ".join(sorted(renewed)).encode()).hexdigest()[:16]
+    return [symptom(leases.API_AS_OF, digest)] if renewed else []
+
+
+def _machine_symptoms(observation: ClusterObservation, joined: frozenset[str]) -> Iterator[str]:
+    nodes = nodes_by_name(observation)
+    for machine in observation.machines:
+        if machine.discovery is Discovery.BY_ID:
+            yield symptom(UNTAGGED, machine.instance_id)
+        node = nodes.get(machine.node_name)
+        if machine.status == "Stopped":
+            yield symptom(STOPPED, machine.instance_id)
+        elif machine.status == "Running" and observation.nodes is not None:
+            if node is not None and not is_node_healthy(node, observation.at):
+                yield symptom(UNREADY, machine.instance_id)
+            if node is None and machine.instance_id in joined:
+                yield symptom(NODE_MISSING, machine.instance_id)
+
+
+def _api_server_symptoms(observation: ClusterObservation) -> Iterator[str]:
+    listed = observation.api_servers or ()
+    masters = [machine for machine in observation.machines if machine.role == names.ROLE_MASTER]
+    if any(machine.private_ip in listed for machine in masters):
+        for machine in masters:
+            if machine.private_ip not in listed:
+                yield symptom(API_UNLISTED, machine.instance_id)
+
+
+def _member_symptoms(observation: ClusterObservation) -> Iterator[str]:
+    for member in members_without_machine(observation):
+        yield symptom(MEMBER_WITHOUT_MACHINE, member.id)
+    for machine in observation.machines:
+        if machine.role != names.ROLE_MASTER:
+            continue
+        for member in observation.members or ():
+            if not runs_on(member, machine):
+                continue
+            if member.learner:
+                yield symptom(LEARNER, member.id)
+            elif member.health is not Health.HEALTHY:
+                yield symptom(MEMBER_UNHEALTHY, machine.instance_id)

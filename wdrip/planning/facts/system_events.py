@@ -1,0 +1,99 @@
+"""The cloud's planned maintenance and locks: when to ask, what to report, and which machine to replace first.
+
+A machine that is due for a reboot or a redeployment is replaced like any other: the new one joins first, then
+the old one is drained and deleted. If that does not succeed in time, the event happens, and healing follows.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime, timedelta
+
+from wdrip import names
+from wdrip.models.api.conditions import Reason
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.config.maintenance import MaintenanceWindow
+from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.reconcile.memory import Memory, Obstacle
+from wdrip.models.reconcile.system_events import SystemEvent
+from wdrip.planning.facts.maintenance_windows import closed_until
+
+READ_EVERY = timedelta(minutes=30)
+"""ECS announces maintenance days ahead, so an idle cluster asks rarely."""
+
+READ_DUE_EVERY = timedelta(minutes=4)
+"""While an event is near, so that no machine is replaced for one that was cancelled."""
+
+REPLACE_WITHIN = timedelta(hours=48)
+"""How long before its event a machine is replaced, in a maintenance window if the cluster has any."""
+
+URGENT_WITHIN = timedelta(hours=2)
+"""From then on, the replacement does not wait for a window."""
+
+DEBT = "financial"
+"""The lock of a machine whose account owes money."""
+
+_MAX_REPORTED = 5
+
+
+def must_read_events(memory: Memory, at: datetime) -> bool:
+    last = memory.system_events
+    if last is None or last.read > at:
+        return True
+    is_near = any(_time_left(event, at) <= REPLACE_WITHIN for event in last.events)
+    return at - last.read >= (READ_DUE_EVERY if is_near else READ_EVERY)
+
+
+def list_events(memory: Memory, instance_ids: Collection[str]) -> list[SystemEvent]:
+    """Return the known events of these machines, the earliest first."""
+    events = memory.system_events.events if memory.system_events else ()
+    return [event for event in events if event.instance_id in instance_ids]
+
+
+def find_near(memory: Memory, instance_ids: Collection[str], at: datetime) -> list[SystemEvent]:
+    """Return the events for which these machines should go before others, the earliest first."""
+    return [
+        event
+        for event in list_events(memory, instance_ids)
+        if event.is_avoidable
+        and _time_left(event, at) <= REPLACE_WITHIN
+        and event.instance_id not in memory.paused_machines
+    ]
+
+
+def find_due(
+    memory: Memory, instance_ids: Collection[str], windows: Sequence[MaintenanceWindow], at: datetime
+) -> list[SystemEvent]:
+    """Return the events for which a replacement may begin now, the earliest first."""
+    if memory.system_events is None or memory.system_events.error:
+        return []
+    lead = URGENT_WITHIN if closed_until(windows, at) else REPLACE_WITHIN
+    near = find_near(memory, instance_ids, at)
+    return [
+        event for event in near if event.status == "Scheduled" and timedelta() < _time_left(event, at) <= lead
+    ]
+
+
+def cloud_obstacles(memory: Memory, observation: ClusterObservation) -> Iterator[Obstacle]:
+    """Yield the locks and the planned maintenance, for `wdrip status` and the MasterSet."""
+    for lock in sorted({machine.lock for machine in observation.machines} - {""}):
+        locked = [machine for machine in observation.machines if machine.lock == lock]
+        yield Obstacle(
+            reason=Reason.MACHINE_LOCKED,
+            message=describe_lock([machine.instance_id for machine in locked], lock),
+            serious=lock == DEBT or any(machine.role == names.ROLE_MASTER for machine in locked),
+        )
+    events = list_events(memory, {machine.instance_id for machine in observation.machines})
+    messages = [event.describe() for event in events[:_MAX_REPORTED]]
+    if more := len(events[_MAX_REPORTED:]):
+        messages[-1] += f"; and {more} later events"
+    yield from (Obstacle(reason=Reason.MAINTENANCE_PLANNED, message=message) for message in messages)
+    if memory.system_events is not None and (error := memory.system_events.error):
+        yield Obstacle(reason=Reason.MAINTENANCE_UNKNOWN, message=error)
+
+
+def describe_lock(instance_ids: Sequence[str], lock: str) -> str:
+    remedy = "pay the account's bills" if lock == DEBT else "see the ECS console"
+    return f"ECS has locked {abbreviate_list(instance_ids)} ({lock}); {remedy}"
+
+
+def _time_left(event: SystemEvent, at: datetime) -> timedelta:
+    return timedelta.max if event.not_before is None else event.not_before - at

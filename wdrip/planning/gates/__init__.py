@@ -1,0 +1,1 @@
+"""Conditions under which a step must wait, whichever planner has chosen it."""

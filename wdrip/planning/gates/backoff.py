@@ -1,0 +1,144 @@
+"""Exponential backoff for steps that fail or have no effect.
+
+If the planners ask for a step again right after it ran, then it failed, another client reverted it, or its
+effect shows late. Only that step backs off: steps on other subjects go ahead.
+"""
+
+import hashlib
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from wdrip.models.api.conditions import Reason
+from wdrip.models.reconcile.decision import Act, Decision, Wait
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, Repeat
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts.control_plane import ControlPlane
+
+MAX_PAUSE = timedelta(minutes=5)
+
+MAX_REPEATS = 200
+"""How many steps are tracked for backoff; the oldest are dropped first."""
+
+RETRY_GAP = timedelta(seconds=30)
+"""The pause between a failure on one worker node and a retry on another. Otherwise the retries for a hundred
+Nodes, each waiting for a hanging webhook, would leave no time for anything else."""
+
+_SUSPICIOUS_REPEATS = 5
+"""This many repetitions take half a minute, which a lagging list does not explain."""
+
+
+def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memory:
+    """Return the memory with the workflow's last step counted. Idempotent.
+
+    key: see `Act.key`; empty if there is no such step. repeated: how often it ran in a row.
+    """
+    if not key:
+        return memory
+    before = memory.repeats.get(_digest(key))
+    count = max(repeated, 1)
+    if before is not None:
+        ran_again = any(attempt.finished > before.at for attempt in memory.attempts)
+        if not ran_again and repeated <= before.count:
+            return memory
+        count = before.count + 1
+    # The Temporal worker that ran the step may have a clock that is ahead of this one.
+    seen = max([at, *(attempt.finished for attempt in memory.attempts)])
+    repeats = {**memory.repeats, _digest(key): Repeat(count=count, at=seen)}
+    newest = sorted(repeats.items(), key=lambda item: item[1].at)[-MAX_REPEATS:]
+    return memory.model_copy(update={"repeats": dict(newest)})
+
+
+def is_backoff_over(memory: Memory, key: str, waits: int) -> bool:
+    """True if the last step's backoff is over, because the workflow has waited once for each time it ran."""
+    repeat = memory.repeats.get(_digest(key))
+    return repeat is not None and waits >= repeat.count
+
+
+def drop_finished_repeats(memory: Memory, pending: Collection[str]) -> Memory:
+    """Return the memory without the steps that no planner asks for. pending: see `Pacer.pending`."""
+    repeats = {digest: repeat for digest, repeat in memory.repeats.items() if digest in pending}
+    return memory.model_copy(update={"repeats": repeats})
+
+
+@dataclass
+class Pacer:
+    """Applies the backoff to the steps of one decision."""
+
+    plane: ControlPlane
+    released: str = ""
+    """The key of a step whose backoff is over regardless of the time, see `is_backoff_over`."""
+    pending: set[str] = field(default_factory=set)
+    """The keys of `Memory.repeats` whose steps a planner asked for again."""
+    _unobserved_etcd_change: Wait | None = None
+    """The wait for a change to etcd's members that is not observed yet."""
+
+    def pace(self, decision: Decision) -> Decision:
+        """Return the decision, or a wait if it is a step that is backing off.
+
+        Call it in order of priority: a change to etcd whose effect is not observed yet blocks every later
+        one, since the quorum would be evaluated on stale data.
+        """
+        if not isinstance(decision, Act):
+            return decision
+        repeat = self.plane.memory.repeats.get(digest := _digest(decision.key))
+        if repeat is not None:
+            self.pending.add(digest)
+        changes_etcd = decision.step.traits.needs_backup and not decision.target.node_pool
+        failure = self._failure(decision)
+        until = max(self._repeat_at(decision, repeat), self._retry_at(decision, failure))
+        if until <= self.plane.at:
+            return self._unobserved_etcd_change if changes_etcd and self._unobserved_etcd_change else decision
+        wait = _backoff(decision, until, repeat, failure)
+        if changes_etcd and failure is None:
+            self._unobserved_etcd_change = self._unobserved_etcd_change or wait
+        return wait
+
+    def _repeat_at(self, act: Act, repeat: Repeat | None) -> datetime:
+        now = self.plane.at
+        # A time far ahead is from a clock that was wrong.
+        if repeat is None or act.key == self.released or repeat.at > now + MAX_PAUSE:
+            return now
+        return repeat.at + min(timedelta(seconds=2 ** min(repeat.count, 10) - 1), MAX_PAUSE)
+
+    def _retry_at(self, act: Act, failure: Attempt | None) -> datetime:
+        target, times = act.target, [self.plane.at]
+        # The pool planner counts its own failures and retries the first one at once.
+        if not target.node_pool and not target.launches:
+            times.append(self.plane.pause_until(target.subject, act.step) or self.plane.at)
+        if failure and target.instance_id and (target.node_pool or act.step is StepKind.DELETE_NODE):
+            last = self.plane.memory.attempts[-1]
+            if last.outcome is Outcome.FAILED and last.subject != failure.subject:
+                times.append(last.finished + RETRY_GAP)
+        return max(times)
+
+    def _failure(self, act: Act) -> Attempt | None:
+        """Return the step's last attempt if it failed."""
+        subjects = (act.target.subject, *act.target.instance_ids)
+        attempts = [
+            attempt for subject in subjects for attempt in self.plane.memory.tried(subject, (act.step,))
+        ]
+        if act.target.node_pool:
+            attempts = [attempt for attempt in attempts if attempt.group == act.group]
+        last = max(attempts, key=lambda attempt: attempt.finished, default=None)
+        return last if last is not None and last.outcome is Outcome.FAILED else None
+
+
+def _backoff(act: Act, until: datetime, repeat: Repeat | None, failure: Attempt | None) -> Wait:
+    subject = act.target.instance_id or (act.target.node_pool and f"pool {act.target.node_pool}")
+    step = f"{act.step.value} of {subject}" if subject else act.step.value
+    if failure is not None:
+        message = failure.describe_failure(f"{step} failed and will be retried: ")
+        return Wait(message=message, until=until, reason_code=Reason.STEP_FAILED)
+    if repeat is not None and repeat.count >= _SUSPICIOUS_REPEATS:
+        message = (
+            f"{step} ran {repeat.count} times without effect ({act.reason}); check whether a controller or "
+            "a mutating webhook reverts it"
+        )
+    else:
+        message = f"{step} has run, and its effect is not observed yet"
+    return Wait(message=message, until=until, reason_code=Reason.NOT_SEEN_YET)
+
+
+def _digest(key: str) -> str:
+    return hashlib.sha256(key.encode()).hexdigest()[:16]

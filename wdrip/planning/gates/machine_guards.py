@@ -1,0 +1,204 @@
+"""Guards that delay unsafe steps on machines, and the step that restores missing tags."""
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import TypeVar
+
+from wdrip import names
+from wdrip.models.api.conditions import Reason
+from wdrip.models.observation.cluster import Discovery, MachineState
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target, Wait
+from wdrip.models.reconcile.memory import MASTERS, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts import leases, symptoms
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.problems import why_joins_fail
+from wdrip.planning.facts.remediation import UNHEALTHY_AFTER
+from wdrip.planning.facts.system_events import DEBT, describe_lock
+from wdrip.planning.facts.topology import describe_machines
+from wdrip.planning.gates.pause import spare_paused_nodes
+
+RETAG_AFTER = timedelta(minutes=5)
+"""How long tags may be missing before they are restored, so that wdrip does not fight a user editing them."""
+
+MAX_TAGGED = 20
+"""Machines per TagMachines step, during which more urgent steps wait."""
+
+RECHECK_AFTER = timedelta(minutes=1)
+
+_JOINS = frozenset(
+    {
+        StepKind.LAUNCH_MASTER,
+        StepKind.JOIN_ETCD,
+        StepKind.JOIN_CONTROL_PLANE,
+        StepKind.GROW_POOLS,
+        StepKind.JOIN_WORKER,
+    }
+)
+
+_Decision = TypeVar("_Decision", Act | Wait | Settled, Act | Wait | Settled | QuorumLost)
+
+
+def guard_step(plane: ControlPlane, decision: _Decision) -> _Decision | Act | Wait:
+    """Return the decision, or a wait if it is a step that is unsafe now.
+
+    A step waits if it needs the bucket and that is unreachable, or needs a join and no machine can join. A
+    destructive step also waits while the API server's data is stale, or its machine's ownership is uncertain.
+    No step touches the machine of a paused Node.
+    """
+    spared = spare_paused_nodes(plane.memory, decision)
+    return _guard_act(plane, spared) if isinstance(spared, Act) else spared
+
+
+def _guard_act(plane: ControlPlane, decision: Act) -> Act | Wait:
+    if decision.step.traits.needs_bucket and not plane.observation.bucket_reachable:
+        return Wait(
+            message=f"{decision.step.value} waits: the bucket is unreachable. Another installation may have "
+            "taken over the cluster, and new machines get their software from the bucket",
+            until=plane.at + RECHECK_AFTER,
+            reason_code=Reason.BUCKET_SILENT,
+        )
+    if _depends_on_join(decision) and (why := why_joins_fail(plane.observation, plane.memory)):
+        return Wait(
+            message=f"{decision.step.value} waits until machines can join again: {why}",
+            until=plane.at + RECHECK_AFTER,
+            reason_code=Reason.JOINS_BROKEN,
+        )
+    wait = _guard_destructive(plane, decision) if decision.step.traits.destructive else None
+    return wait or decision
+
+
+def _guard_destructive(plane: ControlPlane, decision: Act) -> Wait | None:
+    if stale := _describe_stale_api(plane):
+        return Wait(
+            message=f"{decision.step.value} waits: {stale}",
+            until=plane.at + RECHECK_AFTER,
+            reason_code=Reason.API_STALE,
+        )
+    targets = {decision.target.instance_id, *decision.target.instance_ids}
+    # A payment brings such a machine back with its data, and no replacement could be bought.
+    if locked := [
+        machine.instance_id
+        for machine in plane.observation.machines
+        if machine.instance_id in targets and machine.lock == DEBT
+    ]:
+        return Wait(
+            message=f"{decision.step.value} waits: {describe_lock(locked, DEBT)}",
+            until=plane.at + RECHECK_AFTER,
+            reason_code=Reason.MACHINE_LOCKED,
+        )
+    uncertain = [
+        machine
+        for machine in plane.observation.machines
+        if machine.instance_id in targets and not machine.is_confirmed
+    ]
+    if not uncertain:
+        return None
+    return Wait(
+        message=f"{decision.step.value} waits: {_describe_uncertain(plane, uncertain)}",
+        until=plane.at + RECHECK_AFTER,
+        reason_code=_reason_code(uncertain),
+    )
+
+
+def _depends_on_join(act: Act) -> bool:
+    """True if it adds a machine, or removes one to replace it. A step that scales down has no group."""
+    return act.step in _JOINS or (act.step.traits.replaces and bool(act.group))
+
+
+def _describe_stale_api(plane: ControlPlane) -> str:
+    """Return why the API server's data is stale; empty if it is not.
+
+    Every kubelet renews its lease every 10 s, or its Node is soon marked NotReady. So a Node that stays Ready
+    while no lease changes is stale data. This needs no comparison of clocks.
+    """
+    since = leases.unchanged_since(plane.memory.first_seen)
+    ready = any(node.is_ready for node in plane.observation.nodes or ())
+    if since is None or plane.at - since < UNHEALTHY_AFTER or not ready:
+        return ""
+    return f"the API server returns stale data: no kubelet's lease has changed since {since:%H:%M:%S} UTC"
+
+
+def wait_for_uncertain(plane: ControlPlane, machines: Sequence[MachineState]) -> Wait | None:
+    """Return a wait if it is uncertain whether one of these machines belongs to the cluster."""
+    uncertain = [machine for machine in machines if not machine.is_confirmed]
+    if not uncertain:
+        return None
+    retag_times = [_retag_time(plane, machine) for machine in uncertain if _can_be_tagged(machine)]
+    until = min(retag_times, default=plane.at + RECHECK_AFTER)
+    message = _describe_uncertain(plane, uncertain)
+    if retag_times:
+        message += f"; wdrip restores the tags at {until:%H:%M:%S} UTC"
+    return Wait(message=message, until=max(until, plane.at), reason_code=_reason_code(uncertain))
+
+
+def plan_tags(plane: ControlPlane) -> Act | Settled:
+    """Restore tags that have been missing for RETAG_AFTER, for the masters or one pool at a time.
+
+    The spec's tag alone is restored at once: backups and plans read a machine's version from it.
+    """
+    due = [
+        machine
+        for machine in plane.observation.machines
+        if (
+            (_can_be_tagged(machine) and _retag_time(plane, machine) <= plane.at)
+            or (machine.is_confirmed and machine.lost_spec)
+        )
+        and plane.pause_until(machine.instance_id, StepKind.TAG_MACHINES) is None
+    ]
+    if not due:
+        return Settled()
+    pool = due[0].node_pool
+    batch = [machine for machine in due if machine.node_pool == pool][:MAX_TAGGED]
+    return Act(
+        step=StepKind.TAG_MACHINES,
+        target=Target(node_pool=pool, instance_ids=tuple(machine.instance_id for machine in batch)),
+        reason=f"the tags of {describe_machines(batch)} are missing",
+        group=pool_group(pool) if pool else MASTERS,
+    )
+
+
+def _can_be_tagged(machine: MachineState) -> bool:
+    """True if its tags are missing, and wdrip knows what they should be."""
+    known = machine.role == names.ROLE_MASTER or bool(machine.node_pool)
+    return machine.discovery is Discovery.BY_ID and known
+
+
+def _retag_time(plane: ControlPlane, machine: MachineState) -> datetime:
+    return (plane.since(symptoms.UNTAGGED, machine.instance_id) or plane.at) + RETAG_AFTER
+
+
+def _reason_code(machines: Sequence[MachineState]) -> str:
+    all_exist = all(machine.discovery is Discovery.BY_ID for machine in machines)
+    return Reason.TAGS_MISSING if all_exist else Reason.MACHINES_UNCLEAR
+
+
+def _describe_uncertain(plane: ControlPlane, machines: Sequence[MachineState]) -> str:
+    """Explain why it is uncertain whether these machines belong to the cluster."""
+    parts = []
+    known = [machine for machine in machines if _can_be_tagged(machine)]
+    unknown_role = [
+        machine for machine in machines if machine.discovery is Discovery.BY_ID and machine not in known
+    ]
+    unclear = [machine for machine in machines if machine.discovery is Discovery.UNCLEAR]
+    if known:
+        parts.append(
+            f"the tags of {describe_machines(known)} are missing in ECS; the machines are left unchanged"
+        )
+    if unknown_role:
+        parts.append(
+            f"the role of {describe_machines(unknown_role)} is unknown, because wdrip's tags are missing; "
+            f"set the tags {names.TAG_CLUSTER}, {names.TAG_CLUSTER_UID}, {names.TAG_ROLE} and "
+            f"{names.TAG_NODE_POOL}"
+        )
+    if unclear and plane.observation.lookup_failure:
+        parts.append(
+            f"ECS does not list {describe_machines(unclear)}, and the lookup by id failed: "
+            f"{plane.observation.lookup_failure}"
+        )
+    elif unclear:
+        parts.append(
+            f"ECS cannot find {describe_machines(unclear)}, but the Node or etcd member still responds; "
+            "check that the access key can see the cluster's resource group and region"
+        )
+    return "; ".join(parts)

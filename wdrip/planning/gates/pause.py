@@ -1,0 +1,148 @@
+"""What a pause holds back, of the whole cluster or of one Node, and what starts again when it ends."""
+
+from collections.abc import Iterator
+from datetime import datetime
+from typing import TypeVar
+
+from wdrip import names
+from wdrip.models.api.conditions import Reason
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target, Wait
+from wdrip.models.reconcile.memory import Memory, Obstacle
+from wdrip.models.reconcile.pause import Pause
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.etcd.quorum import describe_unfinished_change
+from wdrip.planning.facts import symptoms
+from wdrip.planning.facts.retries import RECENT
+from wdrip.planning.facts.topology import nodes_by_name
+
+_Decision = TypeVar("_Decision", Act | Wait | Settled, Act | Wait | Settled | QuorumLost)
+
+_TIMED_SYMPTOMS = frozenset(
+    {
+        symptoms.STOPPED,
+        symptoms.UNREADY,
+        symptoms.NODE_MISSING,
+        symptoms.MEMBER_UNHEALTHY,
+        symptoms.LEARNER,
+        symptoms.MEMBER_WITHOUT_MACHINE,
+        symptoms.NODE_WITHOUT_MACHINE,
+        symptoms.UNTAGGED,
+    }
+)
+"""Those whose age ends a grace period, a deadline or a circuit breaker."""
+
+_OUTSIDE_THE_MACHINE = frozenset({StepKind.SET_BACKENDS, StepKind.TAG_MACHINES})
+"""Steps that name machines without touching them. A master under repair must leave the load balancer."""
+
+
+def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause | None) -> Memory:
+    """Return the memory with what is paused now. Call it after `refresh_memory`.
+
+    When a pause ends, the waiting times of what it covered start again. Otherwise a learner would be removed
+    because wdrip was not allowed to promote it, and a machine that a user has just repaired would get no time
+    to become Ready.
+    """
+    at, machines = observation.at, _find_paused_machines(memory, observation)
+    ended = set(memory.paused_machines) - set(machines)
+    if memory.pause is not None and pause is None:
+        ended.add("")
+    # During an outage, missing machines are the evidence for the recovery that is on offer.
+    kinds = _TIMED_SYMPTOMS | (set() if symptoms.since(memory, symptoms.API_DOWN) else {symptoms.GONE})
+
+    def restart(key: str, since: datetime) -> datetime:
+        kind, _, subject = key.partition("/")
+        return at if kind in kinds and ended & {"", subject} else since
+
+    recent = {subject: since for subject, since in memory.resumed.items() if at - RECENT < since <= at}
+    return memory.model_copy(
+        update={
+            "pause": pause,
+            "paused_machines": machines,
+            "resumed": recent | dict.fromkeys(sorted(ended), at),
+            "first_seen": {key: restart(key, since) for key, since in memory.first_seen.items()},
+        }
+    )
+
+
+def _find_paused_machines(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
+    """While the Nodes cannot be read, the last known annotations hold: the repair may be the cause."""
+    nodes = nodes_by_name(observation)
+
+    def is_paused(instance_id: str, node_name: str) -> bool:
+        if observation.nodes is None:
+            return instance_id in memory.paused_machines
+        return node_name in nodes and nodes[node_name].paused
+
+    return tuple(
+        sorted(
+            machine.instance_id
+            for machine in observation.machines
+            if is_paused(machine.instance_id, machine.node_name)
+        )
+    )
+
+
+def hold_if_paused(memory: Memory, decision: _Decision) -> _Decision | Wait:
+    """Return the decision, or a wait if it is a step and the cluster is paused."""
+    if memory.pause is None or not isinstance(decision, Act):
+        return decision
+    message = f"{decision.step.value} is held by the pause: {decision.reason}"
+    return Wait(message=message, until=memory.pause.until, reason_code=Reason.PAUSED)
+
+
+def spare_paused_nodes(memory: Memory, decision: _Decision) -> _Decision | Act | Wait:
+    """Return the step without the machines whose Nodes are paused, or a wait if it cannot do without them."""
+    if not memory.paused_machines or not isinstance(decision, Act) or decision.step in _OUTSIDE_THE_MACHINE:
+        return decision
+    target: Target = decision.target
+    named = {target.instance_id, *target.instance_ids, *(launch.instance_id for launch in target.launches)}
+    paused = sorted(named.intersection(memory.paused_machines))
+    if not paused:
+        return decision
+    ids = tuple(instance_id for instance_id in target.instance_ids if instance_id not in paused)
+    launches = tuple(launch for launch in target.launches if launch.instance_id not in paused)
+    # A new size counts on the removal of all its machines.
+    if (ids or launches) and target.instance_id not in paused and target.desired is None:
+        rest = target.model_copy(update={"instance_ids": ids, "launches": launches})
+        return decision.model_copy(update={"target": rest})
+    return wait_for_annotation(f"{decision.step.value} of {abbreviate_list(paused)} is held")
+
+
+def report_paused_masters(memory: Memory) -> Wait | Settled:
+    """Return a wait if a master would be healed but for its annotation. The planners skip such a master, so
+    that it does not delay the healing of the others."""
+    kinds = (symptoms.STOPPED, symptoms.UNREADY, symptoms.MEMBER_UNHEALTHY)
+    unhealthy = [
+        instance_id
+        for instance_id in memory.paused_machines
+        if memory.machines[instance_id].role == names.ROLE_MASTER
+        and (
+            symptoms.since(memory, symptoms.API_DOWN)
+            or any(symptoms.since(memory, kind, instance_id) for kind in kinds)
+        )
+    ]
+    if not unhealthy:
+        return Settled()
+    return wait_for_annotation(f"healing of master {abbreviate_list(unhealthy)} is held")
+
+
+def wait_for_annotation(held: str) -> Wait:
+    message = f"{held} by the annotation {names.ANNOTATION_PAUSED} on its Node"
+    return Wait(message=message, reason_code=Reason.NODE_PAUSED)
+
+
+def pause_obstacles(memory: Memory, observation: ClusterObservation) -> Iterator[Obstacle]:
+    """Yield what a user must not forget: paused Nodes, and a change to etcd that the pause interrupts."""
+    paused = sorted(
+        machine.node_name for machine in observation.machines if machine.instance_id in memory.paused_machines
+    )
+    if paused:
+        message = (
+            f"wdrip neither heals nor removes Node {abbreviate_list(paused, 2)}; to end that, run "
+            f"`kubectl annotate node {paused[0]} {names.ANNOTATION_PAUSED}-`"
+        )
+        yield Obstacle(reason=Reason.NODE_PAUSED, message=message)
+    if memory.pause is not None and (unfinished := describe_unfinished_change(memory.last_members)):
+        yield Obstacle(reason=Reason.PAUSED, message=unfinished)

@@ -1,0 +1,472 @@
+"""What to do when the whole control plane is down: repair what can be repaired, but never restore a backup.
+
+The quorum counts as lost only on evidence: too few voters still have a machine and data, or the recorded
+remediations of the others had no effect. A source that does not respond proves nothing.
+"""
+
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from wdrip.models.api.conditions import Reason
+from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target, Wait
+from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.etcd.consistency import describe_corrupt_alarm
+from wdrip.planning.etcd.quorum import describe_quorum, has_quorum, quorum, voters
+from wdrip.planning.facts import symptoms
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.remediation import (
+    CONFIRM_AFTER,
+    GRACE_PERIODS,
+    UNHEALTHY_AFTER,
+    describe_remediations,
+)
+from wdrip.planning.facts.retries import RECENT
+from wdrip.planning.facts.system_events import DEBT, describe_lock
+from wdrip.planning.facts.topology import Master, describe_masters, instance_of, runs_on
+from wdrip.planning.healing.backends import remove_unhealthy_backends
+
+LOST_AFTER = timedelta(minutes=2)
+"""How long too few voters must be left before the quorum counts as lost."""
+
+
+MAX_REBOOTS = 3
+"""Reboots of one master per hour; more do not help a machine that keeps hanging."""
+
+START_TIMEOUT = timedelta(minutes=30)
+"""How long a stopped machine must fail to start before its data counts as lost: a zone may be out of stock
+for a while."""
+
+_REMEDIATIONS = (StepKind.RESTART_SERVICES, StepKind.REBOOT)
+_HEALTH = {Health.HEALTHY: "healthy", Health.UNHEALTHY: "not healthy", Health.UNKNOWN: "not responding"}
+
+
+def plan_control_plane(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:
+    """Return the next step towards a working API server, or QuorumLost. Settled if it and etcd are healthy.
+
+    A ready API server has queried etcd, so the quorum exists whatever is known of the members. Without a
+    quorum, every remediation except a new disk is safe: a restart costs nothing that is not already lost, and
+    the data stays. But with several masters, only those known to be unhealthy are restarted: one that does
+    not respond to wdrip may still serve.
+    """
+    if (corrupt := plan_corrupt(plane)) is not None:
+        return corrupt
+    listed = plane.observation.members is not None
+    quorum_holds = has_quorum(plane.members)
+    if quorum_holds and plane.observation.api is Health.HEALTHY:
+        return Settled()
+    outage = _Outage(
+        plane if listed else _with_last_known_members(plane), listed=listed, quorum_holds=quorum_holds
+    )
+    if plane.observation.api is Health.HEALTHY:
+        return outage.start_stopped() or outage.wait_for_members()
+    return (
+        outage.start_stopped()
+        or outage.check_quorum_loss()
+        or outage.correct_backends()
+        or outage.wait_if_query_failed()
+        or outage.restart_services()
+        or outage.reboot()
+        or outage.check_remediations_failed()
+        or outage.wait_for_response()
+    )
+
+
+def plan_corrupt(plane: ControlPlane) -> Wait | None:
+    """Return a wait while etcd's CORRUPT alarm is raised.
+
+    No restart clears it, and most members may have all the data, which a recovery would lose. The wait
+    continues if etcd stops responding: a user may have stopped it for the repair.
+    """
+    if alarm := describe_corrupt_alarm(plane.members or plane.memory.last_members):
+        return Wait(message=alarm, until=plane.at + timedelta(minutes=1), reason_code=Reason.ETCD_CORRUPT)
+    return None
+
+
+def plan_split(plane: ControlPlane) -> Wait | None:
+    """Return a wait while the masters form two etcd clusters.
+
+    Each has writes that the other lacks, and a request to the API server may reach either.
+    """
+    if not (masters := plane.observation.split):
+        return None
+    message = (
+        f"{masters} belong to two etcd clusters that both accept writes; wdrip changes nothing until you "
+        "release the machines of the side whose data you can discard (see `etcdctl member list`)"
+    )
+    return Wait(message=message, until=plane.at + timedelta(minutes=1), reason_code=Reason.ETCD_SPLIT)
+
+
+def _with_last_known_members(plane: ControlPlane) -> ControlPlane:
+    """Return the plane with the last known members, whose current health is unknown."""
+    members = tuple(
+        member.model_copy(update={"health": Health.UNKNOWN, "leader": False})
+        for member in plane.memory.last_members
+    )
+    return replace(plane, observation=plane.observation.model_copy(update={"members": members}))
+
+
+class _Outage:
+    """The checks and remediations of `plan_control_plane`. Each returns None to let the next one decide."""
+
+    def __init__(self, plane: ControlPlane, *, listed: bool, quorum_holds: bool) -> None:
+        self._plane = plane
+        self._at = plane.at
+        self._masters = plane.masters
+        self._quorum_holds = quorum_holds
+        self._listed = listed
+        """True if a master has just listed the members; otherwise they are the last known ones."""
+        self._since = plane.since(symptoms.API_DOWN) or plane.at
+
+    def start_stopped(self) -> Act | Wait | None:
+        """Start stopped machines, one at a time.
+
+        One that is locked for debt is waited for. A payment brings it back with its data, which failed starts
+        would count as lost.
+        """
+        locked = [master.id for master in self._masters if master.machine.lock == DEBT and not master.running]
+        wait: Wait | None = None
+        if locked:
+            again = self._at + timedelta(minutes=1)
+            wait = Wait(message=describe_lock(locked, DEBT), until=again, reason_code=Reason.MACHINE_LOCKED)
+        for master in self._masters:
+            if self._plane.is_paused(master.id) or master.id in locked:
+                continue
+            if master.machine.status in ("Pending", "Starting", "Stopping"):
+                message = f"{master.id} is {master.machine.status}"
+                wait = wait or Wait(message=message, until=self._at + timedelta(seconds=30))
+            if master.machine.status != "Stopped" or self._cannot_start(master):
+                continue
+            stopped = self._plane.since(symptoms.STOPPED, master.id) or self._at
+            until = self._plane.pause_until(master.id, StepKind.START_MACHINE)
+            if self._at - stopped < CONFIRM_AFTER:
+                wait = wait or Wait(message=f"{master.id} is stopped", until=stopped + CONFIRM_AFTER)
+            elif until is not None:
+                why = self._plane.last_error(master.id, StepKind.START_MACHINE)
+                message = f"{master.id} could not be started and will be retried: {why}"
+                wait = wait or Wait(message=message, until=until)
+            else:
+                return master.act(
+                    StepKind.START_MACHINE, f"{master.id} is stopped and {self._describe_outage()}"
+                )
+        return wait
+
+    def wait_for_members(self) -> Wait:
+        """Wait: the API server is healthy, so etcd has a quorum, but its members could not be queried."""
+        return Wait(
+            message="the API server responds, but no etcd quorum could be observed "
+            f"({self._describe_outage()}); check Cloud Assistant on the masters",
+            reason_code=Reason.COMMANDS_REFUSED if self._command_error else Reason.ETCD_UNKNOWN,
+        )
+
+    def check_quorum_loss(self) -> Wait | QuorumLost | None:
+        """Return QuorumLost if too few voters can return, or a wait until that is confirmed."""
+        if self._quorum_holds:
+            return None
+        votes = voters(self._plane.members)
+        alive = [member for member in votes if not self._why_lost(member)]
+        enough = len(alive) >= quorum(len(votes)) if votes else bool(self._masters)
+        if enough:
+            return None
+        since = max([self._since, *filter(None, map(self._gone_since, votes))])
+        if self._at - since < LOST_AFTER:
+            message = f"etcd has no quorum: {self._describe_survivors(len(alive), len(votes))}"
+            return Wait(message=message, until=since + LOST_AFTER, reason_code=Reason.QUORUM_AT_RISK)
+        return self._quorum_lost(self._describe_survivors(len(alive), len(votes)))
+
+    def correct_backends(self) -> Act | None:
+        """Correct the load balancer's backends if none of them can serve, or one has an unhealthy member.
+        That may be the only fault."""
+        backends = self._plane.observation.backends
+        healthy = tuple(master.id for master in self._masters if master.is_healthy_voter)
+        if not self._quorum_holds or backends is None or not healthy:
+            return None
+        if set(healthy) & set(backends):
+            return remove_unhealthy_backends(self._plane)
+        why = "no master with a healthy etcd is behind the load balancer"
+        return Act(step=StepKind.SET_BACKENDS, target=Target(instance_ids=healthy), reason=why)
+
+    def wait_if_query_failed(self) -> Wait | None:
+        """Wait if wdrip could not even query the API server, unless etcd is known to be unhealthy."""
+        if self._plane.observation.api is not Health.UNKNOWN or (
+            self._find_suspects() and not self._quorum_holds
+        ):
+            return None
+        why = self._plane.observation.api_failure or "no reason given"
+        etcd = "etcd has its quorum" if self._quorum_holds else self._describe_outage()
+        return Wait(
+            message=f"the API server could not be queried: {why}; it may still work, so wdrip restarts "
+            f"nothing ({etcd})",
+            until=self._at + timedelta(minutes=1),
+            reason_code=Reason.API_UNKNOWN,
+        )
+
+    def restart_services(self) -> Act | Wait | None:
+        """Restart the services on every master that may be the cause."""
+        until = self._plane.memory.not_before_resume(self._since) + UNHEALTHY_AFTER
+        if self._at < until:
+            return Wait(message=self._describe_outage(), until=until, reason_code=Reason.API_UNREACHABLE)
+        return self._plan_remediation(StepKind.RESTART_SERVICES)
+
+    def reboot(self) -> Act | Wait | None:
+        """Reboot masters whose member is unhealthy, unless etcd may have a quorum. With a quorum, the API
+        server may only be unreachable from here, and nothing destructive helps."""
+        return None if self._may_have_quorum() else self._plan_remediation(StepKind.REBOOT)
+
+    def check_remediations_failed(self) -> Wait | QuorumLost | None:
+        """When all remediations were tried: wait if etcd has a quorum, else check whether it is lost."""
+        if not self._quorum_holds:
+            return self._lost_after_remediations()
+        tried = [
+            attempt.finished
+            for master in self._masters
+            for attempt in self._plane.recent_attempts(master.id, StepKind.RESTART_SERVICES)
+        ]
+        return Wait(
+            message="etcd is healthy, but the API server is still down after a restart of services; check "
+            "the load balancer and the kubelet's log on a master, or run `wdrip recover`",
+            until=min(tried, default=self._at) + RECENT,
+            reason_code=Reason.API_UNREACHABLE,
+        )
+
+    def wait_for_response(self) -> Wait:
+        """Wait, since the masters may still work while only the connections to them are broken."""
+        return Wait(
+            message=f"{self._describe_outage()}; the masters may still be working, so wdrip waits. Check "
+            "them in the ECS console, and the cloud's status; `wdrip recover` offers a recovery",
+            until=self._at + timedelta(minutes=1),
+            reason_code=Reason.COMMANDS_REFUSED if self._command_error else Reason.CONTROL_PLANE_SILENT,
+        )
+
+    def _plan_remediation(self, remediation: StepKind) -> Act | Wait | None:
+        remaining = [
+            master
+            for master in self._find_suspects()
+            if not self._plane.is_paused(master.id) and not self._was_tried_recently(master, remediation)
+        ]
+        until = self._grace_until(remediation)
+        # Masters reboot one at a time, but restart their services in parallel.
+        if until is not None and (remediation is StepKind.REBOOT or not remaining):
+            message = f"{self._describe_outage()}; waiting for {remediation.value} to take effect"
+            return Wait(message=message, until=until, reason_code=Reason.API_UNREACHABLE)
+        paused: list[Wait] = []
+        for master in remaining:
+            pause = self._find_pause(master, remediation)
+            if pause is None:
+                return master.act(remediation, self._describe_outage())
+            paused.append(pause)
+        return paused[0] if paused and self._lost_after_remediations() is None else None
+
+    def _find_pause(self, master: Master, remediation: StepKind) -> Wait | None:
+        """Return why the remediation must wait on this master; None if it can run."""
+        last = self._plane.memory.last(master.id, remediation)
+        until = self._plane.pause_until(master.id, remediation)
+        if until is not None and last is not None:
+            why = f"{remediation.value} of {master.id} failed and will be retried: {last.detail}"
+            return Wait(
+                message=f"{self._describe_outage()}; {why}", until=until, reason_code=Reason.API_UNREACHABLE
+            )
+        done = self._completed_attempts(master, remediation)
+        if remediation is StepKind.REBOOT and len(done) >= MAX_REBOOTS:
+            why = f"{master.id} was rebooted {len(done)} times within an hour; check its console"
+            until = done[-MAX_REBOOTS].finished + RECENT
+            return Wait(
+                message=f"{self._describe_outage()}; {why}", until=until, reason_code=Reason.THROTTLED
+            )
+        return None
+
+    def _completed_attempts(self, master: Master, remediation: StepKind) -> list[Attempt]:
+        attempts = self._plane.recent_attempts(master.id, remediation)
+        return [attempt for attempt in attempts if attempt.outcome is Outcome.DONE]
+
+    def _grace_until(self, remediation: StepKind) -> datetime | None:
+        """Return when the grace period of this remediation on any master ends; None if it has ended."""
+        done = [
+            attempt.finished
+            for master in self._masters
+            for attempt in self._completed_attempts(master, remediation)
+        ]
+        until = max(done) + GRACE_PERIODS[remediation] if done else self._at
+        return until if until > self._at else None
+
+    def _was_tried_recently(self, master: Master, remediation: StepKind) -> bool:
+        """True if the remediation was tried during this outage, within the last hour, and after any pause."""
+        since = self._plane.memory.not_before_resume(max(self._since, self._at - RECENT), master.id)
+        return self._was_tried(master, remediation, since)
+
+    def _was_tried(self, master: Master, remediation: StepKind, since: datetime) -> bool:
+        """True if the remediation was attempted after `since`; one that began earlier may be the outage's
+        cause. A failed restart counts, so that a reboot follows. A reboot that the cloud rejected does not.
+        """
+        return any(
+            remediation is StepKind.RESTART_SERVICES or attempt.outcome is Outcome.DONE
+            for attempt in self._plane.memory.tried(master.id, (remediation,), since)
+            if attempt.started >= since
+        )
+
+    def _lost_after_remediations(self) -> QuorumLost | None:
+        """Return QuorumLost if too few voters are left after the recorded remediations."""
+        votes = voters(self._plane.members)
+        exhausted = [
+            master
+            for master in self._possible_voters()
+            if not master.etcd_healthy and self._has_tried_everything(master)
+        ]
+        # Nothing was tried on a machine that could not be observed.
+        lost_count = sum(bool(self._why_lost(member)) for member in votes if not self._has_just_gone(member))
+        lost_count += len(exhausted)
+        remaining = self._voter_count - lost_count
+        if remaining >= quorum(self._voter_count):
+            return None
+        steps = " and ".join(step.value for step in _REMEDIATIONS)
+        tried = f"; {steps} of {describe_masters(exhausted)} had no effect" if exhausted else ""
+        unresponsive = [master.id for master in exhausted if not self._is_confirmed_unhealthy(master)]
+        decisive = remaining + len(unresponsive) >= quorum(self._voter_count)
+        lost = self._quorum_lost(self._describe_survivors(remaining, self._voter_count) + tried)
+        return lost.model_copy(update={"silent": tuple(unresponsive)}) if decisive else lost
+
+    def _possible_voters(self) -> list[Master]:
+        """Return the running masters that can restore the quorum: the voters, or all if none is known."""
+        known = bool(self._plane.members)
+        return [
+            master
+            for master in self._masters
+            if master.running
+            and (master.is_voter or not known)
+            and (master.member is None or not self._why_lost(master.member))
+        ]
+
+    def _find_suspects(self) -> list[Master]:
+        """Return the masters that may be the cause and may be restarted, the likeliest first: machines that
+        do not respond, then those whose etcd does not report its own status."""
+        if self._quorum_holds:
+            return [master for master in self._masters if master.running]
+        unhealthy = [master for master in self._possible_voters() if not master.etcd_healthy]
+        if self._may_have_quorum():
+            unhealthy = [master for master in unhealthy if self._is_confirmed_unhealthy(master)]
+        return sorted(
+            unhealthy, key=lambda master: (self._responds(master), self._reports_own_status(master))
+        )
+
+    def _responds(self, master: Master) -> bool:
+        return master.id in self._plane.observation.responding_masters
+
+    def _reports_own_status(self, master: Master) -> bool:
+        """True if its etcd reports its own status, so it only lacks peers and is not at fault."""
+        return self._listed and master.member is not None and master.member.revision is not None
+
+    def _may_have_quorum(self) -> bool:
+        """True if etcd may have a quorum, counting every voter that is not known to be unhealthy.
+
+        An isolated member reports all others as unhealthy, so only a master's own machine is trusted about
+        it. A single master counts as down if it responds on no channel, unless the cloud rejected the query.
+        """
+        if self._quorum_holds:
+            return True
+        votes = voters(self._plane.members)
+        # While no voter is known, a machine that could not be looked up may be another master.
+        is_only_master = len(self._possible_voters()) == 1 == self._voter_count and (
+            votes or not self._plane.observation.lookup_failure
+        )
+        if self._plane.observation.api is Health.UNHEALTHY and is_only_master and not self._command_error:
+            return False
+        unhealthy = [master for master in self._possible_voters() if self._is_confirmed_unhealthy(master)]
+        gone = sum(bool(self._why_lost(member)) for member in votes)
+        return self._voter_count - gone - len(unhealthy) >= quorum(self._voter_count)
+
+    @property
+    def _command_error(self) -> str:
+        """Why the cloud rejected the commands for the masters; empty if one has listed the members anyway."""
+        return "" if self._listed else self._plane.observation.commands_refused
+
+    @property
+    def _voter_count(self) -> int:
+        """The number of voters, or of masters if no voter is known."""
+        return len(voters(self._plane.members)) or len(self._masters)
+
+    def _is_confirmed_unhealthy(self, master: Master) -> bool:
+        """True if the machine responds but its etcd does not."""
+        if not self._responds(master):
+            return False
+        return not self._listed or (master.member is not None and master.member.health is Health.UNHEALTHY)
+
+    def _has_tried_everything(self, master: Master) -> bool:
+        """True if every remediation that preserves its data was tried during this outage."""
+        return all(self._was_tried(master, remediation, self._since) for remediation in _REMEDIATIONS)
+
+    def _describe_outage(self) -> str:
+        if self._quorum_holds:
+            return "the API server is not responding"
+        if self._command_error:
+            return f"the cloud rejects commands for the masters: {self._command_error}"
+        running = [master.id for master in self._masters if master.running]
+        unresponsive = [id_ for id_ in running if id_ not in self._plane.observation.responding_masters]
+        responding = [id_ for id_ in running if id_ in self._plane.observation.responding_masters]
+        down = [] if self._plane.observation.api is Health.HEALTHY else ["the API server"]
+        if unresponsive:
+            down.append(f"Cloud Assistant and etcd of {', '.join(unresponsive)}")
+        if responding and not self._listed:
+            down.append(f"etcd of {', '.join(responding)}")
+        parts = [f"no response from {'; '.join(down)}"] if down else []
+        if self._listed:
+            parts.insert(0, f"etcd has no quorum: {describe_quorum(self._plane.members)}")
+        return "; ".join(parts) or "no master is running"
+
+    def _why_lost(self, member: EtcdMember) -> str:
+        """Return why the voter cannot come back; empty if it can."""
+        if member.data_missing:
+            return "its data is gone"
+        if not member.started:
+            return "it never started"
+        master = next((master for master in self._masters if runs_on(member, master.machine)), None)
+        if master is None:
+            return "its machine is gone"
+        return "its machine cannot be started" if self._cannot_start(master) else ""
+
+    def _gone_since(self, member: EtcdMember) -> datetime | None:
+        """Return since when the voter's machine is missing; None if ECS lists it, or never did."""
+        return self._plane.since(symptoms.GONE, instance_of(member.name))
+
+    def _has_just_gone(self, member: EtcdMember) -> bool:
+        since = self._gone_since(member)
+        return since is not None and self._at - since < LOST_AFTER
+
+    def _cannot_start(self, master: Master) -> bool:
+        """True if every attempt to start the stopped machine has failed, for at least START_TIMEOUT."""
+        if master.running or not self._plane.has_given_up(master.id, StepKind.START_MACHINE):
+            return False
+        tried = self._plane.recent_attempts(master.id, StepKind.START_MACHINE)
+        failed = tried[-self._plane.count_failures(master.id, StepKind.START_MACHINE) :]
+        return self._at - failed[0].finished >= START_TIMEOUT
+
+    def _quorum_lost(self, reason: str) -> QuorumLost:
+        evidence = [self._describe_member(member) for member in voters(self._plane.members)]
+        if not evidence:
+            evidence = [f"{master.id}: {self._describe_health(master)}" for master in self._masters]
+        return QuorumLost(
+            reason=f"etcd has lost its quorum: {reason}",
+            evidence=tuple(evidence) or ("no member is known and no master's machine exists",),
+        )
+
+    def _describe_survivors(self, survivors: int, total: int) -> str:
+        """Say how many voters can come back; for a single one, say what happened to it."""
+        votes = voters(self._plane.members)
+        if len(votes) == 1 and (why := self._why_lost(votes[0])):
+            return f"its only member cannot come back ({why})"
+        return f"{survivors} of {total} voting members can come back, {quorum(total)} needed"
+
+    def _describe_member(self, member: EtcdMember) -> str:
+        name = member.name or member.id
+        if gone := self._why_lost(member):
+            return f"{name}: {gone}"
+        master = next(master for master in self._masters if runs_on(member, master.machine))
+        return f"{name}: {self._describe_health(master)}"
+
+    def _describe_health(self, master: Master) -> str:
+        health = master.member.health if master.member is not None else Health.UNKNOWN
+        tried = describe_remediations(self._plane.memory, master.id, self._at, self._since)
+        state = f"{_HEALTH[health]}, machine {master.machine.status} {tried}".rstrip()
+        restart = self._plane.memory.last(master.id, StepKind.RESTART_SERVICES)
+        # The detail may name a cause that no remediation fixes, such as a full disk.
+        return f"{state}; {restart.detail}" if tried and restart is not None and restart.detail else state

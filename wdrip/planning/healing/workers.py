@@ -1,0 +1,301 @@
+"""Healing worker nodes: remediation steps, with a circuit breaker and a rate limit for each pool."""
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from datetime import timedelta
+from functools import cached_property
+
+from wdrip import names
+from wdrip.models.api.conditions import Reason
+from wdrip.models.observation.cluster import ApiRead, MachineState, NodeState
+from wdrip.models.reconcile.decision import Act, Gate, Settled, Target, Wait, first_of
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import Memory, Outcome, pool_group
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts import symptoms
+from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, find_affected, is_tripped
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.remediation import CONFIRM_AFTER, GRACE_PERIODS, UNHEALTHY_AFTER, next_remediation
+from wdrip.planning.facts.retries import JOIN_GRACE, MAX_PAUSE, MAX_TRIES, RECENT
+from wdrip.planning.facts.topology import is_node_healthy
+from wdrip.planning.gates.machine_guards import guard_step
+from wdrip.planning.pools.held import report_held
+from wdrip.planning.pools.machines import find_refused_join
+
+
+def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
+    """Return the next step for an unhealthy worker node.
+
+    Nothing is done while the API server is down, because the Nodes' health is unknown then. Machines of
+    deleted pools, or of no pool, are handled in `scale.py`.
+    """
+    # `plan_pools` reports the held machines.
+    decision = first_of([gate(guard_step(plane, step)) for step in _plan_steps(plane) if not _is_hold(step)])
+    return decision if isinstance(decision, Act | Wait) else Settled()
+
+
+def record_held(plane: ControlPlane) -> Memory:
+    """Return the memory with the machines that healing would replace but for their local volumes.
+
+    A machine stays held until it is healthy or gone. Call this after `refresh_memory`.
+    """
+    memory = plane.memory
+    if not plane.nodes_readable or not (memory.held or plane.observation.node_data):
+        return memory
+    broken = {
+        machine.instance_id
+        for machine in plane.observation.machines
+        if machine.status != "Running"
+        or not ((node := plane.nodes.get(machine.node_name)) and is_node_healthy(node, plane.at))
+    }
+    new = [step.subject for step in _plan_steps(plane) if isinstance(step, Wait) and _is_hold(step)]
+    return memory.model_copy(
+        update={"held": tuple(one for one in dict.fromkeys((*memory.held, *new)) if one in broken)}
+    )
+
+
+def _is_hold(step: Act | Wait) -> bool:
+    return isinstance(step, Wait) and step.reason_code == Reason.MACHINE_HELD
+
+
+def _plan_steps(plane: ControlPlane) -> Iterator[Act | Wait]:
+    if plane.observation.api is not Health.HEALTHY:
+        return
+    pools = sorted({pool.name for pool in plane.observation.node_pools or () if not pool.deleting})
+    if ApiRead.NODE_POOLS in plane.observation.unreadable:
+        # Starting a machine or restarting its services does not need the pool's spec.
+        pools = sorted(plane.memory.pools or ())
+    breakers = _CircuitBreakers(plane, tuple(pools))
+    for pool in pools:
+        yield from _PoolHealer(plane, pool, breakers).plan_steps()
+
+
+@dataclass(frozen=True)
+class _CircuitBreakers:
+    """Each property maps the pools in which too many machines have the same symptoms to a message."""
+
+    plane: ControlPlane
+    pools: tuple[str, ...]
+
+    @cached_property
+    def not_ready(self) -> dict[str, str]:
+        return self._find_tripped({symptoms.UNREADY, symptoms.NODE_MISSING})
+
+    @cached_property
+    def node_missing(self) -> dict[str, str]:
+        """Separate, so that a user can approve one replacement by deleting one of many NotReady Nodes."""
+        return self._find_tripped({symptoms.NODE_MISSING})
+
+    @cached_property
+    def stopped(self) -> dict[str, str]:
+        """Separate, so that machines which a user stopped do not block the healing of others."""
+        return self._find_tripped({symptoms.UNREADY, symptoms.NODE_MISSING, symptoms.STOPPED})
+
+    def _find_tripped(self, kinds: Collection[str]) -> dict[str, str]:
+        workers = {pool: self._list_workers(pool) for pool in self.pools}
+        cluster = self._check("the cluster", [worker for ids in workers.values() for worker in ids], kinds)
+        messages = {pool: self._check(f"pool {pool}", ids, kinds) or cluster for pool, ids in workers.items()}
+        return {pool: message for pool, message in messages.items() if message}
+
+    def _list_workers(self, pool: str) -> list[str]:
+        """Return the machines that count. Held ones and those in a disrupted zone must block no other."""
+        return [
+            machine.instance_id
+            for machine in self.plane.machines_by_pool.get(pool, ())
+            if machine.role == names.ROLE_WORKER
+            and machine.zone_id not in self.plane.disrupted_zones
+            and machine.instance_id not in self.plane.memory.held
+        ]
+
+    def _check(self, scope: str, workers: list[str], kinds: Collection[str]) -> str:
+        unhealthy = len(find_affected(self.plane.memory, workers, kinds, self.plane.at))
+        if not is_tripped(unhealthy, len(workers)):
+            return ""
+        share = f"{unhealthy} of {len(workers)} workers of {scope}"
+        return f"{share} are unhealthy at once, more than {TRIP_THRESHOLD:.0%}"
+
+
+@dataclass(frozen=True)
+class _PoolHealer:
+    plane: ControlPlane
+    name: str
+    breakers: _CircuitBreakers
+
+    def plan_steps(self) -> Iterator[Act | Wait]:
+        """Yield a step for each machine that needs one, oldest machine first."""
+        for machine in sorted(self._machines, key=lambda machine: (machine.created, machine.instance_id)):
+            plan = self._release if machine.instance_id in self.plane.memory.held else self._plan_step
+            step = plan(machine, self.plane.nodes.get(machine.node_name))
+            if step is not None:
+                yield step
+
+    @property
+    def _machines(self) -> tuple[MachineState, ...]:
+        return self.plane.machines_by_pool.get(self.name, ())
+
+    def _plan_step(self, machine: MachineState, node: NodeState | None) -> Act | Wait | None:
+        if not machine.is_confirmed:
+            # `plan_pool` reports this.
+            return None
+        if machine.status == "Stopped":
+            return self._start(machine)
+        if not self.plane.nodes_readable or find_refused_join(self.plane, machine):
+            # Its Node is unknown, or no remediation helps and `plan_pool` retries the join.
+            return None
+        if node is None:
+            return self._handle_missing_node(machine)
+        if is_node_healthy(node, self.plane.at):
+            return self._uncordon(machine, node)
+        return self._handle_not_ready(machine, node)
+
+    def _release(self, machine: MachineState, node: NodeState | None) -> Act | Wait | None:
+        """Delete a held machine once its data may go. Until then it is left alone, for a user to repair."""
+        if not self.plane.nodes_readable or not machine.is_confirmed or self.plane.why_held(machine):
+            return None
+        if node is None and machine.status == "Running":
+            return self._handle_missing_node(machine)
+        why = f"{machine.instance_id} is broken, and no longer held for its local volumes"
+        return self._act_with_backoff(machine, StepKind.DELETE_MACHINE, why)
+
+    def _start(self, machine: MachineState) -> Act | Wait:
+        subject, now = machine.instance_id, self.plane.at
+        since = self.plane.since(symptoms.STOPPED, subject) or now
+        if now - since < CONFIRM_AFTER:
+            return Wait(message=f"{subject} is stopped", until=since + CONFIRM_AFTER)
+        if self.plane.has_given_up(subject, StepKind.START_MACHINE):
+            tripped = self.plane.disrupted_zones.get(machine.zone_id) or self.breakers.stopped.get(self.name)
+            if tripped and subject in self.plane.memory.joined:
+                return self._wait_for_breaker(tripped)
+            return self._replace(machine, None, f"{subject} does not start")
+        return self._act_with_backoff(machine, StepKind.START_MACHINE, f"{subject} was stopped")
+
+    def _handle_missing_node(self, machine: MachineState) -> Act | Wait | None:
+        subject, now = machine.instance_id, self.plane.at
+        since = self.plane.since(symptoms.NODE_MISSING, subject)
+        if since is None:
+            # It has never joined: `plan_pool` waits for it, or replaces it.
+            return None
+        if now - since < CONFIRM_AFTER:
+            return Wait(message=f"the Node of {subject} does not exist", until=since + CONFIRM_AFTER)
+        if tripped := self.breakers.node_missing.get(self.name):
+            # Many missing Nodes mean that etcd was restored from an older snapshot. Kubelets register again.
+            if not self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), now - RECENT):
+                return self._act(StepKind.RESTART_SERVICES, machine, f"{subject} has no Node; {tripped}")
+            return self._wait_for_breaker(tripped)
+        message = f"the Node of {subject} was deleted"
+        return self._register_again(machine) or self._replace(machine, None, message)
+
+    def _register_again(self, machine: MachineState) -> Act | Wait | None:
+        """Restart the kubelet if wdrip, not a user, deleted the Node because the machine seemed gone."""
+        subject = machine.instance_id
+        deleted = self.plane.memory.last(subject, StepKind.DELETE_NODE)
+        if deleted is None or deleted.finished < self.plane.at - RECENT:
+            return None
+        restarted = self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), deleted.finished)
+        if not restarted:
+            return self._act(
+                StepKind.RESTART_SERVICES, machine, f"{subject} exists again, but its Node does not"
+            )
+        until = restarted[-1].finished + GRACE_PERIODS[StepKind.RESTART_SERVICES]
+        if self.plane.at >= until:
+            return None
+        return Wait(message=f"{subject} has not registered its Node again yet", until=until)
+
+    def _handle_not_ready(self, machine: MachineState, node: NodeState) -> Act | Wait:
+        subject, now = machine.instance_id, self.plane.at
+        if self._has_new_disk(subject):
+            return self._act_with_backoff(machine, StepKind.JOIN_WORKER, f"{subject} has a new disk")
+        joined = self.plane.memory.last(subject, StepKind.JOIN_WORKER)
+        since = self.plane.since(symptoms.UNREADY, subject) or now
+        if joined is not None and now - joined.finished < JOIN_GRACE and joined.outcome is Outcome.DONE:
+            return Wait(message=f"{node.name} has just joined", until=joined.finished + JOIN_GRACE)
+        if now - since < UNHEALTHY_AFTER:
+            return Wait(message=f"{node.name} is not Ready", until=since + UNHEALTHY_AFTER)
+        return self._remediate(machine, node)
+
+    def _remediate(self, machine: MachineState, node: NodeState) -> Act | Wait:
+        subject, now = machine.instance_id, self.plane.at
+        remediation = next_remediation(self.plane.memory, subject, now)
+        step = remediation.step
+        message = f"{node.name} is not Ready {self.plane.describe_remediations(subject)}".rstrip()
+        if not remediation.is_due(now):
+            return Wait(message=f"{message}; next {step.value}", until=remediation.ready_at)
+        tripped = self.plane.disrupted_zones.get(machine.zone_id) or self.breakers.not_ready.get(self.name)
+        if tripped and (step.traits.destructive or self._restarts_are_failing):
+            return self._wait_for_breaker(tripped)
+        if not step.traits.destructive:
+            return self._act(step, machine, message)
+        if step is StepKind.REBOOT:
+            return self._drain_then(machine, node, message, step)
+        return self._replace(machine, node, message, step)
+
+    @cached_property
+    def _restarts_are_failing(self) -> bool:
+        """True if the pool's latest restarts have all failed recently.
+
+        On a hung machine each restart blocks all other steps for a minute, and hundreds of machines may hang.
+        """
+        key = pool_group(self.name), StepKind.RESTART_SERVICES
+        latest = [item for item in self.plane.memory.attempts if (item.group, item.step) == key][-MAX_TRIES:]
+        failed = len(latest) == MAX_TRIES and all(attempt.outcome is Outcome.FAILED for attempt in latest)
+        return failed and self.plane.at < latest[-1].finished + MAX_PAUSE
+
+    def _replace(
+        self,
+        machine: MachineState,
+        node: NodeState | None,
+        why: str,
+        step: StepKind = StepKind.DELETE_MACHINE,
+    ) -> Act | Wait:
+        if self.plane.why_held(machine):
+            return report_held(self.plane, machine)
+        until = self.plane.throttled_until(pool_group(self.name), len(self._machines), machine.instance_id)
+        if until is not None:
+            message = f"{why}; too many machines of {self.name} were replaced within an hour"
+            return Wait(message=message, until=until, reason_code=Reason.THROTTLED)
+        return self._drain_then(machine, node, why, step)
+
+    def _drain_then(
+        self, machine: MachineState, node: NodeState | None, why: str, step: StepKind
+    ) -> Act | Wait:
+        """Drain once, then run `step`. Pods that cannot be evicted are reported, not waited for."""
+        if node is not None and not self.plane.was_drained(machine.instance_id):
+            return self._act(StepKind.DRAIN, machine, why)
+        return self._act_with_backoff(machine, step, why)
+
+    def _uncordon(self, machine: MachineState, node: NodeState) -> Act | Wait | None:
+        """Remove a cordon that healing set, but not one set by a user or by a shrinking pool."""
+        if not node.unschedulable or not self.plane.is_left_cordoned(machine.instance_id):
+            return None
+        return self._act_with_backoff(machine, StepKind.UNCORDON, f"{node.name} is Ready again")
+
+    def _has_new_disk(self, subject: str) -> bool:
+        last = self.plane.memory.last(subject, StepKind.REPLACE_SYSTEM_DISK, StepKind.JOIN_WORKER)
+        if last is None or self.plane.has_given_up(subject, StepKind.JOIN_WORKER):
+            return False
+        return last.outcome is (Outcome.DONE if last.step is StepKind.REPLACE_SYSTEM_DISK else Outcome.FAILED)
+
+    def _act_with_backoff(self, machine: MachineState, step: StepKind, why: str) -> Act | Wait:
+        until = self.plane.pause_until(machine.instance_id, step)
+        last = self.plane.memory.last(machine.instance_id, step)
+        if until is not None and last is not None:
+            prefix = f"{step.value} failed on {machine.instance_id} and will be retried: "
+            return Wait(message=last.describe_failure(prefix), until=until)
+        return self._act(step, machine, why)
+
+    def _wait_for_breaker(self, why: str) -> Wait:
+        return Wait(
+            message=f"{why}: destructive steps are paused; `kubectl delete node` replaces one machine",
+            until=self.plane.at + timedelta(minutes=1),
+            reason_code=Reason.CIRCUIT_BREAKER,
+        )
+
+    def _act(self, step: StepKind, machine: MachineState, reason: str) -> Act:
+        target = Target(
+            instance_id=machine.instance_id,
+            node_name=machine.node_name,
+            zone_id=machine.zone_id,
+            node_pool=self.name,
+            ordered=step.traits.replaces and self.plane.was_node_deleted(machine),
+        )
+        return Act(step=step, target=target, reason=reason, group=pool_group(self.name))

@@ -1,0 +1,167 @@
+"""When the masters' certificates expire, and when to renew them.
+
+kubeadm's certificates are valid for a year and only an upgrade renews them, so a cluster that is never
+upgraded would stop working after a year.
+"""
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
+
+from wdrip import names
+from wdrip.models.reconcile.decision import Act, Settled
+from wdrip.models.reconcile.memory import CertificateEnd, Memory, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+
+if TYPE_CHECKING:
+    # `wdrip status` imports this module, and starts faster without the planners.
+    from wdrip.models.observation.cluster import MachineState
+    from wdrip.planning.facts.control_plane import ControlPlane
+    from wdrip.planning.facts.topology import Master
+
+WARN_BEFORE_EXPIRY = timedelta(days=60)
+RENEW_BEFORE_EXPIRY = timedelta(days=30)
+RENEW_OUTSIDE_WINDOW = timedelta(days=7)
+"""A certificate that expires within this time no longer waits for a maintenance window."""
+
+WARN_BEFORE_CA_EXPIRY = timedelta(days=180)
+"""For certificates that cannot be renewed: moving to another cluster takes time."""
+
+_NOT_RENEWABLE = re.compile(
+    r"/etc/(kubernetes/pki/((front-proxy-)?ca|apiserver-etcd-client)|etcd/pki/\w+)\.crt"
+)
+"""The CAs, and the certificates that expire with them (`wdrip.security.machine_files`)."""
+
+URGENT = timedelta(hours=1)
+"""A certificate that expires within this time is renewed before other steps."""
+
+READ_EVERY = timedelta(days=1)
+
+
+def certificates_to_read(memory: Memory, machines: Sequence["MachineState"], now: datetime) -> frozenset[str]:
+    """Return the instance ids of masters whose certificates are unknown or must be read again."""
+
+    def is_current(instance_id: str) -> bool:
+        certificate = memory.certificates.get(instance_id)
+        return (
+            certificate is not None
+            and certificate.written is not None
+            and now - certificate.read < READ_EVERY
+            and not _was_renewed_since(memory, instance_id, certificate.read)
+        )
+
+    masters = (machine.instance_id for machine in machines if machine.role == names.ROLE_MASTER)
+    return frozenset(master for master in masters if not is_current(master))
+
+
+def plan_urgent_renewal(plane: "ControlPlane") -> Act | Settled:
+    """Renew certificates that have expired or expire within the hour, before anything else.
+
+    An API server with an expired certificate is unusable, and no other remediation helps. Another step, such
+    as a join, might take longer than the time that is left.
+    """
+
+    def is_urgent(_: "Master", certificate: CertificateEnd) -> bool:
+        return certificate.ends <= plane.at or (
+            plane.nodes_readable and certificate.ends - URGENT <= plane.at
+        )
+
+    return _renew(plane, is_urgent)
+
+
+def plan_certificates(plane: "ControlPlane", before_expiry: timedelta = RENEW_BEFORE_EXPIRY) -> Act | Settled:
+    """Renew certificates that expire soon or whose renewal a user has requested, one master at a time."""
+
+    def is_due(master: "Master", certificate: CertificateEnd) -> bool:
+        expires = certificate.ends - before_expiry <= plane.at
+        return expires or _is_renewal_requested(plane, master, certificate)
+
+    return _renew(plane, is_due)
+
+
+def _is_renewal_requested(plane: "ControlPlane", master: "Master", certificate: CertificateEnd) -> bool:
+    """True if the certificate is older than the user's renewal request, and was not renewed since.
+
+    The second check keeps a machine whose clock is behind from being renewed endlessly.
+    """
+    after = plane.config.certificates_after
+    if after is None or after > plane.at or certificate.written is None or certificate.written >= after:
+        return False
+    return not _was_renewed_since(plane.memory, master.id, after)
+
+
+def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bool]") -> Act | Settled:
+    due = [
+        (certificate.ends, master.id, master)
+        for master in plane.masters
+        if (certificate := plane.memory.certificates.get(master.id)) is not None
+        and is_due(master, certificate)
+        and not _was_renewed_since(plane.memory, master.id, certificate.read)
+        # A renewal that has just failed must not block healing and pools.
+        and plane.pause_until(master.id, StepKind.RENEW_CERTIFICATES) is None
+        and _may_be_renewed(plane, master, certificate)
+    ]
+    if not due:
+        return Settled()
+    ends, _, master = min(due, key=lambda item: item[:2])
+    why = f"its certificates expire on {ends:%Y-%m-%d}"
+    if ends - RENEW_BEFORE_EXPIRY > plane.at:
+        why = "new certificates were requested"
+    return master.act(StepKind.RENEW_CERTIFICATES, why)
+
+
+def _may_be_renewed(plane: "ControlPlane", master: "Master", certificate: CertificateEnd) -> bool:
+    """True if its API server may restart now: another one serves, it is the only one, or it is unusable."""
+    others = [other for other in plane.serving_masters if other.id != master.id]
+    # Masters that have yet to join need its API server for that, so it must not expire while they try.
+    is_urgent = certificate.ends - URGENT <= plane.at
+    peers = [other for other in plane.masters if not is_urgent or other.id in plane.memory.joined]
+    may_restart = all(peer.id == master.id for peer in peers) or certificate.ends <= plane.at or bool(others)
+    return master.running and master.machine.is_confirmed and may_restart and not plane.is_paused(master.id)
+
+
+def _was_renewed_since(memory: Memory, instance_id: str, since: datetime) -> bool:
+    renewed = memory.tried(instance_id, (StepKind.RENEW_CERTIFICATES,), since)
+    return any(attempt.outcome is Outcome.DONE for attempt in renewed)
+
+
+def expires_soon(certificates: Mapping[str, CertificateEnd], now: datetime) -> bool:
+    """True if a certificate expires soon enough to warn."""
+    expiring = any(certificate.ends - now < WARN_BEFORE_EXPIRY for certificate in certificates.values())
+    return expiring or bool(_describe_ca_expiry(certificates, now))
+
+
+def describe_expiry(certificates: Mapping[str, CertificateEnd], now: datetime) -> str:
+    """Say until when all certificates are valid; empty if none is known. certificates: by instance id."""
+    if not certificates:
+        return ""
+    machine, first = min(certificates.items(), key=lambda item: (item[1].ends, item[0]))
+    message = f"valid until {first.ends:%Y-%m-%d}"
+    if first.ends - now < WARN_BEFORE_EXPIRY:
+        renewal = f"wdrip starts renewing them on {first.ends - RENEW_BEFORE_EXPIRY:%Y-%m-%d}"
+        message += f", when {first.file} on {machine} expires; {renewal}"
+    return "; ".join(filter(None, (message, _describe_ca_expiry(certificates, now))))
+
+
+def find_ca_expiry(certificates: Mapping[str, CertificateEnd]) -> datetime | None:
+    """Return when the first non-renewable certificate expires; None if none is known."""
+    every = (item for certificate in certificates.values() for item in certificate.every.items())
+    return min((ends for path, ends in every if _NOT_RENEWABLE.fullmatch(path)), default=None)
+
+
+def _describe_ca_expiry(certificates: Mapping[str, CertificateEnd], now: datetime) -> str:
+    """Name the first non-renewable certificate to expire, if it is time to warn."""
+    expiring = [
+        (ends, path, machine)
+        for machine, certificate in certificates.items()
+        for path, ends in certificate.every.items()
+        if _NOT_RENEWABLE.fullmatch(path) and ends - now < WARN_BEFORE_CA_EXPIRY
+    ]
+    if not expiring:
+        return ""
+    ends, path, machine = min(expiring)
+    return (
+        f"{path} on {machine} expires on {ends:%Y-%m-%d} and cannot be renewed; create another cluster and "
+        "move your workloads to it before then"
+    )

@@ -1,0 +1,1 @@
+"""The decision of one reconcile pass: which planner's step runs next."""

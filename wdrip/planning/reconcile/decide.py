@@ -1,0 +1,188 @@
+"""The order of all decisions: from one observation to at most one step.
+
+Read `decide` from top to bottom. What may preempt a running step is decided in `preemption`.
+
+Each subject's step passes a gate, which may turn it into a wait, before it is compared with the others. A
+step that has to wait therefore delays nothing else.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from wdrip.models.api.conditions import Reason
+from wdrip.models.api.stored_objects import StoredObjects
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.observation.cluster import ApiRead, Observed
+from wdrip.models.observation.workload import ScalingDecision
+from wdrip.models.reconcile.decision import Act, Decision, Gate, QuorumLost, Settled, Wait, first_of
+from wdrip.models.reconcile.memory import Memory, Obstacle
+from wdrip.planning.change.rollback import plan_turn_forward
+from wdrip.planning.change.sequencer import plan_stage, precedes_healing
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.maintenance_windows import Maintenance
+from wdrip.planning.gates.backoff import Pacer
+from wdrip.planning.gates.crds import plan_crds
+from wdrip.planning.gates.failed_reads import require_reads, wait_for_reads
+from wdrip.planning.gates.machine_guards import guard_step, plan_tags
+from wdrip.planning.gates.pause import hold_if_paused, report_paused_masters, spare_paused_nodes
+from wdrip.planning.healing.masters import heal_masters
+from wdrip.planning.healing.outage import plan_control_plane, plan_corrupt, plan_split
+from wdrip.planning.healing.workers import heal_workers
+from wdrip.planning.masters.certificates import RENEW_OUTSIDE_WINDOW, plan_certificates, plan_urgent_renewal
+from wdrip.planning.masters.orphans import plan_orphaned_member, plan_orphaned_node
+from wdrip.planning.masters.scale import plan_masters
+from wdrip.planning.masters.space import plan_defragmentation, plan_full
+from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
+from wdrip.planning.pools.scale import plan_pools
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The result of `decide`."""
+
+    chosen: Decision
+    """The next step, or why there is none."""
+    masters: Decision
+    """The decision about the masters, for the MasterSet's status."""
+    pending: frozenset[str] | None = None
+    """See `Pacer.pending`; None if the planners did not run."""
+    scaling: Mapping[str, ScalingDecision] = field(default_factory=dict)
+    """The autoscaler's decisions by pool name, for the NodePools' status and the memory."""
+    deferred: tuple[Obstacle, ...] = ()
+    """The work that waits for a maintenance window."""
+    waits: tuple[Wait, ...] = ()
+    """What each subject waits for, also if `chosen` hides it."""
+    complete: bool = False
+    """True if all planners ran, and could read the Nodes and NodePools."""
+
+    @property
+    def masters_settled(self) -> bool:
+        """True if the masters need no step, though a former master's machine may be held."""
+        return isinstance(_settle_notice(self.masters), Settled)
+
+
+def decide(
+    observed: Observed,
+    memory: Memory,
+    config: ClusterConfig,
+    stored: StoredObjects | None = None,
+    released: str = "",
+    *,
+    previous: Memory | None = None,
+    ignore_specs: bool = False,
+    record: ClusterRecord | None = None,
+) -> Plan:
+    """Choose at most one step for the whole cluster.
+
+    memory: already updated with this observation. stored: the bucket's copy of MasterSet and NodePools, also
+    updated. released: see `Pacer.released`. previous: the memory before the update, from which the autoscaler
+    continues. ignore_specs: MasterSet and NodePools are still a backup's, so no step may depend on them.
+    record: has the running change, and what new machines are made from.
+    """
+    scaling = plan_autoscaling(observed, previous or Memory(), config, record)
+    observation = observed.observation
+    if ignore_specs:
+        observation = observation.model_copy(update={"master_set": None, "node_pools": None, "crds": None})
+    plan = _choose(ControlPlane(observation, memory, config, record), observed, stored, released, scaling)
+    if memory.pause is None:
+        return plan
+    # A step that is held must not hide a lost quorum.
+    chosen = plan.masters if isinstance(plan.masters, QuorumLost) else hold_if_paused(memory, plan.chosen)
+    return replace(plan, chosen=chosen, masters=hold_if_paused(memory, plan.masters))
+
+
+def _choose(
+    plane: ControlPlane,
+    observed: Observed,
+    stored: StoredObjects | None,
+    released: str,
+    scaling: Mapping[str, ScalingDecision],
+) -> Plan:
+    pacer, gated = Pacer(plane, released), list[Decision]()
+    admit = _make_gate(pacer)
+
+    def gate(decision: Decision) -> Decision:
+        # A planner returns one decision for all its subjects, so their waits are collected here.
+        gated.append(admit(decision))
+        return gated[-1]
+
+    if (split := plan_split(plane)) is not None:
+        return Plan(split, split, None, scaling)
+    # Restore tags first: a lost quorum would prevent it, and it delays other steps only briefly.
+    urgent = [gate(plan_tags(plane)), gate(plan_urgent_renewal(plane))]
+    if (alarm := plan_corrupt(plane) or plan_full(plane)) is not None:
+        chosen = first_of((*urgent, gate(plan_control_plane(plane)), gate(alarm)))
+        return Plan(chosen, chosen, frozenset(pacer.pending), scaling)
+    control_plane, workers = _heal(plane, gate)
+    growth = plan_masters(plane, gate)
+    maintenance = Maintenance(plane.config.maintenance_windows, plane.at)
+    stage = gate(guard_step(plane, plan_turn_forward(plane) or plan_stage(plane, observed.pools)))
+    decisions = (
+        *urgent,
+        stage if precedes_healing(plane, stage) else Settled(),
+        control_plane,
+        *workers,
+        wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET, ApiRead.NODE_POOLS),
+        gate(plan_crds(plane, stored)),
+        growth,
+        gate(maintenance.admit(plan_certificates(plane), plan_certificates(plane, RENEW_OUTSIDE_WINDOW))),
+        gate(maintenance.admit(plan_defragmentation(plane), plan_defragmentation(plane, urgent=True))),
+        # Gated once more as a whole, because growing several pools is one step.
+        gate(plan_pools(plane, observed.pools, _usable_zones(observed, plane.config), gate, scaling)),
+        stage,
+    )
+    # A Node that cannot be deleted may stay for days, and must not hide the other waits.
+    chosen = first_of(sorted(decisions, key=lambda decision: decision in workers and _has_failed(decision)))
+    # Problems of worker nodes do not belong in the MasterSet's status.
+    masters = first_of((control_plane, wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET), growth))
+    waits = tuple(decision for decision in (*decisions, *gated) if isinstance(decision, Wait))
+    pending, deferred = frozenset(pacer.pending), tuple(maintenance.deferred)
+    complete = plane.nodes_readable and plane.observation.node_pools is not None
+    return Plan(_settle_notice(chosen), masters, pending, scaling, deferred, waits, complete)
+
+
+def plan_healing(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:
+    """Return the next healing step: control plane, then masters, orphans and worker nodes.
+
+    While the control plane is down, nothing else is considered.
+    """
+    control_plane, workers = _heal(plane, _make_gate(Pacer(plane)))
+    return first_of((control_plane, *workers))
+
+
+def heal_control_plane(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:
+    """Like `plan_healing`, but only for the masters."""
+    return _heal(plane, _make_gate(Pacer(plane)))[0]
+
+
+def _heal(plane: ControlPlane, gate: Gate) -> tuple[Decision, tuple[Decision, ...]]:
+    """Return the decision for the control plane, and those for orphaned Nodes and worker nodes."""
+
+    def guard(decision: Decision) -> Decision:
+        return gate(guard_step(plane, decision))
+
+    outage, paused = plan_control_plane(plane), report_paused_masters(plane.memory)
+    if not isinstance(outage, Settled):
+        return first_of((paused, guard(outage))), ()
+    masters = first_of([guard(plan_orphaned_member(plane) or Settled()), heal_masters(plane, gate), paused])
+    return masters, (plan_orphaned_node(plane, guard) or Settled(), heal_workers(plane, gate))
+
+
+def _make_gate(pacer: Pacer) -> Gate:
+    plane = pacer.plane
+    return lambda decision: pacer.pace(require_reads(plane, spare_paused_nodes(plane.memory, decision)))
+
+
+def _settle_notice(decision: Decision) -> Decision:
+    """Return Settled in place of a notice, so that the cluster is idle and commands stop waiting."""
+    return Settled() if isinstance(decision, Wait) and decision.is_notice else decision
+
+
+def _has_failed(decision: Decision) -> bool:
+    return isinstance(decision, Wait) and decision.reason_code == Reason.STEP_FAILED
+
+
+def _usable_zones(observed: Observed, config: ClusterConfig) -> Sequence[str]:
+    zones = tuple(config.iaas.all_zones)
+    return tuple(zone for zone in zones if zone in observed.vswitch_ids) if observed.vswitch_ids else zones

@@ -1,0 +1,73 @@
+"""Which machines may be removed soon. Only their volumes and pods are read, so an idle cluster reads none."""
+
+from collections.abc import Sequence
+
+from wdrip.models.change.change import StageKind
+from wdrip.models.observation.cluster import MachineState, NodePoolState, Observed
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.system_events import find_near
+from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
+from wdrip.planning.pools.autoscaler.scale_down import UNDER_USED_FOR
+from wdrip.planning.pools.backoff import find_failed_removals
+from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.outdated import find_rollout
+from wdrip.planning.pools.size import effective_size
+
+
+def list_candidates(plane: ControlPlane, observed: Observed) -> list[Sequence[MachineState]]:
+    """Return groups of machines, each in the order in which they would probably be removed.
+
+    plane: with the memory of the previous pass.
+    """
+    ids = [machine.instance_id for machine in plane.observation.machines]
+    maintained = {event.instance_id for event in find_near(plane.memory, ids, plane.at)}
+    suspects = {*maintained, *plane.memory.held}
+    groups: list[Sequence[MachineState]] = []
+    if _may_remove_master(plane) or any(master.id in suspects for master in plane.masters):
+        groups.append([master.machine for master in plane.masters])
+    failed_removals, scaled_down = find_failed_removals(plane.memory), _find_scaled_down(plane, observed)
+    for pool in plane.observation.node_pools or ():
+        machines = classify_machines(plane, pool.name)
+        well = {machine.instance_id for machine in machines.ready if _is_well(plane, machine)} - suspects
+        queue = _list_surplus(plane, pool, machines.active, scaled_down=pool.name in scaled_down)
+        rollout = find_rollout(plane, pool)
+        urgent = [machine for machine in machines.all if machine.instance_id not in well]
+        urgent += [machine for machine in (*queue, *rollout.due) if machine.instance_id in failed_removals]
+        groups += [*([machine] for machine in urgent), () if rollout.failure else rollout.replaceable, queue]
+    had_node = {
+        *plane.memory.joined,
+        *(m.instance_id for m in plane.observation.machines if m.node_name in plane.nodes),
+    }
+    return [joined for group in groups if (joined := [one for one in group if one.instance_id in had_node])]
+
+
+def _is_well(plane: ControlPlane, machine: MachineState) -> bool:
+    return machine.status == "Running" and not plane.nodes[machine.node_name].crashing
+
+
+def _may_remove_master(plane: ControlPlane) -> bool:
+    masters = plane.masters
+    rolling = plane.record is not None and plane.record.stage_kind is StageKind.ROLL_MASTERS
+    surplus = len(masters) > (plane.desired_masters or len(masters))
+    return rolling or surplus or len(plane.healthy_masters) < len(masters)
+
+
+def _list_surplus(
+    plane: ControlPlane, pool: NodePoolState, machines: Sequence[MachineState], *, scaled_down: bool
+) -> list[MachineState]:
+    """Return the machines of a pool that is about to shrink, newest first; none for any other pool."""
+    size, bounds = effective_size(plane, pool), pool.spec.autoscaling
+    if not scaled_down and len(machines) <= (min(size, bounds.max) if bounds else size):
+        return []
+    return sorted(machines, key=lambda machine: machine.created, reverse=True)
+
+
+def _find_scaled_down(plane: ControlPlane, observed: Observed) -> set[str]:
+    """Return the pools from which the autoscaler would remove machines if none had local volumes."""
+    times = (
+        since for pool in (plane.memory.pools or {}).values() for since in pool.under_used_since.values()
+    )
+    if not any(since + UNDER_USED_FOR <= plane.at for since in times):
+        return set()
+    decisions = plan_autoscaling(observed, plane.memory, plane.config, plane.record)
+    return {name for name, decision in decisions.items() if decision.remove}

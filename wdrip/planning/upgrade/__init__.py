@@ -1,1 +1,0 @@
-"""Decides whether an upgrade can begin, and how it is taken back."""

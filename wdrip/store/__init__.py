@@ -1,0 +1,1 @@
+"""What wdrip stores in the bucket, for both commands and activities."""

@@ -1,0 +1,79 @@
+"""Reads the stored documents that show which features clusters use. This needs no running worker."""
+
+from collections.abc import Callable, Collection
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+from wdrip import names
+from wdrip.clients.oss import Bucket
+from wdrip.errors import WdripError
+from wdrip.models.api.conditions import Reason
+from wdrip.models.api.stored_objects import StoredObjects
+from wdrip.models.base.stored import read_stored
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.provider import WdripConfig
+from wdrip.models.keys import KeyIndex
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.stored_memory import StoredMemory
+from wdrip.planning.worker_versions.features import StoredCluster
+from wdrip.store.keys.index import read_index
+
+_PARALLEL_READS = 10
+
+
+def read_stored_clusters(
+    load_config: Callable[[], WdripConfig], clusters: Collection[str]
+) -> dict[str, list[StoredCluster | str]]:
+    """Return, by cluster name, its documents in each provider's bucket, or why they cannot be read.
+
+    One Temporal namespace may serve several providers, and a workflow's id does not say which.
+    """
+    found: dict[str, list[StoredCluster | str]] = {name: [] for name in clusters}
+    problems = []
+    try:
+        config = load_config()
+    except WdripError as error:
+        return {name: [str(error)] for name in clusters}
+    for entry in config.file.providers:
+        try:
+            bucket = Bucket(config.provider(entry.name))
+            indexed = {info.key for info in bucket.list(names.CLUSTERS_PREFIX)}
+            keys = read_index(bucket)
+        except WdripError as error:
+            problems.append(str(error))
+            continue
+        present = [name for name in clusters if names.cluster_key(name) in indexed]
+        with ThreadPoolExecutor(_PARALLEL_READS) as pool:
+            for name, stored in zip(
+                present, pool.map(partial(_read_cluster, bucket, keys), present), strict=True
+            ):
+                found[name].append(stored)
+    missing = problems[0] if problems else f"no bucket of {config.path} has its index entry"
+    return {name: stored or [missing] for name, stored in found.items()}
+
+
+def _read_cluster(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredCluster | str:
+    record_key, objects_key = names.cluster_key(name), names.stored_objects_key(name)
+    try:
+        entry, copy = bucket.get(record_key), bucket.get(objects_key)
+        if entry is None:
+            return f"{record_key} is gone"
+        record = read_stored(ClusterRecord, entry, record_key)
+        objects = None if copy is None else read_stored(StoredObjects, copy, objects_key)
+    except WdripError as error:
+        return str(error)
+    objects = objects if objects and objects.cluster_uid == record.uid else None
+    if (memory := _read_memory(bucket, record)) is None:
+        return StoredCluster(record, objects, keys, has_paused_nodes=None, has_held_machines=None)
+    held = any(action.reason == Reason.MACHINE_HELD for action in memory.actions_needed)
+    return StoredCluster(record, objects, keys, bool(memory.paused_machines), held)
+
+
+def _read_memory(bucket: Bucket, record: ClusterRecord) -> Memory | None:
+    key = names.memory_key(record.name)
+    try:
+        content = bucket.get(key)
+        stored = None if content is None else read_stored(StoredMemory, content, key)
+    except WdripError:
+        return None
+    return stored.memory if stored is not None and stored.cluster_uid == record.uid else Memory()

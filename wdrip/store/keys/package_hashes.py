@@ -1,0 +1,86 @@
+"""The hashes of the packages that machines may install, stored so that only the key's holder can add one.
+
+The package index is plain, so whoever can replace a package can also replace its hash there. Two encrypted
+lists prevent that: the bucket's, to which each upload adds, and a cluster's own, which its create puts into
+its secrets. The second cannot be deleted to make a package look like one from before these lists existed.
+"""
+
+import json
+from collections.abc import Collection, Iterable
+from logging import getLogger
+
+from wdrip import names
+from wdrip.clients.oss import Bucket
+from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.config.provider import Provider
+from wdrip.models.package import AddonEntry, PackageEntry
+from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
+from wdrip.store.keys.master_key import require_key
+
+MAX_SIGNED = 1000
+"""Uploads that the bucket's list remembers."""
+
+_log = getLogger(__name__)
+
+
+def package_hash(entry: PackageEntry | AddonEntry) -> str:
+    """Return the item of a list. It has the name, so that one package cannot pass for another."""
+    return f"{entry.name}@sha256:{entry.sha256}"
+
+
+def sign_package(provider: Provider, bucket: Bucket, entry: PackageEntry | AddonEntry) -> None:
+    """Add the package to the bucket's list. Raises InvalidInput if the key file is not the bucket's."""
+    key, item = require_key(provider, bucket), package_hash(entry)
+    signed = [*(other for other in read_signed(provider, bucket) if other != item), item][-MAX_SIGNED:]
+    content = json.dumps({"packages": signed}).encode()
+    bucket.put(names.PACKAGE_HASHES_KEY, encrypt_object(content, key, names.PACKAGE_HASHES_KEY))
+
+
+def read_signed(provider: Provider, bucket: Bucket) -> list[str]:
+    """Return the bucket's list. One that cannot be decrypted counts as empty, like one that was deleted."""
+    encrypted = bucket.get(names.PACKAGE_HASHES_KEY)
+    if encrypted is None:
+        return []
+    try:
+        content = decrypt_object(encrypted, load_key(provider), names.PACKAGE_HASHES_KEY)
+    except PermanentError as error:
+        _log.warning("no package counts as signed: %s", error)
+        return []
+    return list(json.loads(content)["packages"])
+
+
+def is_trusted(entry: PackageEntry | AddonEntry, signed: Collection[str], *, unsigned: bool) -> bool:
+    """True if the package is signed. With `unsigned`, also if no package of its name ever was."""
+    namesakes = [item for item in signed if item.startswith(f"{entry.name}@")]
+    return package_hash(entry) in namesakes or (unsigned and not namesakes)
+
+
+def require_trusted(
+    provider: Provider,
+    bucket: Bucket,
+    entries: Iterable[PackageEntry | AddonEntry],
+    pinned: Collection[str] = (),
+    original: PackageEntry | None = None,
+) -> None:
+    """Raise InvalidInput unless a machine may install these packages.
+
+    pinned: the cluster's list, if any. original: the package that the cluster was created with.
+    """
+    unsigned = not (pinned or provider.require_signed_packages)
+    if unsigned and original is not None:
+        # A cluster from before these lists stays on its package when another of that name is uploaded.
+        pinned = (package_hash(original),)
+    for entry in entries:
+        if package_hash(entry) in pinned or is_trusted(
+            entry, read_signed(provider, bucket), unsigned=unsigned
+        ):
+            continue
+        if isinstance(entry, AddonEntry):
+            option = f"--addon {entry.name.partition('-v')[0]}"
+        else:
+            option = f"--kubernetes {entry.versions.kubernetes}"
+        raise InvalidInput(
+            "package",
+            f"oss://{bucket.name}/{entry.key} was not uploaded with the encryption key, so it may be forged",
+            f"delete it, and run `wdrip build --upload {option}` where the key file is",
+        )

@@ -1,0 +1,308 @@
+"""Rotates the key that encrypts the secrets in a bucket.
+
+1. The new key is added to the key file, and then to the bucket's index as pending.
+2. Once every running worker reports that it has the key, the key becomes active.
+3. Every object is re-encrypted, and the index records that the rotation is finished.
+
+Each write is atomic and no key is ever removed from the file, so the file can always decrypt every object.
+The index records the current step, and an interrupted rotation continues there.
+"""
+
+import hashlib
+import socket
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+from wdrip import names
+from wdrip.clients.errors import ForbiddenError, ImmutableError
+from wdrip.clients.oss import Bucket
+from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
+from wdrip.models.base.stored import NotUnderstoodError, read_stored
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.config.provider import Provider
+from wdrip.models.keys import KeyIndex, KeyState, WorkerKeys
+from wdrip.planning.keys import describe_workers_without_key
+from wdrip.security.encryption import decrypt_object, encrypt_object, load_key, read_key_id
+from wdrip.security.key_file import FIELD, MasterKey, lock_key_file, replace_file
+from wdrip.store.backups import BackupStore
+from wdrip.store.keys.encrypted_objects import (
+    EncryptedObject,
+    backup_secrets,
+    cluster_names,
+    cluster_secrets,
+    copy_locations,
+)
+from wdrip.store.keys.index import update_index
+from wdrip.store.keys.master_key import require_active_key, resolve_key_index
+from wdrip.store.keys.secrets_lock import LEASE, Lock, LockedError, rotation_lock
+from wdrip.store.keys.verification import OpenBucket
+
+PAUSE_SECONDS = 1.0
+
+_BUCKET_LOCK = "_bucket"
+"""No cluster can have this name."""
+
+ListWorkers = Callable[[], dict[str, bool]]
+"""Identities of the workers that Temporal has seen lately, and whether each may still be running."""
+
+
+@dataclass
+class ReencryptionResult:
+    """How many objects a rotation re-encrypted, and which it could not."""
+
+    count: int = 0
+    left: dict[str, str] = field(default_factory=dict)
+    """Why an object cannot be re-encrypted, by its URL."""
+
+
+@dataclass
+class Rotation:
+    """One run of `wdrip key rotate`. Call its steps inside `exclusive`."""
+
+    provider: Provider
+    bucket: Bucket
+    open_bucket: OpenBucket
+    list_workers: ListWorkers
+    notify: Callable[[str], None]
+    timeout: float
+    """Seconds to wait for the workers, and again for backups and recoveries that are writing secrets."""
+
+    def __post_init__(self) -> None:
+        self._path = self.provider.encryption_key_file
+        # Derived from host and path: a run that holds the file's lock knows that such a marker is stale.
+        self._holder = hashlib.sha256(f"{socket.gethostname()}:{self._path}".encode()).hexdigest()[:16]
+        self._lock = rotation_lock(self.bucket, _BUCKET_LOCK, self._holder)
+
+    @contextmanager
+    def exclusive(self) -> Iterator[None]:
+        """Exclude other rotations. Raises InvalidInput if one runs, or the key file is not this bucket's."""
+        load_key(self.provider)
+        with lock_key_file(self._path), ExitStack() as held:
+            self._require_keys()
+            try:
+                held.enter_context(self._lock.hold())
+            except LockedError:
+                raise self._concurrent_rotation_error() from None
+            yield
+
+    def add_key(self) -> tuple[str, bool]:
+        """Add a key, or resume with the pending one. Return its fingerprint and whether it is new."""
+        keys, before = self._require_keys()
+        if before.rotating_to:
+            return before.rotating_to, False
+        new = MasterKey.generate()
+        # The file first: the bucket must never name a key that exists nowhere.
+        replace_file(self._path, keys.with_key(new))
+
+        def with_new_key(latest: KeyIndex | None) -> KeyIndex:
+            latest = latest or before
+            if latest.rotating_to == new.id:
+                # This run's own write, whose response was lost.
+                return latest
+            if latest.rotating_to or latest.active != before.active:
+                raise self._concurrent_rotation_error()
+            return latest.with_pending(new.id)
+
+        update_index(self.bucket, with_new_key)
+        return new.id, True
+
+    def activate(self, fingerprint: str) -> None:
+        """Wait until every running worker has the key, then make it the active key.
+
+        Raises PermanentError that names the workers if the timeout expires.
+        """
+        # Any report that appears from now on comes from a running worker.
+        self._delete_reports()
+
+        def find_workers_without_key() -> list[str]:
+            workers = self.list_workers()
+            running = [identity for identity, runs in workers.items() if runs]
+            reports = [report for report in self._read_reports() if workers.get(report.identity, True)]
+            return describe_workers_without_key(fingerprint, running, reports)
+
+        remedy = f"copy {self._path} to the encryptionKeyFile of these workers, or upgrade or stop them"
+        self._wait(f"workers to have key {fingerprint}", find_workers_without_key, remedy)
+        self._update_index(fingerprint, lambda index: index.with_active(fingerprint))
+        # A worker may have started between the last check and the activation.
+        self._wait(f"workers to have key {fingerprint}", find_workers_without_key, remedy)
+
+    def reencrypt(self, fingerprint: str) -> ReencryptionResult:
+        """Encrypt every object with the active key, and finish the rotation.
+
+        Raises PermanentError if a cluster is still busy or a bucket is unreachable when the timeout expires.
+        """
+        keys, result = load_key(self.provider).select(fingerprint), ReencryptionResult()
+        remaining = cluster_names(self.bucket)
+
+        def reencrypt_remaining() -> list[str]:
+            reasons = []
+            for cluster in list(remaining):
+                try:
+                    self._reencrypt_cluster(cluster, keys, result)
+                    remaining.remove(cluster)
+                except TemporaryError as error:
+                    reasons.append(f"{cluster} ({error})")
+            return reasons
+
+        self._wait(
+            "the secrets of clusters", reencrypt_remaining, "the key file can still decrypt everything"
+        )
+        if (in_file := load_key(self.provider)).id != fingerprint:
+            replace_file(self._path, in_file.select(fingerprint))
+        self._delete_reports()
+        self._update_index(fingerprint, lambda index: index.model_copy(update={"resealing": False}))
+        return result
+
+    def _reencrypt_cluster(self, cluster: str, keys: MasterKey, result: ReencryptionResult) -> None:
+        """Re-encrypt originals before their copies, so that no copy with the old key appears afterwards."""
+        with rotation_lock(self.bucket, cluster, self._holder).hold() as lock:
+            for encrypted in cluster_secrets(self.bucket, cluster):
+                self._reencrypt_object(encrypted, keys, result, lock)
+        # Read before the listing: a backup that gets this far later copies the re-encrypted original.
+        copying = BackupStore(self.bucket, cluster).finishing_dates(datetime.now(UTC))
+        for encrypted in backup_secrets(self.bucket, cluster):
+            if encrypted.date not in copying:
+                self._reencrypt_object(encrypted, keys, result)
+        if copying:
+            raise TemporaryError(f"backup {copying[0]} is being finished")
+        for name, region in copy_locations(self.bucket, cluster):
+            # Proves that no worker is between reading a backup's old secrets and writing their copy.
+            with rotation_lock(self.bucket, cluster, self._holder).hold():
+                pass
+            try:
+                for encrypted in backup_secrets(self.open_bucket(name, region), cluster):
+                    self._reencrypt_object(encrypted, keys, result)
+            except ForbiddenError as error:
+                result.left[f"oss://{name}/{names.backup_folder(cluster)}"] = str(error)
+
+    def _reencrypt_object(
+        self,
+        encrypted: EncryptedObject,
+        keys: MasterKey,
+        result: ReencryptionResult,
+        lock: Lock | None = None,
+    ) -> None:
+        self._renew_lock()
+        bucket = encrypted.bucket
+        content = bucket.get(encrypted.key)
+        if content is None or read_key_id(content) == keys.id:
+            return
+        try:
+            reencrypted = encrypt_object(
+                decrypt_object(content, keys, encrypted.purpose), keys, encrypted.purpose
+            )
+        except PermanentError:
+            known = read_key_id(content) in ("", *keys.ids)
+            result.left[encrypted.url] = "damaged" if known else "encrypted with a key that the file lacks"
+            return
+        if lock is not None:
+            lock.require_fresh()
+        try:
+            bucket.put(encrypted.key, reencrypted)
+        except ImmutableError:
+            result.left[encrypted.url] = "immutable"
+            return
+        folder = encrypted.key.rpartition("/")[0] + "/"
+        if encrypted.date and [found.key for found in bucket.list(folder)] == [encrypted.key]:
+            # Retention removed the backup between the read and the write.
+            bucket.delete(encrypted.key)
+            return
+        result.count += 1
+
+    def _require_keys(self) -> tuple[MasterKey, KeyIndex]:
+        keys, index = load_key(self.provider), resolve_key_index(self.bucket)
+        if index is None:
+            problem = f"bucket {self.bucket.name} has no key to rotate"
+            raise InvalidInput("bucketName", problem, "create one with `wdrip key create`")
+        require_active_key(keys, index, self._path, self.bucket.name)
+        missing = [fingerprint for fingerprint in index.required if fingerprint not in keys.ids]
+        if index.rotating_to in missing:
+            raise InvalidInput(
+                FIELD,
+                f"a rotation to key {index.rotating_to} was started with another key file, and "
+                f"{self._path} lacks that key",
+                "copy that file here or continue there; if it is lost, run `wdrip key rotate --abort`",
+            )
+        if missing:
+            raise InvalidInput(
+                FIELD,
+                f"clusters of bucket {self.bucket.name} are encrypted with key {abbreviate_list(missing)}, "
+                f"which {self._path} lacks",
+                "append the lines of that key file to this one",
+            )
+        return keys, index
+
+    def _update_index(self, fingerprint: str, change: Callable[[KeyIndex], KeyIndex]) -> None:
+        def checked_change(latest: KeyIndex | None) -> KeyIndex:
+            if latest is None or fingerprint not in latest.required:
+                raise self._concurrent_rotation_error()
+            return change(latest)
+
+        self._renew_lock()
+        update_index(self.bucket, checked_change)
+
+    def _wait(self, subject: str, blockers: Callable[[], list[str]], remedy: str) -> None:
+        deadline, reported = time.monotonic() + self.timeout, list[str]()
+        while found := blockers():
+            if time.monotonic() >= deadline:
+                raise PermanentError(
+                    f"the rotation is not finished: waited {self.timeout:.0f} s for {subject}: "
+                    f"{abbreviate_list(found, 5)}; {remedy}; then run `wdrip key rotate` again"
+                )
+            if found != reported:
+                self.notify(f"waiting up to {self.timeout:.0f} s for {subject}: {abbreviate_list(found, 5)}")
+                reported = found
+            time.sleep(PAUSE_SECONDS)
+            self._renew_lock()
+
+    def _renew_lock(self) -> None:
+        try:
+            self._lock.renew()
+        except LockedError:
+            raise self._concurrent_rotation_error() from None
+
+    def _read_reports(self) -> Iterator[WorkerKeys]:
+        for found in self.bucket.list(names.KEY_REPORTS_PREFIX):
+            content = self.bucket.get(found.key)
+            with suppress(NotUnderstoodError):
+                if content is not None:
+                    yield read_stored(WorkerKeys, content, found.key)
+
+    def _delete_reports(self) -> None:
+        for found in list(self.bucket.list(names.KEY_REPORTS_PREFIX)):
+            self.bucket.delete(found.key)
+
+    def _concurrent_rotation_error(self) -> WdripError:
+        return InvalidInput(
+            "bucketName",
+            f"another `wdrip key rotate` is running on bucket {self.bucket.name}",
+            f"wait until it has ended, or {LEASE.seconds} s after it was killed",
+        )
+
+
+def abort_rotation(bucket: Bucket, keys: Callable[[], MasterKey]) -> tuple[str, bool]:
+    """Withdraw the new key of a rotation. Return its fingerprint and whether it may have encrypted objects.
+
+    A key that is already active is withdrawn only if the key file (`keys`) lacks it and has the previous one:
+    a lost key must not lock the clusters that the saved key still decrypts. Raises InvalidInput if there is
+    nothing to withdraw. A rotation that is still running fails at its next step.
+    """
+    index = resolve_key_index(bucket)
+    fingerprint = index.rotating_to if index else ""
+
+    def withdraw(latest: KeyIndex | None) -> KeyIndex:
+        if latest is None or not latest.rotating_to or latest.rotating_to != fingerprint:
+            raise InvalidInput("--abort", f"bucket {bucket.name} has no unfinished rotation", "leave it out")
+        if not latest.resealing:
+            return latest.model_copy(update={"keys": latest.keys[:-1]})
+        in_file, previous = keys().ids, latest.fingerprints(KeyState.RETIRED)[-1]
+        if fingerprint in in_file or previous not in in_file:
+            problem = f"key {fingerprint} already encrypts objects"
+            raise InvalidInput("--abort", problem, "finish the rotation with the key file that has it")
+        return latest.with_active(previous).model_copy(update={"resealing": False})
+
+    update_index(bucket, withdraw)
+    return fingerprint, index is not None and index.resealing

@@ -1,0 +1,178 @@
+"""A worker checks that it has the encryption key of each bucket, and reports its keys during a rotation."""
+
+import asyncio
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import cache
+from logging import getLogger
+
+from wdrip import names
+from wdrip.clients.oss import Bucket
+from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
+from wdrip.models.base.stored import NotUnderstoodError
+from wdrip.models.config.provider import ENV_CONTEXT, Provider, WdripConfig
+from wdrip.models.keys import KeyIndex, WorkerKeys
+from wdrip.security.encryption import load_key
+from wdrip.security.key_file import FIELD, is_missing
+from wdrip.store.keys.index import read_index
+from wdrip.store.keys.master_key import (
+    WrongKeyError,
+    generation_disabled_error,
+    record_index,
+    require_active_key,
+    require_bucket_without_key,
+    resolve_key_index,
+)
+
+CHECK_SECONDS = 10.0
+"""Interval between checks, and so the time that a rotation waits for a worker's report."""
+
+_TIMEOUT_SECONDS = 20
+
+_log = getLogger("wdrip.worker")
+_bucket = cache(Bucket)
+
+
+class KeyWatch:
+    """Checks a worker's keys at its start and while it runs.
+
+    The worker needs the key of every provider in its configuration or, with $WDRIP_CONTEXT, of that one.
+    An unreachable bucket proves nothing, and is checked again later.
+    """
+
+    def __init__(self, environment: Mapping[str, str], identity: str) -> None:
+        self._environment = environment
+        self._identity = identity
+        self._confirmed = set[str]()
+        # Not the loop's default executor: a stopping worker must not wait for an unreachable bucket.
+        self._threads = ThreadPoolExecutor(thread_name_prefix="keys")
+
+    async def require(self) -> None:
+        """Raise PermanentError if the worker lacks the key of a bucket, and has that of no other.
+
+        One bucket's key must not stop the healing of another bucket's clusters. Raises InvalidInput if
+        placeholders leave the worker without any provider.
+        """
+        config = WdripConfig.load(self._environment)
+        needed, others = self._providers(config)
+        if not needed and not others:
+            config.require_usable("providers")
+        if (
+            needed
+            and not needed[0].generates_key
+            and all(is_missing(provider.encryption_key_file) for provider in needed)
+        ):
+            raise _not_ready_error(needed[0].key, generation_disabled_error(needed[0].encryption_key_file))
+        for key, error in (await self._check_all(needed)).items():
+            if not _is_key_error(error):
+                continue
+            if not self._confirmed:
+                raise _not_ready_error(key, error)
+            _log.warning("%s", _describe(key, error))
+
+    async def watch(self) -> None:
+        """Log each new problem. Raises PermanentError once the worker has the key of none of its buckets.
+
+        A key file that disappears does not stop the worker: taking backups needs no key.
+        """
+        logged = set[str]()
+        while True:
+            await asyncio.sleep(CHECK_SECONDS)
+            try:
+                config = WdripConfig.load(self._environment)
+                needed, others = self._providers(config)
+            except InvalidInput:
+                # The activities report a broken configuration.
+                continue
+            problems = await self._check_all([*needed, *others])
+            if needed and all(
+                self._is_fatal(provider.key, problems.get(provider.key)) for provider in needed
+            ):
+                raise _not_ready_error(needed[0].key, problems[needed[0].key])
+            lines = {key: _describe(key, error) for key, error in problems.items()}
+            lines |= {warning: warning for warning in config.warnings()}
+            # By subject: the text of a bucket's error differs with each request.
+            current = {
+                f"{subject}/{_is_key_error(problems.get(subject))}": line for subject, line in lines.items()
+            }
+            for subject in current.keys() - logged:
+                _log.warning("%s", current[subject])
+            logged = set(current)
+
+    def _providers(self, config: WdripConfig) -> tuple[list[Provider], list[Provider]]:
+        """Return the providers whose key is required, and the other providers whose key file exists."""
+        only = None
+        # Activities name their provider, so a worker does not depend on the context.
+        with suppress(InvalidInput):
+            only = config.current_provider_key if config.environment.get(ENV_CONTEXT) else None
+        needed, others = list[Provider](), list[Provider]()
+        for entry in config.file.providers:
+            # The worker cannot serve it without an access key, or with a key file below an unknown `~user`.
+            with suppress(InvalidInput, RuntimeError):
+                provider = config.provider(entry.name)
+                if only in (None, entry.name):
+                    needed.append(provider)
+                elif not is_missing(provider.encryption_key_file):
+                    others.append(provider)
+        return needed, others
+
+    async def _check_all(self, providers: list[Provider]) -> dict[str, WdripError]:
+        async def find_problem(provider: Provider) -> WdripError | None:
+            check = asyncio.get_running_loop().run_in_executor(self._threads, self._check, provider)
+            try:
+                await asyncio.wait_for(check, _TIMEOUT_SECONDS)
+            except TimeoutError:
+                return TemporaryError(f"bucket {provider.bucket} does not answer")
+            except WdripError as error:
+                return error
+            except Exception as error:  # noqa: BLE001 - a bug here must not stop healing
+                return TemporaryError(f"unexpected {type(error).__name__}: {error}")
+            return None
+
+        found = await asyncio.gather(*(find_problem(provider) for provider in providers))
+        return {provider.key: error for provider, error in zip(providers, found, strict=True) if error}
+
+    def _check(self, provider: Provider) -> None:
+        bucket, path = _bucket(provider), provider.encryption_key_file
+        if not is_missing(path):
+            # A damaged file is rejected even if the bucket is unreachable.
+            load_key(provider)
+        stored = None
+        with suppress(NotUnderstoodError):
+            stored = read_index(bucket)
+        index = stored or resolve_key_index(bucket)
+        if index is None:
+            return
+        # The file is read after the bucket, since every writer of both changes the file first.
+        if is_missing(path):
+            self._report(bucket, index, [])
+            require_bucket_without_key(path, bucket)
+        keys = load_key(provider)
+        self._report(bucket, index, keys.ids)
+        require_active_key(keys, index, path, bucket.name)
+        self._confirmed.add(provider.key)
+        if stored is None:
+            record_index(bucket, index)
+
+    def _report(self, bucket: Bucket, index: KeyIndex, fingerprints: list[str]) -> None:
+        if index.rotating_to:
+            report = WorkerKeys(identity=self._identity, fingerprints=tuple(fingerprints))
+            bucket.put(names.key_report_key(self._identity), report.model_dump_json().encode())
+
+    def _is_fatal(self, provider: str, error: WdripError | None) -> bool:
+        return isinstance(error, WrongKeyError) or (_is_key_error(error) and provider not in self._confirmed)
+
+
+def _is_key_error(error: WdripError | None) -> bool:
+    return isinstance(error, InvalidInput) and error.field == FIELD
+
+
+def _describe(provider: str, error: WdripError) -> str:
+    if _is_key_error(error):
+        return f"the secrets of provider {provider} cannot be decrypted: {error}"
+    return f"the encryption key of provider {provider} could not be compared with its bucket: {error}"
+
+
+def _not_ready_error(provider: str, error: WdripError) -> PermanentError:
+    return PermanentError(f"not ready: provider {provider}: {error}")

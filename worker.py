@@ -36,15 +36,12 @@ from activities.change.rehearsal import Rehearsals
 from activities.change.steps import StageSteps
 from activities.create.addons import Addons
 from activities.create.api_access import ApiAccess
-from activities.create.first_master import Bootstrap
+from activities.create.first_master import Bootstrap, Machines
 from activities.create.infrastructure import Infrastructure
-from activities.create.machines import Machines
-from activities.create.manifests import Manifests
-from activities.create.objects import Kubernetes
+from activities.create.objects import Kubernetes, Manifests
 from activities.create.secrets import Secrets
 from activities.create.validation import Validation
-from activities.delete.bucket import BucketObjects
-from activities.delete.resources import CloudResources
+from activities.delete.teardown import BucketObjects, CloudResources
 from activities.events.publish import Events
 from activities.healing.crds import CrdSteps
 from activities.healing.steps import MachineSteps
@@ -62,8 +59,7 @@ from activities.recovery.endpoint import RecoveryEndpoint
 from activities.recovery.identity import RecoveryIdentity
 from activities.recovery.masters import RecoveryMasters
 from activities.recovery.offers import RecoveryOffers
-from activities.recovery.old_machines import OldMachines
-from activities.recovery.preflight import RecoveryPreflight
+from activities.recovery.old_machines import OldMachines, RecoveryPreflight
 from activities.recovery.sizes import RecoverySizes
 from activities.recovery.workers import RecoveryWorkers
 from activities.runtime.interceptor import ActivityInterceptor
@@ -279,7 +275,7 @@ async def running_workers(
 def deployment_config(build: str) -> WorkerDeploymentConfig:
     """Return the versioning settings that all workers of a build share.
 
-    A run stays on the version on which it started. For how a cluster moves, see `workflows.cluster.new_run`.
+    A run stays on the version on which it started. For how a cluster moves, see `workflows.cluster.workflow`.
     """
     return WorkerDeploymentConfig(
         WorkerDeploymentVersion(names.DEPLOYMENT, build),

@@ -37,10 +37,8 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from activities.backup.schedules import BackupSchedules
 from activities.metrics.server import MetricsServer
 from activities.tasks import Change, WatchTask
-from activities.watch.rate_limit import RateLimiter
-from activities.watch.stream_cache import StreamCache
-from activities.watch.streams import ClusterStreams
-from activities.watch.watch import wait_for_change
+from activities.watch.streams import ClusterStreams, StreamCache
+from activities.watch.watch import RateLimiter, wait_for_change
 from tests.activities.indexed import add_to_index
 from tests.temporal_server import temporal_server
 from tests.world.activities import VERSIONS, SimulatedActivities

@@ -9,9 +9,9 @@ import click
 from click.shell_completion import CompletionItem
 
 from starters.backup_objects import diff, export
+from starters.runtime.commands import find_similar, unknown_word_error
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
-from starters.runtime.suggestions import find_similar, unknown_word_error
 from starters.shared.options import (
     backup_option,
     complete_names,
@@ -23,7 +23,7 @@ from starters.shared.options import (
 )
 from starters.view.documents import TABLES, format_document
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.base.escaping import escape_controls
+from wdrip.models.base.text import escape_controls
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:

@@ -4,13 +4,15 @@ import click
 
 from starters.runtime.logging import log
 from starters.runtime.run import DONE
-from starters.shared.object_options import namespace_option, require_value, selection_options
 from starters.shared.options import (
     backup_option,
     complete_names,
     context_option,
     name_argument,
+    namespace_option,
     output_option,
+    require_value,
+    selection_options,
 )
 
 

@@ -45,7 +45,7 @@ def command(config_file: Path, write: str | None, merge: bool) -> int:
     from starters.client.cluster_file import read_cluster_file
     from starters.client.kubeconfig import write_kubeconfig
     from starters.client.session import load_config
-    from wdrip.planning.create.offline import require_valid_offline
+    from wdrip.planning.create.arguments import require_valid_offline
     from wdrip.security.kubeconfig_user import KubeconfigUser
 
     file = read_cluster_file(config_file)
@@ -120,7 +120,7 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
 
 def _prepare(config: "WdripConfig", file: "ClusterFile") -> None:
     """Check everything, then make what a create needs."""
-    from starters.client.builds import plan_builds
+    from starters.client.create import plan_builds
     from starters.client.doctor.checks import run_checks
     from starters.client.session import open_bucket
     from starters.view.doctor import format_report

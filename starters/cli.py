@@ -8,9 +8,8 @@ from typing import NoReturn
 import click
 from click.shell_completion import CompletionItem
 
-from starters.runtime.commands import COMMANDS, SUGGESTED_COMMANDS
+from starters.runtime.commands import COMMANDS, SUGGESTED_COMMANDS, find_similar, unknown_word_error
 from starters.runtime.run import run
-from starters.runtime.suggestions import find_similar, unknown_word_error
 from starters.shared.options import context_option
 from wdrip import __version__
 from wdrip.process_exit import exit_process

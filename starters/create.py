@@ -64,7 +64,7 @@ def command(config_file: Path, wait: bool, keep_on_failure: bool, dry_run: bool,
 def _dry_run(cluster: "ClusterConfig", output: str) -> int:
     from starters.view.config import format_config
     from wdrip.models.config.usual_spellings import with_usual_spellings
-    from wdrip.planning.create.offline import require_valid_offline
+    from wdrip.planning.create.arguments import require_valid_offline
 
     require_valid_offline(cluster)
     print(format_config(with_usual_spellings(cluster), output))
@@ -82,8 +82,7 @@ async def create_cluster(
     from starters.client.cluster import request_create
     from starters.client.create import EncryptedUpload, announce_key, check_config
     from starters.client.session import cluster_context, context_ref
-    from starters.client.temporal import connect_with_worker
-    from starters.client.waiting import NoAnswerError
+    from starters.client.temporal import NoAnswerError, connect_with_worker
     from starters.view.follow import follow
     from wdrip.models.cluster.requests import CreateRequest
 

@@ -7,9 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from starters.runtime.context import chosen_context
 from starters.runtime.logging import log
-from starters.runtime.run import DONE, FAILED, make_main
+from starters.runtime.run import DONE, FAILED, chosen_context, make_main
 from starters.shared.options import context_option, output_option
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process

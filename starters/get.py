@@ -10,9 +10,9 @@ import click
 
 from starters.client.kubeconfig import write_kubeconfig
 from starters.client.session import NO_CLUSTERS, list_records, load_config, open_bucket, require_record
+from starters.runtime.commands import find_similar, unknown_word_error
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
-from starters.runtime.suggestions import find_similar, unknown_word_error
 from starters.shared.options import Duration, backup_option, context_option, name_argument, output_option
 from starters.view.clusters import cluster_item, cluster_table
 from starters.view.documents import TABLES, format_document, format_list
@@ -263,7 +263,7 @@ def _show_certificates(provider: Provider, name: str | None, output: str) -> Non
     if name is None:
         raise InvalidInput("--name", "certificates belong to one cluster", "add `-n NAME`")
     from starters.client.last_seen import read_memory
-    from starters.view.certificates import certificate_rows, certificate_table
+    from starters.view.masters import certificate_rows, certificate_table
 
     bucket = open_bucket(provider)
     memory = read_memory(bucket, require_record(bucket, name))
@@ -284,8 +284,8 @@ def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output
     if name is None:
         raise InvalidInput("--name", "etcd belongs to one cluster", "add `-n NAME`")
     from starters.client.last_seen import assess_freshness, read_memory
-    from starters.view.ages import describe_age
-    from starters.view.etcd import member_items, member_table
+    from starters.view.masters import member_items, member_table
+    from starters.view.status import describe_age
     from wdrip.models.reconcile.memory import Memory
 
     bucket = open_bucket(provider)

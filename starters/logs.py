@@ -28,7 +28,7 @@ def command(first: str | None, operation: str | None, name: str | None, listed: 
     """
     from starters.client.logs import find_logs, list_logs
     from starters.client.session import load_config, open_bucket, require_record
-    from starters.view.logs import log_items, log_table, print_logs
+    from starters.view.operations import log_items, log_table, print_logs
 
     if name and not operation and first != name:
         first, operation = None, first

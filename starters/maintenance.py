@@ -38,7 +38,7 @@ def command(
     That is defragmenting etcd and renewing certificates early. Healing and scaling never wait for a window.
     """
     from starters.client.session import load_config, open_bucket, require_record
-    from starters.view.maintenance import window_table
+    from starters.view.config import window_table
 
     if off and schedules:
         raise InvalidInput("--off", "it removes the windows that --schedule sets", "leave one of them out")

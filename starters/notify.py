@@ -16,7 +16,7 @@ from wdrip.errors import InvalidInput, WdripError
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
-    from wdrip.clients.notifications.settings import NotificationSettings
+    from wdrip.clients.notifications.send import NotificationSettings
     from wdrip.models.config.notifications import Receiver
     from wdrip.models.config.provider import WdripConfig
 
@@ -36,7 +36,7 @@ def test(receiver: str | None, output: str) -> int:
     this where the worker runs. It warns about a receiver whose `clusters` match none of your clusters.
     """
     from starters.client.session import load_config
-    from wdrip.clients.notifications.settings import read_settings
+    from wdrip.clients.notifications.send import read_settings
 
     config = load_config()
     settings = read_settings(config)

@@ -9,8 +9,14 @@ import click
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
 from starters.runtime.terminal import require_terminal, wrap_for_terminal
-from starters.shared.object_options import require_value, selection_options
-from starters.shared.options import Seconds, complete_names, context_option, output_option
+from starters.shared.options import (
+    Seconds,
+    complete_names,
+    context_option,
+    output_option,
+    require_value,
+    selection_options,
+)
 from starters.view.documents import TABLES
 from wdrip.errors import PermanentError
 from wdrip.process_exit import exit_process

@@ -6,8 +6,7 @@ from typing import Any
 import click
 
 from starters.runtime.run import make_main
-from starters.shared.change_options import ChangeOptions, change_options
-from starters.shared.options import name_argument
+from starters.shared.options import ChangeOptions, change_options, name_argument
 from wdrip.errors import InvalidInput
 from wdrip.process_exit import exit_process
 

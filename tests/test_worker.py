@@ -69,7 +69,7 @@ def cloud(tmp_path: Path) -> MemoryCloud:
 
 @pytest.fixture
 def metrics_address(monkeypatch: pytest.MonkeyPatch) -> str:
-    monkeypatch.setattr("activities.metrics.clusters.REFRESH_SECONDS", 0)
+    monkeypatch.setattr("activities.metrics.server.REFRESH_SECONDS", 0)
     return free_address()
 
 

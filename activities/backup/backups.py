@@ -10,8 +10,7 @@ from activities.store.index import require_own_entry
 from activities.store.memory import read_memory
 from activities.store.records import read_record
 from activities.support import clock
-from activities.support.clients import Clients
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup, Clients
 from activities.tasks import BackupTask
 from wdrip import names
 from wdrip.clients.errors import ImmutableError

@@ -15,7 +15,7 @@ from activities.machine.run_command import run_operation
 from activities.store.memory import read_memory
 from activities.store.records import read_record
 from activities.support import clock
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.tasks import CopyTask
 from wdrip import names
 from wdrip.clients.errors import ImmutableError

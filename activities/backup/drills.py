@@ -4,10 +4,9 @@ from temporalio import activity
 
 from activities.backup.backups import read_running_cluster
 from activities.backup.snapshots import Snapshots
-from activities.store.backup_source import find_backup_bucket
-from activities.store.records import read_record
+from activities.store.records import find_backup_bucket, read_record
 from activities.support import clock
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.tasks import VerifyTask
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError

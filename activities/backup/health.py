@@ -17,15 +17,14 @@ from temporalio.exceptions import FailureError
 from activities.backup.schedules import find_attempt, find_schedule, is_current, is_paused_by_recovery
 from activities.store.records import read_record
 from activities.support import clock
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.errors import WdripError
 from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import BackupIndex
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
-from wdrip.planning.backup.buckets import describe_public_access
-from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup
+from wdrip.planning.backup.health import describe_public_access, evaluate_backup_health, find_due_backup
 from wdrip.store.backups import BackupStore
 
 _RPC_TIMEOUT = timedelta(seconds=10)

@@ -15,7 +15,7 @@ import re
 import zlib
 
 from wdrip.errors import PermanentError
-from wdrip.models.sandbox.survey import Survey
+from wdrip.models.apply.rehearsal import Survey
 from wdrip.security.redaction import redact
 from wdrip.store.dumps import describe_answer
 

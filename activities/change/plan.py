@@ -1,19 +1,19 @@
-"""Plans a change to a running cluster. It only reads."""
+"""Plans a change to a running cluster, or a rollback. It only reads."""
 
 from collections.abc import Sequence
 
 from temporalio import activity
 
-from activities.change.preflight.run import run_preflight
-from activities.change.rollback import plan_way_back
+from activities.change.preflight.run import check_way_back, run_preflight
 from activities.create.validation import require_command_fits, require_size
+from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
 from activities.store.index import read_stored_objects
 from activities.store.memory import read_memory
 from activities.store.packages import find_package, read_package_index
 from activities.store.records import read_record
-from activities.support.clients import Clients
-from activities.support.group import ActivityGroup
+from activities.support import clock
+from activities.support.clients import ActivityGroup, Clients
 from wdrip.clients.ecs import EcsClient, is_image_family
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
@@ -22,6 +22,9 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.planning.change.differences import with_value
 from wdrip.planning.change.machines import has_worker_of_other_version, list_outdated_masters, with_machines
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_findings, with_premises
+from wdrip.planning.change.rollback import plan_back, plan_finalize, require_way_back
+from wdrip.planning.etcd.quorum import has_quorum
+from wdrip.store.backups import BackupStore
 from wdrip.store.second_copies import second_bucket
 
 
@@ -86,3 +89,26 @@ def _resolve_image(ecs: EcsClient, present: str, written: str) -> tuple[str, lis
     if current is None or current.family != written or newest.image_id == present:
         return newest.image_id, []
     return present, [f"{written} has a newer image; to get it, write {newest.image_id} as iaas.image"]
+
+
+def plan_way_back(clients: Clients, record: ClusterRecord, request: ChangeRequest) -> ChangePlan:
+    """Plan a request with `back` or `finalize`. Raises InvalidInput if it cannot be carried out."""
+    ecs, bucket = clients.ecs(record.provider), clients.bucket(record.provider)
+    if request.finalize:
+        return plan_finalize(record, machines_in_service(ecs, record))
+    package = require_way_back(record).old.software
+    # A machine gets the latest upload of that name if the package itself is gone.
+    uploads = [entry for entry in read_package_index(bucket).packages if entry.name == package.name]
+    if not any(bucket.head(entry.key) for entry in (package, *uploads) if entry.versions == package.versions):
+        raise InvalidInput(
+            "--back",
+            f"oss://{bucket.name}/{package.key} was deleted",
+            f"upload it again: wdrip build --kubernetes {package.versions.kubernetes} --upload",
+        )
+    machines = machines_in_service(ecs, record)
+    members = read_members(ecs, machines)
+    if members is None or not has_quorum(members):
+        problem = f"etcd of {record.name} shows no quorum, so no machine can be replaced"
+        raise InvalidInput("--back", problem, f"see `wdrip status {record.name}` and `wdrip recover`")
+    plan = plan_back(record, machines, members, BackupStore(bucket, record.name).index(), clock.now())
+    return with_findings(plan, check_way_back(clients, record, plan), request.ignored_checks)

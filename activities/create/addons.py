@@ -13,8 +13,7 @@ from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import query_machine
 from activities.store.records import read_record
 from activities.store.secrets import read_bundle
-from activities.support.clients import Clients
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup, Clients
 from activities.support.waiting import Pending, pause, wait_for
 from activities.tasks import AddonsTask
 from wdrip import names

@@ -10,13 +10,13 @@ from temporalio import activity
 from activities.api.session import cluster_api
 from activities.store.index import reject_former_owner
 from activities.store.records import read_record
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.support.load_balancer import CONFIRM_PAUSES, update_stack
 from activities.support.waiting import Pending, deadline, pause, wait_for
 from wdrip import names
-from wdrip.clients import reachability
+from wdrip.clients import slb as reachability
 from wdrip.clients.errors import EtcdCheckError, ForbiddenError
-from wdrip.clients.reachability import Reachability
+from wdrip.clients.slb import Reachability
 from wdrip.errors import PermanentError, TemporaryError, UnreachableError, WdripError
 from wdrip.infrastructure.template import stack_template
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord

@@ -1,28 +1,35 @@
 """The checks of a cluster's configuration against the cloud. They only read.
 
 `wdrip create`, the Temporal worker and `wdrip doctor` all run `CREATE_CHECKS`.
+
+`wdrip create` runs these checks first, so that a typo starts no workflow. The Temporal worker repeats them
+with its own credentials.
 """
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from activities.create.checks import require_new, require_offered, require_software
 from activities.create.network_checks import require_registries, require_routable_sources, require_vpc
+from activities.store.packages import read_manifest, read_package_index
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.account import AccountLimits
 from wdrip.clients.ecs import EcsClient, is_image_family
-from wdrip.clients.errors import ForbiddenError
+from wdrip.clients.errors import ForbiddenError, NotFoundError
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.infrastructure.template import stack_template
 from wdrip.models.base.version import minor
 from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.optional_addon import enabled_addons
 from wdrip.models.config.provider import Provider
-from wdrip.planning.create import capacity
+from wdrip.models.package import PackageEntry
+from wdrip.planning.create import arguments, availability
 from wdrip.planning.create.images import require_image_runs
-from wdrip.planning.create.versions import BUILT_MINORS, PackageChoice
+from wdrip.planning.create.optional_addons import require_addons
+from wdrip.planning.create.versions import BUILT_MINORS, PackageChoice, choose_package
+from wdrip.store.keys.package_hashes import require_trusted
 
 MIN_MASTER_VCPUS = 2
 """kubeadm's requirement."""
@@ -138,10 +145,10 @@ def check_template(candidate: Candidate) -> Finding:
 def check_zone(candidate: Candidate) -> Finding:
     iaas, clients, key = candidate.config.iaas, candidate.clients, candidate.provider.key
     balancers = clients.slb(key).zones()
-    capacity.require_zone_has("classic load balancers", iaas.zoneid, balancers, balancers)
+    availability.require_zone_has("classic load balancers", iaas.zoneid, balancers, balancers)
     gateways = None if iaas.vpc else clients.vpc(key).nat_zones()
     if gateways:
-        capacity.require_zone_has("enhanced NAT gateways", iaas.zoneid, gateways, gateways & balancers)
+        availability.require_zone_has("enhanced NAT gateways", iaas.zoneid, gateways, gateways & balancers)
     if not balancers or gateways == set():
         raise NotCheckedError(f"{'VPC' if balancers else 'CLB'} does not report its zones")
     return Finding(f"{iaas.zoneid} has load balancers{' and NAT gateways' if gateways else ''}")
@@ -152,7 +159,7 @@ def check_stock(candidate: Candidate) -> Finding:
     stock = candidate.clients.offers(candidate.provider.key).stock(iaas.instance)
     if iaas.zoneid not in stock:
         raise NotCheckedError(f"ECS does not report the stock of {iaas.instance} in {iaas.zoneid}")
-    warnings = capacity.require_stock(candidate.config, stock)
+    warnings = availability.require_stock(candidate.config, stock)
     return Finding(f"{iaas.instance} is in stock in {iaas.zoneid}", warnings)
 
 
@@ -160,9 +167,9 @@ def check_fit(candidate: Candidate) -> Finding:
     config, iaas = candidate.config, candidate.config.iaas
     offers = candidate.clients.offers(candidate.provider.key)
     types = offers.types_of_image(candidate.image_id)
-    capacity.require_image_fits(config, types)
+    availability.require_image_fits(config, types)
     disks = offers.system_disks(iaas.instance, iaas.zoneid)
-    capacity.require_disk_fits(config, iaas.zoneid, disks)
+    availability.require_disk_fits(config, iaas.zoneid, disks)
     if not (types and disks):
         raise NotCheckedError(
             f"ECS does not report which {'disks' if types else 'images'} fit {iaas.instance}"
@@ -183,7 +190,7 @@ def check_limits(limits: AccountLimits, vcpus: int) -> Finding:
         raise InvalidInput("account", problem, "complete it in the Alibaba Cloud console")
     if limits.max_vcpus is None or limits.used_vcpus is None:
         raise NotCheckedError("ECS does not report the quota of vCPUs")
-    capacity.require_vcpus(vcpus, limits.used_vcpus, limits.max_vcpus)
+    availability.require_vcpus(vcpus, limits.used_vcpus, limits.max_vcpus)
     return Finding(f"{limits.used_vcpus} of {limits.max_vcpus} pay-as-you-go vCPUs are used")
 
 
@@ -214,3 +221,46 @@ def require_all(candidate: Candidate) -> list[str]:
                 raise
             notes.append(f"the check `{check.name}` was skipped: {error}")
     return notes
+
+
+def require_offered(config: ClusterConfig, provider: Provider, ecs: EcsClient) -> None:
+    """Raise InvalidInput unless ECS offers the requested instance type, disk and image in these zones."""
+    availability.require_region(config, provider.region)
+    try:
+        zones = ecs.zones()
+    except NotFoundError:
+        raise InvalidInput(
+            "iaas.region", f"there is no region {config.iaas.region}", "write one such as cn-hangzhou"
+        ) from None
+    availability.require_instance_type(config, ecs.instance_type(config.iaas.instance), zones)
+    availability.require_zones(config, zones)
+    availability.require_image(config, ecs.image(config.iaas.image))
+
+
+def require_new(cluster: str, bucket: Bucket) -> None:
+    """Raise InvalidInput when the index has a cluster of that name."""
+    if bucket.get(names.cluster_key(cluster)) is not None:
+        raise InvalidInput(
+            "clusterid",
+            f"cluster {cluster} already exists in bucket {bucket.name}",
+            f"choose another name, or `wdrip delete -n {cluster}` first",
+        )
+
+
+def require_software(config: ClusterConfig, provider: Provider, bucket: Bucket) -> PackageChoice:
+    """Choose the package. Raises InvalidInput unless it has the requested versions, arguments and add-ons."""
+    index = read_package_index(bucket)
+    choice = choose_package(config, index.packages, provider.version_policy)
+    require_addons(config, choice.package.versions.kubernetes, [addon.name for addon in index.addons])
+    addons = [index.addon(addon.package) for addon in enabled_addons(config.addons)]
+    require_trusted(provider, bucket, [choice.package, *addons])
+    require_arguments(config, bucket, choice.package)
+    return choice
+
+
+def require_arguments(config: ClusterConfig, bucket: Bucket, package: PackageEntry) -> None:
+    """Raise InvalidInput for the first argument or kubelet field that the package lacks."""
+    version = f"v{package.versions.kubernetes}"
+    known = read_manifest(bucket, package).arguments if config.kubernetes.has_arguments else {}
+    arguments.require_arguments(config, version, known)
+    arguments.require_kubelet_fields(config, version)

@@ -4,7 +4,7 @@ import hashlib
 
 from temporalio import activity
 
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.support.load_balancer import update_backends
 from activities.support.waiting import Pending, wait_for
 from activities.tasks import BackendsTask

@@ -11,7 +11,7 @@ from wdrip.errors import InvalidInput, SeveralInvalid
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.nodes.launcher import launch
 from wdrip.nodes.registries import configure_registries
-from wdrip.planning.create.existing_vpc import list_problems
+from wdrip.planning.create.network import list_problems
 
 
 def require_vpc(config: ClusterConfig, connect: Callable[[], VpcClient]) -> list[str]:

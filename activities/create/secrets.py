@@ -5,7 +5,7 @@ from dataclasses import replace
 from temporalio import activity
 
 from activities.store.packages import hashes_to_pin
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.tasks import SecretsTask, TransitObject
 from wdrip import names
 from wdrip.errors import PermanentError

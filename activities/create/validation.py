@@ -7,7 +7,7 @@ from temporalio import activity
 from activities.create.checklist import Candidate, require_all
 from activities.create.first_master import kubeadm_input
 from activities.machine.run_command import LAUNCHER_SECONDS
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.tasks import ValidationResult
 from wdrip import names
 from wdrip.errors import InvalidInput, UnreachableError

@@ -26,8 +26,7 @@ from activities.machine.node_labels import carry_over
 from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
 from activities.masters.drain import drain_working_master
 from activities.masters.held import hold_master, release
-from activities.runtime.attempt_activity import attempt_activity
-from activities.runtime.attempts import make_attempt, run_attempt, run_attempt_on
+from activities.runtime.attempts import attempt_activity, make_attempt, run_attempt, run_attempt_on
 from activities.runtime.step_activity import StepCall, step_activity
 from activities.store.memory import read_memory
 from activities.support.clients import Clients

@@ -29,9 +29,8 @@ from wdrip.nodes import change_operations, operations
 from wdrip.nodes.api_server import api_server_files
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.nodes.registries import configure_registries
-from wdrip.planning.change.images import list_other_image_sources
-from wdrip.security.handover import encrypt_for_machine
-from wdrip.security.machine_files import kubelet_archive, master_archive, worker_archive
+from wdrip.planning.change.addons import list_other_image_sources
+from wdrip.security.machine_files import encrypt_for_machine, kubelet_archive, master_archive, worker_archive
 from wdrip.store.keys.package_hashes import require_trusted
 
 URL_SECONDS = 600

@@ -4,17 +4,20 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import cache
 
 from temporalio import activity
 
 from activities.support.waiting import WaitHeartbeat, pause
+from wdrip import names
+from wdrip.clients.errors import NotFoundError
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
 from wdrip.errors import PermanentError, UnreachableError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.refusal import find_refusal
-from wdrip.models.observation.workload import BudgetState, PodState
+from wdrip.models.observation.workload import BudgetState, EvictedWorkloads, PodState, UnreadyWorkload
 from wdrip.planning.pools.drain import (
     DETACH_DEADLINE,
     DrainOutcome,
@@ -23,6 +26,7 @@ from wdrip.planning.pools.drain import (
     drain_start_time,
     plan_drain,
 )
+from wdrip.planning.workloads.readiness import find_unready
 
 ROUND_SECONDS = 3.0
 """The pause between rounds: most pods take longer to terminate, and budgets are updated within a second."""
@@ -183,3 +187,41 @@ def _read_budgets(api: ClusterApi) -> list[BudgetState]:
         raise
     except WdripError:
         return []
+
+
+def write_evicted(api: ClusterApi, pool: str, evicted: EvictedWorkloads | None) -> None:
+    """Set or remove the pool's annotation. Unlike a step's result, it survives an interrupted step."""
+    text = evicted.model_dump_json() if evicted else None
+    with suppress(NotFoundError):
+        api.change_node_pool(pool, {"metadata": {"annotations": {names.ANNOTATION_EVICTED: text}}})
+
+
+def read_unready(
+    api: ClusterApi, ready: Mapping[str, int], ready_nodes: Collection[str]
+) -> UnreadyWorkload | None:
+    """Return the first workload that is less Ready than before, or that cannot be read; None if none is.
+
+    ready: see `EvictedWorkloads.ready`.
+    """
+
+    @cache
+    def list_pods(namespace: str) -> list[PodState]:
+        return [pod_state(pod) for pod in api.list_namespace_pods(namespace)]
+
+    try:
+        for workload, before in sorted(ready.items()):
+            namespace, _, rest = workload.partition("/")
+            kind, _, name = rest.partition("/")
+            unready = find_unready(workload, before, list_pods(namespace), ready_nodes)
+            # No pod is starting, so the workload may have been scaled down or deleted meanwhile.
+            if (
+                unready
+                and not unready.pod_created
+                and (desired := api.desired_replicas(namespace, kind, name)) is not None
+            ):
+                unready = find_unready(workload, min(before, desired), list_pods(namespace), ready_nodes)
+            if unready:
+                return unready
+    except WdripError as error:
+        return UnreadyWorkload(message=f"it is unknown whether they are Ready: {error}")
+    return None

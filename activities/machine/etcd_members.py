@@ -13,10 +13,9 @@ from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd
-from wdrip.nodes.certificate_report import parse_earliest_expiry
 from wdrip.nodes.etcd_operations import check_etcd_data, compare_etcd_data, data_is_gone, list_etcd_members
-from wdrip.nodes.etcd_report import has_several_leaders, read_hashes, read_report
 from wdrip.nodes.launcher import NodeOperation
+from wdrip.nodes.reports import has_several_leaders, parse_earliest_expiry, read_hashes, read_report
 from wdrip.planning.etcd.consistency import find_differing_members
 from wdrip.planning.etcd.quorum import choose_report, describe_disagreement, describe_split, has_quorum
 from wdrip.planning.facts.topology import runs_on

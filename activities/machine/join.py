@@ -3,15 +3,19 @@
 from functools import partial
 
 from activities.machine import bootstrap
+from activities.machine.run_command import run_operation
 from activities.support.clients import Clients
 from activities.support.parallel import run_both, run_parallel
 from activities.tasks import HandoverTask, NodeTask
 from wdrip import names
+from wdrip.clients.ecs import EcsClient
 from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.workload import REGION, ZONE
 from wdrip.nodes import operations
 from wdrip.nodes.kubeadm import JoinInput, NodeIdentity, join_config
 from wdrip.nodes.launcher import NodeOperation
+from wdrip.nodes.operations import check_pod
 
 
 class NodeJoiner:
@@ -86,3 +90,8 @@ def _identity(node: NodeTask, pool: str = "", spec: NodePoolSpec | None = None) 
         },
         taints=tuple(spec.taints) if spec and spec.taints else None,
     )
+
+
+def check_services(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> None:
+    """Wait until a pod on the machine reaches a Service by name. Raises PermanentError with the reason."""
+    run_operation(ecs, instance_id, check_pod(record.config.network.domain))

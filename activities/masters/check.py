@@ -13,7 +13,7 @@ from wdrip.clients.ecs import EcsClient
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.nodes import operations, rollout_operations
+from wdrip.nodes import change_operations, operations
 
 PATIENCE_SECONDS = 90
 """How long a new master's kube-proxy and other components may take to start."""
@@ -52,11 +52,11 @@ def check_master(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> str
 def _find_problems(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> dict[str, str]:
     run = partial(run_operation, ecs, instance_id)
     own, services = run_both(
-        partial(run, rollout_operations.check_master()),
+        partial(run, change_operations.check_master()),
         partial(run, operations.try_services(record.config.network.domain)),
     )
     problems, result = (
-        rollout_operations.parse_master_problems(own),
+        change_operations.parse_master_problems(own),
         operations.parse_services_result(services),
     )
     return problems if result == "ok" or result.startswith("none") else {**problems, "services": result}

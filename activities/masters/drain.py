@@ -8,8 +8,7 @@ from datetime import UTC, datetime, timedelta
 from pydantic import TypeAdapter, ValidationError
 from temporalio import activity
 
-from activities.machine.drain import drain
-from activities.machine.evicted import read_unready
+from activities.machine.drain import drain, read_unready
 from activities.machine.local_data import check_local_volumes, read_workload
 from activities.machine.node_labels import carry_over
 from activities.support.waiting import WaitHeartbeat, pause

@@ -1,9 +1,9 @@
 """Holding the machine of a former master for its local volumes, and deleting it once it is released."""
 
-from activities.delete.resources import delete_instances
+from activities.delete.teardown import delete_instances
 from activities.machine.local_data import read_node_data
 from activities.machine.lookup import cluster_tags
-from activities.observation.retired import with_data
+from activities.observation.node_data import with_data
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.kubernetes.api import ClusterApi

@@ -4,16 +4,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 
+from activities.api.session import cluster_api
 from activities.machine.bootstrap import install_package, load_other_images
-from activities.machine.dns import spread_dns
 from activities.machine.etcd_members import Membership, read_membership, run_on_voter
 from activities.machine.join import NodeJoiner
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, machines_in_service, require_machine
 from activities.machine.run_command import query_machine, run_operation
 from activities.masters import check, repairs
-from activities.runtime.attempt_activity import attempt_activity
-from activities.runtime.attempts import run_attempt_on
+from activities.runtime.attempts import attempt_activity, run_attempt_on
 from activities.runtime.step_activity import StepCall, step_activity
 from activities.support.clients import Clients
 from activities.support.load_balancer import update_backends
@@ -21,11 +20,15 @@ from activities.support.parallel import run_both, run_parallel
 from activities.tasks import NodeTask, StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
+from wdrip.clients.kubernetes.api import SYSTEM
+from wdrip.clients.kubernetes.objects.addons import addon_pod, deployment_addon
 from wdrip.errors import PermanentError, WdripError
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.nodes import etcd_operations as etcd
+from wdrip.nodes.change_operations import stop_api_server
 from wdrip.nodes.operations import leave_cluster, restart_services
-from wdrip.nodes.rollout_operations import stop_api_server
+from wdrip.planning.create.addons import DNS, choose_pod_to_move
 from wdrip.planning.etcd.quorum import Change, ChangeKind, project_change, voters
 from wdrip.planning.masters.scale import MAX_PARALLEL_JOINS
 
@@ -218,3 +221,20 @@ def _member_id(task: StepCall, members: Membership, missing: str | None = None) 
             raise PermanentError(f"{target.instance_id} has no etcd member")
         return missing
     return found
+
+
+def spread_dns(clients: Clients, record: ClusterRecord) -> None:
+    """Evict one CoreDNS pod if all run on one Node.
+
+    They were scheduled when there was no other Node, and Kubernetes does not move pods. Failures are ignored:
+    the next new master tries again.
+    """
+    with suppress(WdripError), cluster_api(clients, record) as api:
+        deployment = api.system_object("deployments", DNS)
+        if deployment is None:
+            return
+        pods = [addon_pod(pod) for pod in api.list_system_pods()]
+        schedulable = {node.name for node in api.nodes() if node.is_ready and not node.unschedulable}
+        pod = choose_pod_to_move(deployment_addon(deployment), pods, schedulable)
+        if pod:
+            api.evict(SYSTEM, pod)

@@ -6,28 +6,76 @@ Temporal's SDK serves its own metrics on a loopback port. This server passes the
 import asyncio
 import socket
 import threading
+import time
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import closing, suppress
 from functools import partial
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler
+from logging import getLogger
 from socketserver import ThreadingTCPServer
 from typing import Any
 
 from temporalio.runtime import PrometheusConfig, Runtime, TelemetryConfig
+from temporalio.service import RPCError
 
-from activities.metrics.clusters import WAIT_SECONDS, ClusterCache
-from activities.metrics.observations import OBSERVATIONS
-from activities.metrics.page import render_page
+from activities.metrics.series import OBSERVATIONS, render_page
 from wdrip import names
 from wdrip.clients.temporal.cluster_list import list_clusters
 from wdrip.clients.temporal.workflow_service import HasService
 from wdrip.errors import InvalidInput
+from wdrip.models.cluster.reference import ListedCluster
+
+REFRESH_SECONDS = 10.0
+"""Scrapes within this time share one list."""
+WAIT_SECONDS = 3.0
+"""After this time a scrape uses the previous list. Prometheus waits for 10 s by default."""
+MAX_AGE_SECONDS = 300.0
+"""A worker that cannot list the clusters for this long serves no series of them."""
+
+_log = getLogger(__name__)
 
 _PASS_DELAY_BUCKETS = (1.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0)
 """Buckets of the histogram of pass delays, in seconds."""
 _TIMEOUT_SECONDS = 3 * WAIT_SECONDS
 _LOOPBACK = "127.0.0.1"
+
+
+class ClusterCache:
+    """The latest list of clusters. Use it on one event loop."""
+
+    def __init__(
+        self,
+        list_clusters: Callable[[], Awaitable[Mapping[str, ListedCluster | None]]],
+        clock: Callable[[], float] = time.time,
+    ) -> None:
+        self.listed_at = 0.0
+        """When the list was last read, in seconds since 1970."""
+        self._list_clusters = list_clusters
+        self._clock = clock
+        self._latest: Mapping[str, ListedCluster | None] = {}
+        self._clusters: list[ListedCluster] = []
+        self._refresh: asyncio.Task[None] | None = None
+        self._refresh_at = 0.0
+
+    async def read(self) -> list[ListedCluster]:
+        """Return the clusters. Never waits long, and never fails because of Temporal."""
+        if self._refresh is None or (self._refresh.done() and self._clock() >= self._refresh_at):
+            self._refresh_at = self._clock() + REFRESH_SECONDS
+            self._refresh = asyncio.create_task(self._update())
+        await asyncio.wait([self._refresh], timeout=WAIT_SECONDS)
+        return self._clusters if self._clock() < self.listed_at + MAX_AGE_SECONDS else []
+
+    async def _update(self) -> None:
+        try:
+            listed = await self._list_clusters()
+        except RPCError as error:
+            _log.warning("the clusters cannot be listed for the metrics: %s", error.message)
+            return
+        # One list can miss a workflow that continues as new. A gap in its series would reset its alerts.
+        self._clusters = [cluster for cluster in {**self._latest, **listed}.values() if cluster is not None]
+        self._latest, self.listed_at = listed, self._clock()
 
 
 class MetricsServer:

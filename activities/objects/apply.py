@@ -9,11 +9,10 @@ from itertools import groupby
 from temporalio import activity
 
 from activities.backup.backups import read_running_cluster
-from activities.objects.live import LiveObjects, open_cluster
-from activities.objects.readiness import Workloads
+from activities.objects.live import LiveObjects, Workloads, open_cluster
 from activities.objects.store import OVERWRITTEN, attempt_prefix, open_lists, run_prefix
 from activities.objects.writer import ObjectWriter
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.support.parallel import run_parallel
 from activities.support.waiting import check_deadline, pause
 from wdrip.errors import InvalidInput, PermanentError
@@ -28,10 +27,9 @@ from wdrip.models.objects.reports import (
 )
 from wdrip.models.objects.steps import RestoreStep
 from wdrip.models.objects.tasks import ApplyTask, ReadinessTask
-from wdrip.planning.objects.kinds import STATEFUL_SETS, Key
-from wdrip.planning.objects.order import rank
-from wdrip.planning.objects.refusals import without_quotes
+from wdrip.planning.objects.kinds import STATEFUL_SETS, Key, rank
 from wdrip.planning.objects.rules.rollouts import describe_missing_claim
+from wdrip.planning.objects.writes import without_quotes
 from wdrip.store.backups import BackupStore
 
 _PARALLEL_WRITES = 8

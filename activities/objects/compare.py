@@ -9,7 +9,7 @@ from temporalio import activity
 
 from activities.objects.live import LiveObjects, open_cluster
 from activities.objects.store import attempt_prefix, open_lists
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.support.waiting import pause
 from wdrip.clients.errors import NotFoundError
 from wdrip.models.objects.reports import MAX_SAMPLES, BackupDiff, Change, ChangedObject

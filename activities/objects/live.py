@@ -1,7 +1,9 @@
 """Reads from the running cluster, where any one kind can fail while the API server is well."""
 
-from collections.abc import Callable, Iterator
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import TypeVar
 
 from activities.api.session import cluster_api
@@ -12,11 +14,20 @@ from wdrip.clients.kubernetes.any_objects import ObjectsApi
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.objects.reports import ListedObject
 from wdrip.models.objects.requests import DiffRequest
+from wdrip.models.objects.steps import Expectation, RestoreStep
+from wdrip.models.sandbox.dump import ApiResource
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.kinds import Json
+from wdrip.planning.objects.readiness import describe_unready, find_cause, index_warnings, needs_pods
 
 _RETRY_SECONDS = 0.5
 
 Result = TypeVar("Result")
+
+_PODS = kinds.core_resource(kinds.PODS, "Pod")
+_EVENTS = kinds.core_resource("events", "Event")
 
 
 class LiveObjects:
@@ -44,3 +55,49 @@ def open_cluster(clients: Clients, request: DiffRequest) -> Iterator[LiveObjects
     record = read_running_cluster(clients, request.as_backup_request())
     with cluster_api(clients, record) as session:
         yield LiveObjects(record, session)
+
+
+class Workloads:
+    def __init__(self, cluster: LiveObjects, steps: Iterable[RestoreStep]) -> None:
+        self._cluster = cluster
+        self._by_namespace = defaultdict[str, list[tuple[RestoreStep, Expectation]]](list)
+        for step in steps:
+            if step.expected:
+                brief = RestoreStep(resource=step.resource, planned=step.planned, path=step.path)
+                self._by_namespace[step.planned.namespace].append((brief, step.expected))
+
+    def __len__(self) -> int:
+        return sum(map(len, self._by_namespace.values()))
+
+    def find_unready(self, *, explain: bool) -> Iterator[ListedObject]:
+        """Yield the workloads that are not known to be Ready. explain: also read their pods and events."""
+        for namespace, workloads in self._by_namespace.items():
+            reader = _Namespace(self._cluster, namespace)
+            for step, expected in workloads:
+                pause(0)
+                found = self._cluster.try_read(partial(reader.check, step, expected, explain=explain))
+                if reasons := [f"its state is unknown: {found}"] if isinstance(found, str) else found:
+                    fields = step.planned.model_dump(include=set(ListedObject.model_fields))
+                    yield ListedObject(**fields | {"message": "; ".join(reasons)})
+
+
+class _Namespace:
+    """Lists a namespace's pods and events at most once."""
+
+    def __init__(self, cluster: LiveObjects, name: str) -> None:
+        self._api, self._name = cluster.api, name
+        self._lists: dict[str, list[Json]] = {}
+
+    def check(self, step: RestoreStep, expected: Expectation, *, explain: bool) -> list[str]:
+        live = self._api.read(step.path)
+        pods = self._list(_PODS) if needs_pods(step.resource, expected) else []
+        lack, cause = describe_unready(step.resource, expected, live, pods), ""
+        if lack and live and explain:
+            cause = find_cause(live, self._list(_PODS), index_warnings(self._list(_EVENTS)))
+        return [text for text in (lack, cause) if text]
+
+    def _list(self, resource: ApiResource) -> list[Json]:
+        if resource.name not in self._lists:
+            items = self._api.iterate(kinds.collection_path(resource, self._name), resource)
+            self._lists[resource.name] = [kinds.without(item, ("spec",)) for item in items]
+        return self._lists[resource.name]

@@ -10,7 +10,7 @@ from temporalio import activity
 from activities.objects.live import LiveObjects, open_cluster
 from activities.objects.store import attempt_prefix, open_lists, run_prefix
 from activities.recovery.offers import is_responding, read_backup_record, read_backup_secrets
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.support.waiting import pause
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import BackupEntry
@@ -20,8 +20,7 @@ from wdrip.models.objects.steps import RestoreStep
 from wdrip.models.objects.tasks import PlanTask, StoredPlan
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
-from wdrip.planning.objects.kinds import Json, Key, Ref
-from wdrip.planning.objects.order import group_by_rank
+from wdrip.planning.objects.kinds import Json, Key, Ref, group_by_rank
 from wdrip.planning.objects.plan import LiveObject, Planner, terminating_error
 from wdrip.planning.objects.rules.base import LiveCluster
 from wdrip.planning.objects.rules.state import find_release

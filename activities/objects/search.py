@@ -7,7 +7,7 @@ from temporalio import activity
 from activities.objects.live import open_cluster
 from activities.objects.store import OVERWRITTEN, delete_expired_lists
 from activities.store.index import parse_uid
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.models.base.text import abbreviate_list

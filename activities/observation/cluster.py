@@ -10,15 +10,14 @@ from typing import NamedTuple
 from activities.api.session import cluster_api
 from activities.machine.etcd_members import MasterReports, Membership, compare_members, query_masters
 from activities.machine.lookup import list_by_tags, look_up
-from activities.observation.node_data import with_node_data
+from activities.observation.node_data import with_held_data, with_node_data
 from activities.observation.pools import observe_pools
-from activities.observation.retired import with_held_data
-from activities.observation.system_events import read_system_events
 from activities.observation.workload import ApiView, read_api
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.load_balancer import find_incomplete_update, get_backends
 from activities.support.parallel import run_both, run_parallel
+from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import EtcdCheckError, ThrottledError, UnreadableError
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.ros import Stack
@@ -29,9 +28,11 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, Observed
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.system_events import SystemEvents
 from wdrip.planning.etcd.consistency import needs_comparison
 from wdrip.planning.facts.etcd_health import confirmed_members, must_query_masters
 from wdrip.planning.facts.machine_inventory import MachineInventory
+from wdrip.planning.facts.system_events import must_read_events
 from wdrip.planning.facts.topology import with_retired
 from wdrip.planning.masters.certificates import certificates_to_read
 from wdrip.planning.pools.backoff import find_failed_removals
@@ -41,6 +42,9 @@ API_TRIES = 3
 behind the load balancer, every third connection fails, and that would restart the timers of the Nodes."""
 
 _log = getLogger(__name__)
+
+MAX_EVENTS = 200
+"""The earliest ones are retained in the memory."""
 
 
 class ApiObservation(NamedTuple):
@@ -215,3 +219,18 @@ def _try_api(
     except (ValueError, TypeError, LookupError, AttributeError):
         _log.exception("cannot parse the response of the API server of %s", record.name)
         return ApiObservation(Health.UNKNOWN, failure="cannot parse its response; see the worker's log")
+
+
+def read_system_events(
+    ecs: EcsClient, machines: Sequence[MachineState], memory: Memory, at: datetime
+) -> SystemEvents | None:
+    """Return None unless it is time to ask. A failure is returned, not raised, and counts as a request."""
+    if not must_read_events(memory, at):
+        return None
+    try:
+        events = ecs.system_events([machine.instance_id for machine in machines])
+    except WdripError as error:
+        known = memory.system_events.events if memory.system_events else ()
+        return SystemEvents(read=at, events=known, error=str(error))
+    events.sort(key=lambda event: (event.not_before is None, event.not_before or at, event.instance_id))
+    return SystemEvents(read=at, events=tuple(events[:MAX_EVENTS]))

@@ -1,20 +1,29 @@
 """Adding to an observation what ties workloads to the machines that may be removed soon."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from time import monotonic
 
 from activities.api.session import cluster_api
-from activities.machine.evicted import read_unready
-from activities.machine.local_data import locate_volumes
+from activities.machine.drain import read_unready
+from activities.machine.local_data import locate_volumes, read_node_data
 from activities.support.clients import Clients
 from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
 from wdrip.clients.kubernetes.objects.pods import pod_state
+from wdrip.clients.kubernetes.objects.volumes import volume_states
 from wdrip.errors import WdripError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.observation.cluster import MachineState, NodePoolState, Observed
+from wdrip.models.observation.cluster import (
+    ClusterObservation,
+    MachineState,
+    NodePoolState,
+    Observed,
+    RetiredMachine,
+)
 from wdrip.models.observation.workload import EvictedWorkloads, NodeData, WorkloadWait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.masters.held import with_tagged_volumes
 from wdrip.planning.pools.evicted import is_draining, must_read_workloads, with_deadline
 from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.outdated import find_rollout
@@ -82,3 +91,32 @@ def _read_groups(
             free += not (data[name].volumes or data[name].unsafe_to_evict)
     unread = {machine.node_name for group in groups for machine in group} - data.keys()
     return data | {name: locations.find_data(name, (), mounted.get(name, ())) for name in sorted(unread)}
+
+
+def with_held_data(
+    clients: Clients, record: ClusterRecord, observation: ClusterObservation
+) -> ClusterObservation:
+    """Read the volumes of the held machines. After a failure, those of the others stay unknown."""
+    retired = list(observation.retired)
+    if not any(machine.hold for machine in retired):
+        return observation
+    with suppress(WdripError), cluster_api(clients, record) as api:
+        # A list that hangs must not use up the time of the pass.
+        api.request_seconds = 2 * REACH_SECONDS
+        for index, machine in enumerate(retired):
+            if machine.hold and machine.has_node:
+                retired[index] = with_data(api, machine)
+                if retired[index].data.unknown:
+                    break
+    return observation.model_copy(update={"retired": tuple(retired)})
+
+
+def with_data(api: ClusterApi, machine: RetiredMachine) -> RetiredMachine:
+    """Return the machine with its local volumes. If a read fails, they are unknown."""
+    data = read_node_data(api, machine.node_name)
+    if machine.hold and not data.unknown and not data.volumes:
+        try:
+            data = with_tagged_volumes(data, machine.hold, volume_states(api.list_volumes(), ()))
+        except WdripError as error:
+            data = NodeData(unknown=str(error))
+    return machine.model_copy(update={"data": data})

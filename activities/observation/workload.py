@@ -1,16 +1,18 @@
 """Reading Nodes, wdrip's own objects and the workload from a cluster's API server."""
 
+import time
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import Any
+from logging import getLogger
+from typing import Any, Self, TypeVar
 
 from activities.observation.join_check import describe_problems, find_join_problems
 from activities.observation.loads import read_loads
-from activities.observation.reads import ApiReads
 from wdrip import names
-from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.errors import ThrottledError
+from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import crd_state, master_set_state, node_pool_state
 from wdrip.clients.kubernetes.objects.fields import deleted_at
 from wdrip.clients.kubernetes.objects.nodes import (
@@ -26,8 +28,8 @@ from wdrip.clients.kubernetes.objects.nodes import (
 )
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state, ready_api_server_node
 from wdrip.clients.kubernetes.objects.volumes import with_volumes
-from wdrip.clients.kubernetes.transport import Json
-from wdrip.errors import InvalidInput
+from wdrip.clients.kubernetes.transport import REQUEST_SECONDS, Json
+from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.config.optional_addon import ADDONS
@@ -42,6 +44,55 @@ from wdrip.models.observation.cluster import (
 )
 from wdrip.models.observation.workload import BudgetState, NodeCapacity, NodeLoad, PodState
 from wdrip.planning.pools.drain import loads_by_node
+
+MAX_SECONDS = 70
+"""No further read begins after this time: the pass must decide before its own deadline."""
+
+_Result = TypeVar("_Result")
+
+_log = getLogger(__name__)
+
+
+class ApiReads:
+    """Records failed reads instead of raising, as long as the API server still reaches etcd."""
+
+    def __init__(self, api: ClusterApi) -> None:
+        self.failures: dict[str, str] = {}
+        """See `ClusterObservation.unreadable`."""
+        self._api = api
+        self._deadline = time.monotonic() + MAX_SECONDS
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self._api.request_seconds = REQUEST_SECONDS
+
+    def get(self, name: ApiRead, read: Callable[[], _Result]) -> _Result | None:
+        """Return the result of `read`, or None if it fails. Raises if the API server itself is unhealthy."""
+        if time.monotonic() > self._deadline:
+            self.failures[name.value] = f"cannot read {name.value}: earlier reads took over {MAX_SECONDS} s"
+            return None
+        # The first failure may come from one bad master behind the load balancer, so it is retried.
+        retry = not self.failures
+        while True:
+            started = time.monotonic()
+            try:
+                return read()
+            except WdripError as error:
+                failure, retry = str(error), retry and not isinstance(error, ThrottledError)
+            except (ValueError, TypeError, LookupError, AttributeError):
+                _log.exception("cannot parse the API server's response for %s", name.value)
+                failure = f"cannot read {name.value}: cannot parse the response; see the worker's log"
+                retry = False
+            if time.monotonic() - started > REACH_SECONDS:
+                # More lists may hang, and all of them must fit into one pass.
+                self._api.request_seconds = REACH_SECONDS
+            self._api.check_health()
+            if not retry:
+                self.failures[name.value] = failure
+                return None
+            retry = False
 
 
 @dataclass(frozen=True)

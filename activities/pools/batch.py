@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from activities.api.session import cluster_api
-from activities.machine.evicted import write_evicted
+from activities.machine.drain import write_evicted
 from activities.machine.local_data import read_workload
 from activities.machine.lookup import find_machine
 from activities.observation.pools import estimate_type, list_suitable_types

@@ -6,8 +6,7 @@ from dataclasses import dataclass
 
 from activities.api.admission import why_pods_cannot_move
 from activities.api.session import cluster_api
-from activities.machine.drain import drain, read_pods
-from activities.machine.evicted import read_unready
+from activities.machine.drain import drain, read_pods, read_unready
 from activities.machine.local_data import MachineHeldError, check_local_volumes, read_node_data, read_workload
 from activities.machine.lookup import delete_and_await, find_machine, machines_in_service
 from activities.machine.node_labels import carry_over, leave_load_balancers, rejoin_load_balancers, take_back

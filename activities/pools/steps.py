@@ -8,10 +8,10 @@ from temporalio import activity
 
 from activities.api.session import cluster_api
 from activities.healing.steps import MachineSteps
+from activities.machine.join import check_services
 from activities.machine.launch import read_outputs
 from activities.machine.lookup import await_running, find_machine, machines_in_service, require_machine
 from activities.machine.node_labels import record_registration
-from activities.machine.service_check import check_services
 from activities.pools.batch import begin_batch, end_batch
 from activities.pools.launch import launch_machine
 from activities.pools.removal import ignore_refusal, keep_for_workloads, remove_machine

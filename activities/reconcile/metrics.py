@@ -5,7 +5,7 @@ from logging import getLogger
 
 from temporalio import activity
 
-from activities.metrics.observations import OBSERVATIONS
+from activities.metrics.series import OBSERVATIONS
 from wdrip import names
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterRecord

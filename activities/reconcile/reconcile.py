@@ -16,9 +16,8 @@ from temporalio import activity
 from activities.reconcile.access import Access, CloudAccess
 from activities.reconcile.context import PassContext, begin_pass
 from activities.reconcile.metrics import record_etcd_metrics, record_observation, record_pass_delay
-from activities.reconcile.status import StatusTask, digest
+from activities.reconcile.status import IncompleteStatusError, StatusTask, digest
 from activities.reconcile.tasks import ObservationSummary, Pass, PassTask, StepPreemption, StepWatchTask
-from activities.reconcile.writes import IncompleteStatusError
 from activities.support.clients import Clients
 from activities.support.waiting import WaitHeartbeat, pause
 from wdrip.errors import TakenOverError, TemporaryError, WdripError
@@ -33,8 +32,7 @@ from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.turns import why_drain_is_preempted
 from wdrip.planning.reconcile.blockers import may_have_been_slow, select_write_obstacles, write_obstacles
-from wdrip.planning.reconcile.decide import Plan, decide
-from wdrip.planning.reconcile.preemption import why_preempted
+from wdrip.planning.reconcile.decide import Plan, decide, why_preempted
 from wdrip.planning.recovery.approval import describe_quorum_return
 
 WATCH_SECONDS = (20, 20)

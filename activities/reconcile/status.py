@@ -1,7 +1,8 @@
 """Writing what wdrip observes and does into the cluster's own objects."""
 
 import hashlib
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property, partial
@@ -9,16 +10,16 @@ from functools import cached_property, partial
 from pydantic import BaseModel, ValidationError
 
 from activities.api.session import cluster_api
-from activities.machine.evicted import write_evicted
+from activities.machine.drain import write_evicted
 from activities.machine.node_labels import mark_outdated, rejoin_load_balancers, update_node
-from activities.reconcile.crd_upgrade import upgrade_crds
 from activities.reconcile.events import build_cluster_events, build_pod_events
-from activities.reconcile.writes import ApiWrites
 from activities.support.clients import Clients
+from wdrip.clients.errors import ConflictError, extract_refusal
 from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, ClusterApi
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
 from wdrip.clients.kubernetes.transport import Json
-from wdrip.errors import PermanentError, WdripError
+from wdrip.errors import PermanentError, TemporaryError, UnreachableError, WdripError
+from wdrip.models.api import resources
 from wdrip.models.api.conditions import Condition
 from wdrip.models.api.resources import MASTER_SET_NAME, POOL_FINALIZER, REVISION
 from wdrip.models.backup.health import BackupHealth
@@ -30,10 +31,10 @@ from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Decision
 from wdrip.models.reconcile.memory import Attempt, Memory
-from wdrip.planning.change.status import change_conditions
+from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.etcd.space import describe_database_size
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.facts.topology_labels import missing_labels
+from wdrip.planning.facts.topology import missing_labels
 from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.gates.pause import hold_if_paused
 from wdrip.planning.masters.status import masters_status
@@ -48,8 +49,58 @@ from wdrip.planning.reconcile.blockers import (
     write_obstacles,
 )
 
+MAX_SECONDS = 15
+"""Only essential writes begin after this time: a webhook that hangs takes seconds for each."""
+
 _MAX_LABELLED_NODES = 50
 """Per pass; the others follow in the next one."""
+
+
+class IncompleteStatusError(TemporaryError):
+    """Some writes of a status report were not made; all others were."""
+
+    def __init__(self, errors: list[str]) -> None:
+        super().__init__("; ".join(errors) or "some writes are left for the next pass")
+        self.errors = errors
+
+
+class ApiWrites:
+    """Records failed writes instead of raising."""
+
+    def __init__(self) -> None:
+        self.errors: list[str] = []
+        self._complete = True
+        self._skipped_kinds: set[str] = set()
+        self._deadline = time.monotonic() + MAX_SECONDS
+
+    def attempt(
+        self, kind: str, write: Callable[[], object], *, fail_fast: bool = False, essential: bool = False
+    ) -> None:
+        """Call `write`. Raises UnreachableError if the API server cannot be reached.
+
+        kind: after a failure that is not specific to one object, further writes of this kind are skipped.
+        fail_fast: skip them after any failure. essential: try this write however long the others took.
+        """
+        if kind in self._skipped_kinds or (time.monotonic() > self._deadline and not essential):
+            self._complete = False
+            return
+        try:
+            write()
+        except UnreachableError:
+            raise
+        except ConflictError:
+            # Another writer changed the object since it was read, which is routine.
+            self._complete = False
+        except WdripError as error:
+            self.errors.append(str(error))
+            refusal = extract_refusal(error)
+            if fail_fast or (refusal.unreachable if refusal else isinstance(error, TemporaryError)):
+                self._skipped_kinds.add(kind)
+
+    def finish(self) -> None:
+        """Raise IncompleteStatusError unless every write was made."""
+        if self.errors or not self._complete:
+            raise IncompleteStatusError(self.errors)
 
 
 @dataclass(frozen=True)
@@ -226,3 +277,18 @@ def _parse_conditions(raw: Json) -> list[Condition]:
         with suppress(ValidationError):
             conditions.append(Condition.model_validate(condition, extra="ignore"))
     return conditions
+
+
+def upgrade_crds(api: ClusterApi) -> None:
+    """Apply each CRD whose revision is lower than this version's. Raises the client's errors.
+
+    A newer one stays, because an older schema would drop fields that users have set. One that is missing or
+    being deleted is left to `RestoreDefinitions`.
+    """
+    for crd in (resources.master_set_crd(), resources.node_pool_crd()):
+        current = api.crd(crd["metadata"]["name"])
+        if current is None or "deletionTimestamp" in current["metadata"]:
+            continue
+        revision = (current["metadata"].get("annotations") or {}).get(resources.REVISION_ANNOTATION, "")
+        if not revision.isdecimal() or int(revision) < resources.REVISION:
+            api.apply_crd(crd)

@@ -6,7 +6,7 @@ from activities.machine.bootstrap import image_repository
 from activities.recovery.offers import read_backup_record
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.packages import read_package_index
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.create.addons import DNS, PROXY, replace_images
 

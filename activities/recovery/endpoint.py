@@ -5,7 +5,7 @@ from activities.api.session import cluster_api
 from activities.recovery.offers import read_backup_record
 from activities.recovery.old_machines import list_previous_masters
 from activities.runtime.stage_activity import StageCall, stage_activity
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.support.load_balancer import update_backends
 from activities.support.waiting import Pending, wait_for
 from wdrip import names

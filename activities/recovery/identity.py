@@ -7,7 +7,7 @@ from temporalio import activity
 from activities.recovery.offers import read_backup_record, read_backup_secrets
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.packages import read_pinned_hashes
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.tasks import RetireTask
 from wdrip import names
 from wdrip.errors import PermanentError

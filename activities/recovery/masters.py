@@ -9,7 +9,7 @@ from temporalio import activity
 from activities.backup.drills import check_object_size
 from activities.backup.snapshots import URL_SECONDS, Snapshots, parsing_output
 from activities.create.first_master import Bootstrap, kubeadm_yaml
-from activities.delete.resources import delete_instances
+from activities.delete.teardown import delete_instances
 from activities.machine.join import NodeJoiner
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import (
@@ -22,8 +22,8 @@ from activities.machine.lookup import (
 )
 from activities.machine.run_command import run_operation
 from activities.runtime.stage_activity import StageCall, stage_activity
-from activities.store.backup_source import find_backup_bucket
-from activities.support.group import ActivityGroup
+from activities.store.records import find_backup_bucket
+from activities.support.clients import ActivityGroup
 from activities.tasks import InitTask, NodeTask
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance

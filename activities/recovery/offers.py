@@ -9,13 +9,11 @@ from temporalio import activity
 from activities.api.session import cluster_api
 from activities.machine.local_data import read_workload
 from activities.machine.lookup import list_by_tags, machines_in_service
-from activities.store.backup_source import find_backup_bucket
 from activities.store.index import parse_uid, read_stored_objects
 from activities.store.packages import read_package_index
-from activities.store.records import read_record
+from activities.store.records import find_backup_bucket, read_record
 from activities.support import clock
-from activities.support.clients import Clients
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup, Clients
 from activities.support.parallel import run_parallel
 from activities.tasks import OfferTask, PolicyApproval, PolicyApprovalTask
 from wdrip import names

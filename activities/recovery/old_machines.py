@@ -5,22 +5,25 @@ from contextlib import suppress
 from temporalio import activity
 
 from activities.api.session import cluster_api
-from activities.delete.resources import describe_instances
-from activities.machine.lookup import cluster_tags, find_retired, list_instances
+from activities.delete.teardown import describe_instances
+from activities.machine.etcd_members import read_members
+from activities.machine.lookup import cluster_tags, find_retired, list_instances, machines_in_service
 from activities.masters.held import delete_retired, hold_if_needed
-from activities.recovery.preflight import require_quorum_lost
+from activities.observation.cluster import observe_api
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.records import read_record
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup, Clients
 from activities.support.waiting import Pending, wait_for
 from activities.tasks import RetireTask
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.volumes import volume_states
-from wdrip.errors import PermanentError, WdripError
+from wdrip.errors import PermanentError, QuorumBackError, WdripError
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import RetiredMachine
 from wdrip.planning.masters.held import why_still_held
+from wdrip.planning.recovery.approval import describe_quorum_return
 
 _REMEDY = "check the machines in the ECS console"
 
@@ -174,3 +177,18 @@ def _list_other_machines(ecs: EcsClient, task: StageCall) -> list[Instance]:
 def _is_replaced(instance: Instance) -> bool:
     """True for a master, or a machine left by an earlier recovery: a recovery in place replaces those."""
     return instance.tags.get(names.TAG_ROLE) in (names.ROLE_MASTER, names.ROLE_COMING, names.ROLE_RETIRED)
+
+
+class RecoveryPreflight(ActivityGroup):
+    @stage_activity("look_again")
+    def confirm_quorum_lost(self, task: StageCall) -> None:
+        require_quorum_lost(self._clients, task.record)
+
+
+def require_quorum_lost(clients: Clients, record: ClusterRecord) -> None:
+    """Raise QuorumBackError if etcd has its quorum again, TemporaryError if ECS cannot list the machines."""
+    ecs = clients.ecs(record.provider)
+    members = read_members(ecs, machines_in_service(ecs, record))
+    api = observe_api(clients, record).health
+    if evidence := describe_quorum_return(api, members):
+        raise QuorumBackError(f"{evidence}, and nothing was changed yet: the recovery ends")

@@ -12,7 +12,7 @@ from activities.machine.lookup import cluster_tags
 from activities.observation.workload import read_crds
 from activities.store.index import read_stored_objects
 from activities.store.records import read_record
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.tasks import SizesTask
 from wdrip import names
 from wdrip.clients.errors import extract_refusal

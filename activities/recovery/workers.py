@@ -11,7 +11,7 @@ from activities.api.session import cluster_api
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
 from activities.runtime.stage_activity import StageCall, stage_activity
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.support.parallel import run_parallel
 from activities.support.waiting import Pending, wait_for
 from wdrip import names

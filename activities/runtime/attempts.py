@@ -1,12 +1,13 @@
 """Builds the `Attempt`s that a step returns for the next pass to consider."""
 
 from collections.abc import Callable
+from functools import partial
 
 from temporalio import activity
 
-from activities.runtime.step_activity import StepCall
+from activities.runtime.step_activity import Owner, StepCall, step_activity
 from activities.support import clock
-from activities.tasks import StepResult
+from activities.tasks import StepResult, StepTask
 from wdrip.clients.errors import QuotaExceededError, extract_refusal
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.reconcile.cause import Cause
@@ -68,3 +69,17 @@ def make_attempt(
         replaces=replaces,
         vacated_zone=vacated_zone,
     )
+
+
+def attempt_activity(
+    name: str,
+) -> Callable[[Callable[[Owner, StepCall], str | None]], Callable[[Owner, StepTask], StepResult]]:
+    """Like `step_activity`, but the method's result or error is returned as an attempt, see `run_attempt`."""
+
+    def decorate(method: Callable[[Owner, StepCall], str | None]) -> Callable[[Owner, StepTask], StepResult]:
+        def run(self: Owner, task: StepCall) -> StepResult:
+            return run_attempt(task, partial(method, self, task))
+
+        return step_activity(name)(run)
+
+    return decorate

@@ -7,8 +7,7 @@ from typing import TypeVar
 from temporalio import activity
 
 from activities.store.records import read_record
-from activities.support.clients import Clients
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup, Clients
 from activities.tasks import NodeTask, RecoverTask
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord

@@ -9,10 +9,10 @@ from activities.backup.drills import check_object_size
 from activities.recovery.offers import read_backup_record, read_backup_secrets
 from activities.sandbox.machines import require_network
 from activities.sandbox.tasks import ChooseTask, ChosenBackup, Leftovers
-from activities.store.backup_source import find_backup_bucket
 from activities.store.index import parse_uid
 from activities.store.packages import find_package
-from activities.support.group import ActivityGroup
+from activities.store.records import find_backup_bucket
+from activities.support.clients import ActivityGroup
 from wdrip import names
 from wdrip.clients.errors import ImmutableError
 from wdrip.clients.oss import Bucket

@@ -13,10 +13,10 @@ from activities.recovery.offers import read_backup_secrets
 from activities.sandbox.dumps import read_node, send_keys, upload_dump
 from activities.sandbox.machines import connect
 from activities.sandbox.tasks import DrillFinding, DrillReport, DrillStageTask, DumpTask
-from activities.store.backup_source import find_backup_bucket
 from activities.store.index import parse_uid
+from activities.store.records import find_backup_bucket
 from activities.support import clock
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.support.parallel import run_both
 from activities.tasks import NodeTask
 from wdrip import names
@@ -30,7 +30,7 @@ from wdrip.nodes import backup_operations, operations, recovery_operations, sand
 from wdrip.nodes.api_server import api_server_files
 from wdrip.nodes.kubeadm import init_config
 from wdrip.nodes.launcher import NodeOperation
-from wdrip.planning.sandbox.drills import describe_unreadable, is_full_drill_due
+from wdrip.planning.sandbox.backups import describe_unreadable, is_full_drill_due
 from wdrip.security.machine_files import master_archive
 from wdrip.store.backups import BackupStore
 from wdrip.store.dumps import open_dump

@@ -12,10 +12,9 @@ from activities.machine.run_command import run_operation
 from activities.recovery.offers import read_backup_record, read_backup_secrets
 from activities.sandbox.machines import connect
 from activities.sandbox.tasks import DumpTask, OpenTask, Upload
-from activities.store.backup_source import find_backup_bucket
+from activities.store.records import find_backup_bucket
 from activities.support import clock
-from activities.support.clients import Clients
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup, Clients
 from activities.support.parallel import run_both
 from activities.tasks import NodeTask
 from wdrip import names

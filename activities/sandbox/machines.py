@@ -9,13 +9,12 @@ sandbox never competes with the cluster's workflow for an update of the stack.
 
 from temporalio import activity
 
-from activities.delete.resources import delete_instances, delete_sandbox_groups
+from activities.delete.teardown import delete_instances, delete_sandbox_groups
 from activities.machine.launch import read_outputs
 from activities.machine.lookup import await_running, cluster_tags, to_machine_record
 from activities.sandbox.tasks import SandboxTask
 from activities.store.records import read_record
-from activities.support.clients import Clients
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup, Clients
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import ForbiddenError, OutOfStockError, QuotaExceededError

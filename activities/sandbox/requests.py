@@ -2,7 +2,7 @@
 
 from temporalio import activity
 
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from wdrip.clients.temporal import sandbox
 from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
 

@@ -1,11 +1,16 @@
-"""Reads a cluster's record from the index, for activities that get only its key."""
+"""Reads a cluster's record and opens a backup's bucket, for activities that get only the cluster's key."""
+
+from functools import partial
 
 from activities.store.documents import Documents
 from activities.support.clients import Clients
 from wdrip import names
+from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError, RecordGoneError, TakenOverError, TemporaryError
+from wdrip.models.backup.index import BackupEntry
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.store.second_copies import select_source_bucket
 
 DOCUMENTS = Documents()
 """This worker's cache, shared by all activities."""
@@ -47,3 +52,8 @@ def require_owner(epoch: int, cluster: ClusterKey | ClusterRecord) -> None:
             f"another workflow manages {cluster.name} now (epoch {epoch}, not {cluster.epoch}): "
             "`wdrip status` of its installation shows it"
         )
+
+
+def find_backup_bucket(clients: Clients, provider: str, entry: BackupEntry) -> Bucket:
+    """Return the provider's bucket or, if the backup is missing there, the bucket of its second copy."""
+    return select_source_bucket(entry, clients.bucket(provider), partial(clients.second_bucket, provider))

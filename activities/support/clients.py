@@ -11,7 +11,7 @@ from wdrip.clients.ecs import EcsClient
 from wdrip.clients.ecs_offers import OffersClient
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.stream import ClusterStream
-from wdrip.clients.notifications.settings import NotificationSettings, read_settings
+from wdrip.clients.notifications.send import NotificationSettings, read_settings
 from wdrip.clients.oss import Bucket
 from wdrip.clients.ros import RosClient
 from wdrip.clients.slb import SlbClient
@@ -144,3 +144,8 @@ class ConfiguredClients:
 _ecs = lru_cache(256)(EcsClient)
 _ros = lru_cache(256)(RosClient)
 _bucket = lru_cache(256)(Bucket)
+
+
+class ActivityGroup:
+    def __init__(self, clients: Clients) -> None:
+        self._clients = clients

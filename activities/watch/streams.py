@@ -2,8 +2,8 @@
 
 import asyncio
 import random
-from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, aclosing
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, asynccontextmanager
 from datetime import UTC, datetime
 from typing import Self
 
@@ -19,6 +19,7 @@ from wdrip.clients.kubernetes.stream import (
     StreamError,
     StreamProblem,
 )
+from wdrip.security.bundle import SecretsBundle
 
 Connect = Callable[[], AbstractAsyncContextManager[ClusterStream]]
 """Opens a session with the cluster's API server."""
@@ -35,6 +36,12 @@ MAX_EVENTS = 1000
 
 _RESPONSES = (StreamProblem.THROTTLED, StreamProblem.FLOODED, StreamProblem.NOT_SERVED, StreamProblem.EXPIRED)
 """Problems that prove that the API server responds."""
+
+IDLE_SECONDS = 30.0
+"""How long streams wait for the next watch, which may also start on another Temporal worker."""
+
+MAX_AGE_SECONDS = 3600.0
+"""Older streams are not cached, because a session's certificate expires after a day."""
 
 
 class ClusterStreams:
@@ -201,3 +208,32 @@ async def _back_off(failures: int, retry_after: float | None = None) -> None:
     """retry_after: the seconds that the server asks for."""
     seconds = min(MAX_PAUSE_SECONDS, max(FIRST_PAUSE_SECONDS * 2 ** min(failures - 1, 10), retry_after or 0))
     await asyncio.sleep(seconds * random.uniform(1.0, 1.5))  # noqa: S311
+
+
+class StreamCache:
+    """Reuses open streams between watches, which saves 20 ms and a list of all Nodes after each change."""
+
+    def __init__(self) -> None:
+        self._cache = dict[tuple[str, str], tuple[ClusterStreams, float, asyncio.TimerHandle]]()
+        """By cluster: the streams, when they were opened, and the timer that closes them."""
+
+    @asynccontextmanager
+    async def follow(
+        self, server: str, bundle: SecretsBundle, connect: Connect
+    ) -> AsyncIterator[ClusterStreams]:
+        """Yield the streams for that server and CA. They are cached afterwards, unless an error is raised."""
+        key, loop = (server, bundle.cluster_ca.certificate), asyncio.get_running_loop()
+        async with AsyncExitStack() as stack:
+            if cached := self._cache.pop(key, None):
+                cluster, opened, timer = cached
+                timer.cancel()
+                stack.push_async_exit(cluster)
+            else:
+                cluster, opened = await stack.enter_async_context(ClusterStreams(connect)), loop.time()
+            yield cluster
+            if key not in self._cache and loop.time() - opened < MAX_AGE_SECONDS:
+                stack.pop_all()
+                self._cache[key] = cluster, opened, loop.call_later(IDLE_SECONDS, self._close, key)
+
+    def _close(self, key: tuple[str, str]) -> None:
+        self._cache.pop(key)[0].stop()

@@ -1,4 +1,9 @@
-"""Waiting for a change in the cluster."""
+"""Waiting for a change in the cluster.
+
+Each change passes through five queues of Temporal before its step begins. Reported together, all changes wait
+for each other in every queue, and the first step begins only shortly before the last. Reported one after the
+other, the last begins at about the same time, and the others sooner.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -12,11 +17,15 @@ from activities.store.secrets import read_session_bundle
 from activities.support.clients import Clients
 from activities.support.waiting import WaitHeartbeat, deadline
 from activities.tasks import Change, WatchTask
-from activities.watch.rate_limit import RateLimiter
-from activities.watch.stream_cache import StreamCache
-from activities.watch.streams import ClusterStreams
+from activities.watch.streams import ClusterStreams, StreamCache
 from wdrip import names
 from wdrip.errors import TemporaryError
+
+SPACING_SECONDS = 0.04
+"""The time that a worker and a Temporal server on two cores need per change, from `benchmarks.fleet`."""
+
+MAX_DELAY_SECONDS = 5.0
+"""No change waits longer, however many there are."""
 
 DOWN_AFTER_SECONDS = 20.0
 """Without a response for this long the API server counts as down, which triggers a pass. A restart
@@ -32,6 +41,19 @@ change costs a pass with calls to the cloud."""
 
 API_DOWN = "away"
 """The digest while the API server is down."""
+
+
+class RateLimiter:
+    """Limits how often changes are reported. Shared by all watches of a Temporal worker."""
+
+    def __init__(self) -> None:
+        self._next = float("-inf")
+
+    def reserve(self, now: float) -> float:
+        """Return the seconds to wait before reporting a change. now: from a monotonic clock."""
+        delay = min(max(0.0, self._next - now), MAX_DELAY_SECONDS)
+        self._next = now + delay + SPACING_SECONDS
+        return delay
 
 
 class Watch:

@@ -13,8 +13,12 @@ from temporalio.client import Client, WorkflowExecutionStatus, WorkflowFailureEr
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.service import RPCError, RPCStatusCode
 
-from starters.client.temporal import translate_application_error, translate_rpc_errors
-from starters.client.waiting import PAUSE_SECONDS, retry_call
+from starters.client.temporal import (
+    PAUSE_SECONDS,
+    retry_call,
+    translate_application_error,
+    translate_rpc_errors,
+)
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest

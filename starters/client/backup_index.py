@@ -12,8 +12,7 @@ from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Verification, VerificationKind
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.cluster.record import ClusterRecord, Phase
-from wdrip.planning.backup.buckets import describe_public_access
-from wdrip.planning.backup.health import evaluate_backup_health
+from wdrip.planning.backup.health import describe_public_access, evaluate_backup_health
 from wdrip.planning.backup.schedule import format_duration
 
 if TYPE_CHECKING:

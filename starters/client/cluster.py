@@ -29,9 +29,8 @@ from starters.client.session import (
     no_such_cluster,
     open_bucket,
 )
-from starters.client.temporal import translate_application_error, translate_rpc_errors
+from starters.client.temporal import retry_read, translate_application_error, translate_rpc_errors
 from starters.client.updates import Update
-from starters.client.waiting import retry_read
 from starters.runtime.logging import log
 from wdrip import names
 from wdrip.clients.temporal.workflow_service import query_in_full

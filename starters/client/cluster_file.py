@@ -12,9 +12,8 @@ from pathlib import Path
 from starters.runtime.logging import log
 from wdrip.errors import InvalidInput
 from wdrip.models.base.files.characters import find_lookalike
-from wdrip.models.base.files.limits import MANIFESTS, SETTINGS, Limits
 from wdrip.models.base.files.paths import exists, expand_path, find_path_mistake
-from wdrip.models.base.files.source import Source
+from wdrip.models.base.files.source import MANIFESTS, SETTINGS, Limits, Source
 from wdrip.models.base.parsing import format_warnings, read_with_warnings
 from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.cluster import ClusterConfig

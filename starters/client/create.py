@@ -7,17 +7,24 @@ from contextlib import suppress
 from functools import partial
 
 from activities.create.checklist import CREATE_CHECKS, Candidate
+from activities.store.packages import read_package_index
 from activities.support.clients import ConfiguredClients
 from starters.client.session import open_bucket
 from starters.runtime.logging import log
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, WdripError
+from wdrip.models.base.version import minor
 from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.optional_addon import OptionalAddon
 from wdrip.models.config.provider import Provider
+from wdrip.models.package import AddonEntry, PackageEntry
+from wdrip.package.versions import companions
+from wdrip.planning.create.versions import choose_build, list_addon_builds
 from wdrip.security.encryption import encrypt_object
 from wdrip.security.key_file import LOSS, is_missing
 from wdrip.store.keys.master_key import ensure_key, require_key, resolve_key_index
+from wdrip.store.keys.package_hashes import is_trusted, read_signed
 from wdrip.store.second_copies import require_second_bucket
 
 
@@ -82,3 +89,20 @@ class EncryptedUpload:
         """Delete it after the request was rejected."""
         if self.reference:
             open_bucket(self._provider).delete(self.reference)
+
+
+def plan_builds(
+    config: ClusterConfig, provider: Provider, bucket: Bucket
+) -> tuple[str | None, list[OptionalAddon]]:
+    """Return the Kubernetes version and the add-ons to build. Raises InvalidInput if that would not help."""
+    index, signed = read_package_index(bucket), read_signed(provider, bucket)
+
+    def is_usable(entry: PackageEntry | AddonEntry) -> bool:
+        # An upload may have been interrupted before its signature.
+        return is_trusted(entry, signed, unsigned=not provider.require_signed_packages)
+
+    version = choose_build(config, list(filter(is_usable, index.packages)), provider.version_policy)
+    if version and minor(etcd := companions(version).etcd) != minor(config.etcd.version):
+        problem = f"{config.etcd.version} was requested, and Kubernetes {version} comes with etcd {etcd}"
+        raise InvalidInput("etcd.version", problem, f"write v{etcd}")
+    return version, list_addon_builds(config, [entry.name for entry in index.addons if is_usable(entry)])

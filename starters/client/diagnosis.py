@@ -11,8 +11,7 @@ from pydantic_core import to_jsonable_python
 
 from activities.machine.lookup import list_instances
 from starters.client.last_seen import read_memory
-from starters.client.logs import list_logs
-from starters.client.machine_logs import choose_machines, read_machine_logs
+from starters.client.logs import choose_machines, list_logs, read_machine_logs
 from starters.runtime.logging import log_verbose
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance

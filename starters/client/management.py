@@ -11,7 +11,7 @@ from temporalio.api.enums.v1 import WorkflowExecutionStatus
 from temporalio.api.workflow.v1 import WorkflowExecutionInfo
 from temporalio.service import RPCError
 
-from starters.client.waiting import retry_read
+from starters.client.temporal import retry_read
 from wdrip import names
 from wdrip.clients.temporal.connection import connect_service, is_this_installation
 from wdrip.clients.temporal.worker_deployment import live_workers, pinned_build

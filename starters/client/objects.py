@@ -23,9 +23,14 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from starters.client.management import is_open, workflow_status
 from starters.client.session import cluster_ref, load_config, open_bucket, require_record, require_running
-from starters.client.temporal import connect_with_worker, translate_application_error, translate_rpc_errors
+from starters.client.temporal import (
+    PREFLIGHT_SECONDS,
+    connect_with_worker,
+    retry_call,
+    translate_application_error,
+    translate_rpc_errors,
+)
 from starters.client.updates import SIGN_OF_LIFE
-from starters.client.waiting import PREFLIGHT_SECONDS, retry_call
 from starters.runtime.logging import log
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError

@@ -10,8 +10,7 @@ from temporalio.client import Client
 from starters.client.cluster import query_progress, request_pause, request_resume
 from starters.client.last_seen import read_memory
 from starters.client.session import cluster_ref, load_config, open_bucket, require_running
-from starters.client.temporal import connect_with_worker, translate_rpc_errors
-from starters.client.waiting import retry_read
+from starters.client.temporal import connect_with_worker, retry_read, translate_rpc_errors
 from starters.runtime.logging import log
 from wdrip.errors import WdripError
 from wdrip.models.cluster.pause import PauseRequest, ResumeRequest

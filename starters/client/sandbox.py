@@ -5,8 +5,13 @@ import asyncio
 from temporalio.client import Client
 from temporalio.service import RPCError
 
-from starters.client.temporal import translate_rpc_errors
-from starters.client.waiting import PAUSE_SECONDS, is_transient, retry_call, warn_no_answer
+from starters.client.temporal import (
+    PAUSE_SECONDS,
+    is_transient,
+    retry_call,
+    translate_rpc_errors,
+    warn_no_answer,
+)
 from wdrip import names
 from wdrip.clients.temporal import sandbox
 from wdrip.errors import PermanentError

@@ -4,9 +4,8 @@ import os
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from starters.client.lazy import lazy_imports
-from starters.runtime.context import chosen_context
 from starters.runtime.logging import log, log_verbose
+from starters.runtime.run import chosen_context
 from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
@@ -17,6 +16,13 @@ from wdrip.models.config.provider import Provider, WdripConfig
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
 
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from importlib.abc import MetaPathFinder
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from importlib.util import LazyLoader
+from types import ModuleType
 
 NOT_UNDERSTOOD = "not-understood"
 """Table cell for an entry that this version cannot read. One word, so that it stays one column."""
@@ -134,3 +140,36 @@ def require_running(bucket: "Bucket", cluster: str) -> ClusterRecord:
             "--name", f"cluster `{cluster}` is {record.phase}", f"wait until it is {Phase.RUNNING}"
         )
     return record
+
+
+class _LazyFinder(MetaPathFinder):
+    """Finds the modules of the given packages, and defers running each until its first use."""
+
+    def __init__(self, packages: tuple[str, ...]) -> None:
+        self._packages = packages
+
+    def find_spec(
+        self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        """Return the usual spec, with a lazy loader if it is a plain module."""
+        if fullname.partition(".")[0] not in self._packages:
+            return None
+        spec = PathFinder.find_spec(fullname, path, target)
+        if spec and type(spec.loader) is SourceFileLoader and spec.submodule_search_locations is None:
+            spec.loader = LazyLoader(spec.loader)
+        return spec
+
+
+@contextmanager
+def lazy_imports(*packages: str) -> Iterator[None]:
+    """Within this block, modules of these packages are imported lazily.
+
+    Use it for modules that a library imports and wdrip never uses. Do not use it in a worker: two threads
+    that first use such a module at the same time would both run it.
+    """
+    finder = _LazyFinder(packages)
+    sys.meta_path.insert(0, finder)
+    try:
+        yield
+    finally:
+        sys.meta_path.remove(finder)

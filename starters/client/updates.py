@@ -15,7 +15,7 @@ from temporalio.api.workflowservice.v1 import PollWorkflowExecutionUpdateRequest
 from temporalio.client import Client, WorkflowQueryFailedError, WorkflowUpdateRPCTimeoutOrCancelledError
 from temporalio.service import RPCError, RPCStatusCode
 
-from starters.client import waiting
+from starters.client import temporal
 from starters.client.temporal import no_worker_error
 from wdrip import names
 from wdrip.clients.temporal.workflow_service import describe_workflow
@@ -54,7 +54,7 @@ class Update(Generic[_Answer]):
         Raises InvalidInput if no worker is alive to accept the request, NoAnswerError if nothing answers for
         MAX_OUTAGE_SECONDS, and the SDK's errors if the request is rejected.
         """
-        before = await waiting.retry_call(
+        before = await temporal.retry_call(
             lambda: describe_workflow(self._client, self._workflow_id), "nothing was requested"
         )
         self._last_answer = monotonic()
@@ -68,8 +68,8 @@ class Update(Generic[_Answer]):
                     sending.cancel()
                     await self._terminate_unstarted_run()
                     raise no_worker_error(self._client)
-                if monotonic() - self._last_answer > waiting.MAX_OUTAGE_SECONDS:
-                    raise waiting.no_answer_error(self._cause, self._describe_outcome())
+                if monotonic() - self._last_answer > temporal.MAX_OUTAGE_SECONDS:
+                    raise temporal.no_answer_error(self._cause, self._describe_outcome())
             return await sending
         finally:
             sending.cancel()
@@ -97,11 +97,11 @@ class Update(Generic[_Answer]):
                 self._record_failure("the call timed out")
             except RPCError as error:
                 # Here FAILED_PRECONDITION is about the workflow, so a retry would get it again.
-                if not waiting.is_transient(error) or error.status is RPCStatusCode.FAILED_PRECONDITION:
+                if not temporal.is_transient(error) or error.status is RPCStatusCode.FAILED_PRECONDITION:
                     raise
                 self._record_failure(error.message)
             repeated = True
-            await asyncio.sleep(waiting.PAUSE_SECONDS)
+            await asyncio.sleep(temporal.PAUSE_SECONDS)
 
     async def _answer_of_closed_run(self, run_before: str) -> _Answer | None:
         """Only the run that accepted an update knows its ID. A later run would run a recovery a second
@@ -151,7 +151,7 @@ class Update(Generic[_Answer]):
 
     def _record_failure(self, cause: str) -> None:
         if self._server_failed is None:
-            waiting.warn_no_answer(cause, waiting.MAX_OUTAGE_SECONDS)
+            temporal.warn_no_answer(cause, temporal.MAX_OUTAGE_SECONDS)
         self._server_failed, self._cause = monotonic(), cause
 
     async def _terminate_unstarted_run(self) -> None:

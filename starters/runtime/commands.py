@@ -1,5 +1,10 @@
 """The commands and their one-line summaries, available without importing the commands."""
 
+from collections.abc import Iterable
+from difflib import get_close_matches
+
+import click
+
 COMMANDS = {
     "adopt": "resume managing clusters after Temporal's database was lost",
     "apply": "change a running cluster to what its file says",
@@ -63,3 +68,15 @@ SUGGESTED_COMMANDS = {
     "use": "config use-context",
 }
 """Commands of other tools, and the command of wdrip to suggest instead."""
+
+
+def find_similar(written: str, known: Iterable[str]) -> str:
+    """Return the most similar word; empty when none is similar."""
+    return next(iter(get_close_matches(written, list(known), n=1)), "")
+
+
+def unknown_word_error(what: str, written: str, meant: str, context: click.Context) -> click.UsageError:
+    """Return the error for an unknown command or resource. `meant` is the suggestion without `wdrip`, if
+    any."""
+    hint = f"; did you mean `wdrip {meant}`?" if meant else ""
+    return click.UsageError(f"there is no {what} `{written}`{hint}", context)

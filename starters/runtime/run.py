@@ -25,6 +25,9 @@ INTERRUPTED = 130
 HELP_OPTIONS = ["-h", "--help"]
 """click caches a command's help option on first use, so every context must pass these names."""
 
+CONTEXT = "wdrip.context"
+"""Key under which click's own context stores it."""
+
 
 class Main(Protocol):
     def __call__(self, argv: Sequence[str] | None = None) -> int: ...
@@ -120,3 +123,9 @@ def _report_error(error: Exception) -> int:
 def print_error(message: str) -> None:
     """Print an error on stderr as one line, wrapped on a terminal."""
     print(wrap_for_terminal(f"wdrip: {' '.join(message.split())}", sys.stderr), file=sys.stderr)
+
+
+def chosen_context() -> str | None:
+    """Return the value of --context; None if the environment or the file selects the context."""
+    context = click.get_current_context(silent=True)
+    return None if context is None else context.meta.get(CONTEXT)

@@ -16,12 +16,11 @@ from starters.client.temporal import connect_with_worker
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, FAILED
 from starters.runtime.terminal import require_terminal, wrap_for_terminal
-from starters.shared.change_options import ChangeOptions
-from starters.shared.rollback import offer_control_plane
-from starters.view.change import format_plan
+from starters.shared.options import ChangeOptions
+from starters.shared.recovery import run_recovery
+from starters.view.change import format_plan, format_report
 from starters.view.documents import TABLES, format_document
 from starters.view.follow import follow
-from starters.view.rehearsal import format_report
 from wdrip.errors import InvalidInput, SeveralInvalid
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest
 from wdrip.models.apply.rehearsal import RehearsalRequest
@@ -30,6 +29,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.requests import StopRequest
 from wdrip.models.config.provider import Provider
+from wdrip.models.recovery.plan import RecoverRequest
 from wdrip.store.second_copies import require_second_bucket
 
 
@@ -163,3 +163,10 @@ async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
         if report not in earlier:
             print(format_report(report), file=sys.stderr if on_stderr else sys.stdout)
     return code
+
+
+async def offer_control_plane(name: str, date: str, *, ask: bool, wait: bool, output: str) -> int:
+    """Offer the recovery from the backup of that date. Unless `ask`, leave the offer for `wdrip approve`."""
+    log("the worker nodes run the old version; the control plane returns only by a recovery")
+    request = RecoverRequest(date=date, requested_by=getpass.getuser())
+    return await run_recovery(name, request, wait, output, ask=ask)

@@ -1,6 +1,7 @@
 """Options that several commands share, and their shell completion."""
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from datetime import timedelta
 from functools import wraps
 from typing import Any
@@ -8,13 +9,17 @@ from typing import Any
 import click
 from click.shell_completion import CompletionItem
 
-from starters.runtime.context import CONTEXT
 from starters.runtime.logging import verbose_option
+from starters.runtime.run import CONTEXT
 from starters.view.documents import TABLES
+from wdrip.errors import InvalidInput
 from wdrip.models.base.times import DURATION_EXAMPLES, duration_to_seconds, parse_duration
 
 _Function = Callable[..., Any]
 Decorator = Callable[[_Function], _Function]
+
+
+namespace_option = click.option("--namespace", metavar="NS", help="Only this namespace; by default all.")
 
 
 def name_argument(*, required: bool = True, help: str = "The cluster's name (`clusterid`).") -> Decorator:  # noqa: A002
@@ -189,3 +194,92 @@ def complete_dates(
         return [entry.date for entry in index.entries]
 
     return _complete(candidates, incomplete)
+
+
+def selection_options(function: _Function) -> _Function:
+    """Add the parameters `name`, `resources`, `date`, `namespace` and `selector`."""
+
+    @click.argument("argument", metavar="NAME", required=False, shell_complete=complete_names)
+    @click.argument("resources", metavar="[KIND[/NAME]]...", nargs=-1)
+    @click.option(
+        "-n",
+        "--name",
+        metavar="NAME",
+        help="The cluster's name (`clusterid`).",
+        shell_complete=complete_names,
+    )
+    @backup_option("the newest that has the objects")
+    @namespace_option
+    @click.option(
+        "-l", "--selector", metavar="SELECTOR", help="Only objects with these labels, as in kubectl."
+    )
+    @wraps(function)
+    def command(*, name: str | None, argument: str | None, resources: tuple[str, ...], **options: Any) -> Any:
+        for option in ("namespace", "selector"):
+            options[option] = require_value(f"--{option}", options[option])
+        if not (name and argument) or name == argument:
+            return function(name=resolve_name(argument, name), resources=resources, **options)
+        try:
+            return function(name=name, resources=(argument, *resources), **options)
+        except InvalidInput as error:
+            if error.field != "--name":
+                raise
+            # Users of kubectl write `wdrip restore prod -n shop`.
+            raise InvalidInput(
+                error.field, error.problem, f"{error.remedy}; for a namespace, use --namespace"
+            ) from error
+
+    return command
+
+
+def require_value(option: str, value: str | None) -> str:
+    """Return an option's value; empty if it was not given. An unset shell variable must not select more."""
+    if value is not None and not value.strip():
+        raise InvalidInput(option, "is empty", "give it a value, or leave it out")
+    return value or ""
+
+
+@dataclass(frozen=True)
+class ChangeOptions:
+    """Their values."""
+
+    plan: bool
+    yes: bool
+    no_rehearsal: bool
+    ignored_checks: tuple[str, ...]
+    stop: bool
+    wait: bool
+    output: str
+
+    def require_usable(self) -> None:
+        """Raise InvalidInput if they contradict each other."""
+        if self.plan and (self.yes or self.stop):
+            other = "--yes" if self.yes else "--stop"
+            raise InvalidInput("--plan", f"changes nothing, so it does not go with {other}", "leave one out")
+
+
+def change_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Add an option for each field of `ChangeOptions`."""
+    decorators = (
+        click.option(
+            "--plan", is_flag=True, help="Show the plan and its preflight checks, and change nothing."
+        ),
+        click.option("--yes", is_flag=True, help="Do not ask."),
+        click.option(
+            "--no-rehearsal", is_flag=True, help="Do not rehearse a new minor version in a sandbox."
+        ),
+        click.option(
+            "--ignore-preflight",
+            "ignored_checks",
+            metavar="CHECK",
+            multiple=True,
+            help="Treat the errors of this preflight check as warnings.",
+        ),
+        click.option("--stop", is_flag=True, help="Stop the running change instead."),
+        wait_option(default=True),
+        output_option(),
+        context_option,
+    )
+    for decorate in reversed(decorators):
+        function = decorate(function)
+    return function

@@ -1,4 +1,4 @@
-"""Shows the plan of a change, before the user approves it."""
+"""Shows the plan of a change and the report of its rehearsal."""
 
 import sys
 from collections.abc import Iterator
@@ -7,6 +7,8 @@ from starters.runtime.terminal import wrap_for_terminal
 from starters.view.documents import TABLES, format_document
 from starters.view.tables import table
 from wdrip.models.apply.plan import ChangePlan, Effect
+from wdrip.models.apply.rehearsal import RehearsalReport
+from wdrip.models.base.text import escape_controls
 
 _TAKES = {
     Effect.NOTHING: "nothing",
@@ -61,3 +63,23 @@ def _describe_machines(plan: ChangePlan) -> Iterator[str]:
         yield f"node pool {pool.name}: {machines}, {strategy}"
     if len(plan.pools) > _MAX_POOLS:
         yield f"and {len(plan.pools) - _MAX_POOLS} more node pools"
+
+
+def format_report(report: RehearsalReport) -> str:
+    """Return the verdict, what was done, and a section for each kind of finding."""
+    verdict = "passed" if report.passed else "FAILED"
+    lines = [
+        f"Rehearsal of Kubernetes {report.old_version} to {report.new_version} "
+        f"with backup {report.date}: {verdict}",
+        f"  started:      {', '.join(report.started) or 'nothing'}",
+        f"  objects read: {report.objects}",
+    ]
+    if report.recovery_seconds is not None:
+        lines.append(
+            f"  way back:     recovered with {report.old_version} in {report.recovery_seconds:.0f} s"
+        )
+    sections = {"Failed": report.failures, "Warnings": report.warnings, "Not rehearsed": report.not_rehearsed}
+    for title, findings in sections.items():
+        if findings:
+            lines += [f"{title}:", *(f"  - {finding}" for finding in findings)]
+    return "\n".join(map(escape_controls, lines))

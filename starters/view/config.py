@@ -1,14 +1,17 @@
-"""Prints a cluster's configuration as a file that `wdrip create --config` accepts."""
+"""Shows a cluster's configuration: as a file that `wdrip create` accepts, and its maintenance windows."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
+from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel, SecretStr
 
+from starters.view.tables import table
 from wdrip.models.base.files.writing import to_json, to_yaml
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.maintenance import MaintenanceWindow
 from wdrip.planning.change.differences import with_value
 
 
@@ -54,3 +57,18 @@ def _canonical(value: object, dumped: Any) -> Any:
     if isinstance(value, datetime):
         return value.astimezone(UTC).isoformat().replace("+00:00", "Z")
     return dumped
+
+
+def window_table(windows: Sequence[MaintenanceWindow]) -> str:
+    """Return a row for each window. Times are in the window's own time zone."""
+    now = datetime.now(UTC)
+    rows = [
+        (window.schedule, window.duration, window.time_zone, _describe(window, now)) for window in windows
+    ]
+    return table(("SCHEDULE", "DURATION", "TIME-ZONE", "STATE"), rows)
+
+
+def _describe(window: MaintenanceWindow, now: datetime) -> str:
+    opens = window.opens(now)
+    state, moment = ("opens", opens) if opens > now else ("open until", opens + window.length)
+    return f"{state} {moment.astimezone(ZoneInfo(window.time_zone)):%a %Y-%m-%d %H:%M}"

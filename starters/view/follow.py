@@ -14,8 +14,7 @@ from temporalio.service import RPCError
 
 from starters.client.cluster import query_progress, query_record, require_same_cluster
 from starters.client.management import describe_unmanaged, is_open, needs_workflow
-from starters.client.temporal import translate_rpc_errors
-from starters.client.waiting import retry_call
+from starters.client.temporal import retry_call, translate_rpc_errors
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, FAILED, print_error
 from starters.view.documents import format_json_line

@@ -3,7 +3,7 @@
 import pytest
 
 from activities.create.secrets import Secrets
-from activities.delete.bucket import BucketObjects
+from activities.delete.teardown import BucketObjects
 from activities.recovery.identity import RecoveryIdentity
 from activities.tasks import SecretsTask
 from tests.activities.recovery.recoveries import Recovery

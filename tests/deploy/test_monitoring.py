@@ -11,7 +11,7 @@ import yaml
 from temporalio import activity
 
 from activities.backup.health import _record_metrics as record_backup_metrics
-from activities.metrics.observations import OBSERVATIONS
+from activities.metrics.series import OBSERVATIONS
 from activities.reconcile.metrics import record_pass_delay
 from activities.reconcile.reconcile import reconcile
 from tests.deploy.prometheus import MONITORING, ROOT, fetch, install, run_prometheus
@@ -90,7 +90,7 @@ def complete_the_simulation(stage, monkeypatch):
 
 @pytest.mark.slow
 async def test_prometheus_follows_clusters_from_their_start_to_their_end(tmp_path, monkeypatch):
-    monkeypatch.setattr("activities.metrics.clusters.REFRESH_SECONDS", 0)
+    monkeypatch.setattr("activities.metrics.server.REFRESH_SECONDS", 0)
     monkeypatch.setattr(OBSERVATIONS, "enabled", False)
     address = free_address()
     async with temporal_server() as server:

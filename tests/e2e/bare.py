@@ -15,13 +15,12 @@ from tests.wdrip.nodes.node_ready import wait_node_ready
 from tests.world.examples import example_config
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.nodes import etcd_operations, operations
-from wdrip.nodes.etcd_report import read_report
 from wdrip.nodes.kubeadm import JoinInput, KubeadmInput, NodeIdentity, init_config, join_config
 from wdrip.nodes.launcher import NodeOperation, launch
+from wdrip.nodes.reports import read_report
 from wdrip.package.build import BuiltPackage
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.handover import encrypt_for_machine
-from wdrip.security.machine_files import master_archive
+from wdrip.security.machine_files import encrypt_for_machine, master_archive
 from wdrip.security.tokens import new_token
 
 MACHINE = Path(__file__).parents[2] / "benchmarks/bare/machine.sh"

@@ -19,8 +19,8 @@ from wdrip.clients.alibaba import sdk_config
 from wdrip.clients.ecs import CommandResult, EcsClient, Instance
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.nodes.etcd_operations import list_etcd_members
-from wdrip.nodes.etcd_report import read_report
 from wdrip.nodes.launcher import launch
+from wdrip.nodes.reports import read_report
 
 NAME = "kept"
 POOL = "default-nodepool"

@@ -13,7 +13,7 @@ import yaml
 from temporalio.testing import ActivityEnvironment
 
 from activities.change.actions import addons
-from activities.change.actions.table import ACTIONS
+from activities.change.steps import ACTIONS
 from activities.create.first_master import kubeadm_input
 from tests.activities.change.actions.changes import AUDIT_POLICY, NEW, NOW, OLD, UPGRADE, during, running
 from tests.activities.recovery.recoveries import Recovery, secrets_of

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.create.manifests import _apply_all
+from activities.create.objects import _apply_all
 from tests.localcloud.running import wait_until
 from tests.objects.control_plane import run_control_plane
 from wdrip.models.config.manifests import read_manifests

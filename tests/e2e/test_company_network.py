@@ -24,9 +24,9 @@ from tests.e2e.stack import BIN, Stack
 from tests.existing_vpc import VSWITCHES, ExistingVpc
 from tests.world.examples import example_yaml, with_version
 from wdrip import names
-from wdrip.clients import reachability
+from wdrip.clients import slb
 from wdrip.clients.oss import Bucket
-from wdrip.clients.reachability import Reachability
+from wdrip.clients.slb import Reachability
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.package import NEWEST_VERSION
 from wdrip.security import pki
@@ -128,8 +128,8 @@ def test_a_worker_inside_the_vpc_manages_a_cluster_without_a_public_address(clus
 
 
 def test_ping_tells_a_load_balancer_from_an_unused_address(cluster: LiveCluster) -> None:
-    assert reachability._ping(read_record(cluster.stack).endpoints.private) is Reachability.REACHED
-    assert reachability._ping("10.20.1.200") is Reachability.SILENT
+    assert slb._ping(read_record(cluster.stack).endpoints.private) is Reachability.REACHED
+    assert slb._ping("10.20.1.200") is Reachability.SILENT
 
 
 def test_images_come_from_the_mirror_and_from_registries_of_a_trusted_ca(

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from starters import create, delete, diagnose
-from starters.client.machine_logs import MAX_WORKERS, choose_machines
+from starters.client.logs import MAX_WORKERS, choose_machines
 from tests.e2e.in_process import TOKEN
 from tests.localcloud.running import wait_until
 from tests.starters.errors import assert_invalid, error_line
@@ -75,7 +75,7 @@ def test_archive_has_what_can_be_read_without_secrets_and_names_the_rest(
 
     stage.reset()
     stage.runtime.endless |= {"etcd"}
-    monkeypatch.setattr("starters.client.machine_logs._END_SECONDS", 3)
+    monkeypatch.setattr("starters.client.logs._END_SECONDS", 3)
     assert diagnose.main([name, "-w", str(tmp_path / "hung.tar.gz")]) == 0
     assert "(etcd): the command did not end in time" in read_archive(tmp_path / "hung.tar.gz")["README.txt"]
     assert delete.main([name, "--yes", "--force", "--wait"]) == 0

@@ -10,7 +10,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 
 from starters.client.backup import request_rehearsal
 from starters.client.session import require_record
-from starters.view.rehearsal import format_report
+from starters.view.change import format_report
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import machines
 from tests.e2e.live_cluster import LiveCluster

@@ -17,7 +17,7 @@ from temporalio.service import RPCError, RPCStatusCode, _BridgeServiceClient
 
 from starters import backup, create, delete, scale, status, watch
 from starters.client import backup as backup_client
-from starters.client import updates, waiting
+from starters.client import temporal, updates
 from tests.starters.conftest import make_user
 from tests.starters.errors import assert_invalid, error_line
 from tests.starters.test_status import cluster  # noqa: F401
@@ -67,7 +67,7 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Server:
         return answer
 
     monkeypatch.setattr(_BridgeServiceClient, "_rpc_call", unreliable)
-    monkeypatch.setattr(waiting, "PAUSE_SECONDS", 0.05)
+    monkeypatch.setattr(temporal, "PAUSE_SECONDS", 0.05)
     # A slow update would cause further calls.
     monkeypatch.setattr(updates, "UNANSWERED_SECONDS", 60)
     return server
@@ -76,15 +76,15 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Server:
 @pytest.fixture
 def impatient(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """Commands give up after a second without an answer. A call that is only slow has all the time."""
-    retry = waiting._retry
+    retry = temporal._retry
 
     async def retry_after_a_failure(call, seconds):
         with suppress(RPCError):
             return await call()
-        return await retry(call, min(seconds, waiting.MAX_OUTAGE_SECONDS))
+        return await retry(call, min(seconds, temporal.MAX_OUTAGE_SECONDS))
 
-    monkeypatch.setattr(waiting, "_retry", retry_after_a_failure)
-    monkeypatch.setattr(waiting, "MAX_OUTAGE_SECONDS", 1.0)
+    monkeypatch.setattr(temporal, "_retry", retry_after_a_failure)
+    monkeypatch.setattr(temporal, "MAX_OUTAGE_SECONDS", 1.0)
     monkeypatch.setattr(updates, "UNANSWERED_SECONDS", 0.5)
 
 

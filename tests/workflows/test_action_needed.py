@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from activities.metrics.observations import OBSERVATIONS
+from activities.metrics.series import OBSERVATIONS
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import Pass, PassTask
 from starters.client.health import Facts, build_status

@@ -13,7 +13,7 @@ from tests.world.fast import connect
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.clients.notifications import send
-from wdrip.clients.notifications.settings import NotificationSettings
+from wdrip.clients.notifications.send import NotificationSettings
 from wdrip.log_format import JsonFormatter
 from wdrip.models.cluster.operation import OperationReport
 from wdrip.models.cluster.record import Phase

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from activities.reconcile.writes import IncompleteStatusError
+from activities.reconcile.status import IncompleteStatusError
 from tests.workflows.recovery.helpers import until_waiting_for
 from tests.world.access import SimulatedAccess
 from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS

@@ -19,7 +19,7 @@ from wdrip.clients.ecs import CommandResult, EcsClient, Image, Instance, Instanc
 from wdrip.clients.errors import AlreadyExistsError, ImmutableError, NotFoundError, NothingToChangeError
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem
-from wdrip.clients.notifications.settings import NotificationSettings
+from wdrip.clients.notifications.send import NotificationSettings
 from wdrip.clients.oss import Bucket, BucketSettings, ObjectContent, ObjectInfo
 from wdrip.clients.ros import RosClient, Stack, StackResource
 from wdrip.errors import PermanentError

@@ -7,8 +7,7 @@ from hashlib import sha256
 from temporalio import activity
 from temporalio.exceptions import CancelledError
 
-from activities.events.batches import Batches
-from activities.events.publish import publish
+from activities.events.publish import Batches, publish
 from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.tasks import Pass, PassTask, StepPreemption, StepWatchTask
 from activities.tasks import (

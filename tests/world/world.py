@@ -14,7 +14,7 @@ from temporalio.exceptions import CancelledError
 from activities.reconcile.status import StatusTask
 from activities.sandbox.tasks import DrillReport
 from tests.world.cluster import SimulatedCluster
-from wdrip.clients.notifications.settings import NotificationSettings
+from wdrip.clients.notifications.send import NotificationSettings
 from wdrip.errors import OutdatedError, PermanentError, StalledError, TemporaryError
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.health import BackupHealth

@@ -2,8 +2,7 @@
 
 from dataclasses import dataclass
 
-from wdrip.clients.alibaba import CloudCalls, sdk_config
-from wdrip.clients.rpc import Parameters, RpcSender
+from wdrip.clients.alibaba import CloudCalls, Parameters, RpcSender, sdk_config
 from wdrip.models.config.provider import Provider
 
 

@@ -3,8 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from wdrip.clients.alibaba import CloudCalls
-from wdrip.clients.rpc import Parameters, RpcSender, unwrap
+from wdrip.clients.alibaba import CloudCalls, Parameters, RpcSender, unwrap
 from wdrip.models.config.provider import Provider
 
 

@@ -4,9 +4,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from wdrip.clients.alibaba import CloudCalls
+from wdrip.clients.alibaba import CloudCalls, parse_tags, unwrap
 from wdrip.clients.errors import NotFoundError
-from wdrip.clients.rpc import parse_tags, unwrap
 from wdrip.infrastructure.sandbox_rules import EgressRule
 from wdrip.models.config.provider import Provider
 

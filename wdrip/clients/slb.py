@@ -1,17 +1,24 @@
 """Reads classic load balancers, their zones and their access control."""
 
+import socket
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from enum import Enum
 from ipaddress import ip_network
 from itertools import count
 
-from wdrip.clients.alibaba import CloudCalls
-from wdrip.clients.rpc import Parameters, RpcSender, parse_tags, unwrap
+from wdrip.clients.alibaba import CloudCalls, Parameters, RpcSender, parse_tags, unwrap
 from wdrip.models.config.provider import Provider
 
 _PAGE_SIZE = 100
 _ENTRIES_PER_PAGE = 50
 _MAX_ENTRY_PAGES = 20
+
+SECONDS = 2.0
+
+_ECHO_REQUEST = b"\x08\x00\xf7\xff\x00\x00\x00\x00"
+"""ICMP type 8 with its checksum."""
 
 
 @dataclass(frozen=True)
@@ -99,3 +106,39 @@ class SlbClient:
             if len(entries) < _PAGE_SIZE:
                 break
         return found
+
+
+class Reachability(Enum):
+    REACHED = "it answers"
+    NO_ROUTE = "there is no route to it"
+    SILENT = "it answers neither TCP nor ping"
+    UNKNOWN = "it does not answer TCP, and this process may not ping"
+
+
+def probe(address: str, port: int) -> Reachability:
+    """Connect, and ping if that times out: a load balancer without backends may ignore connections."""
+    try:
+        socket.create_connection((address, port), SECONDS).close()
+    except ConnectionError:
+        # A refusal is an answer too.
+        return Reachability.REACHED
+    except TimeoutError:
+        return _ping(address)
+    except OSError:
+        return Reachability.NO_ROUTE
+    return Reachability.REACHED
+
+
+def _ping(address: str) -> Reachability:
+    # The first kind needs a group in net.ipv4.ping_group_range, the second CAP_NET_RAW.
+    for kind in (socket.SOCK_DGRAM, socket.SOCK_RAW):
+        with suppress(PermissionError), socket.socket(socket.AF_INET, kind, socket.IPPROTO_ICMP) as icmp:
+            icmp.settimeout(SECONDS)
+            try:
+                icmp.connect((address, 0))
+                icmp.send(_ECHO_REQUEST)
+                icmp.recv(128)
+            except OSError:
+                return Reachability.SILENT
+            return Reachability.REACHED
+    return Reachability.UNKNOWN

@@ -4,9 +4,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 from typing import Any
 
-from wdrip.clients.alibaba import CloudCalls
+from wdrip.clients.alibaba import CloudCalls, Parameters, RpcSender, unwrap
 from wdrip.clients.errors import NotFoundError
-from wdrip.clients.rpc import Parameters, RpcSender, unwrap
 from wdrip.models.config.provider import Provider
 
 _VERSION = "2016-04-28"

@@ -13,7 +13,7 @@ from typing import Any
 from wdrip import names
 from wdrip.models.cluster.record import InfrastructureOutputs
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.planning.create.vswitches import vswitch_ranges
+from wdrip.planning.create.network import vswitch_ranges
 
 EIP_BANDWIDTH = 100
 """Mbit/s limit of the public addresses. They are billed by traffic, so the limit itself costs nothing."""

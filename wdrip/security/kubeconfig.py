@@ -9,8 +9,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.base.files import writing
 from wdrip.models.base.files.editing import NotEditableError, replace_private_file, rewrite
 from wdrip.models.base.files.kubectl import read_as_kubectl
-from wdrip.models.base.files.limits import MANIFESTS
-from wdrip.models.base.files.source import Source
+from wdrip.models.base.files.source import MANIFESTS, Source
 from wdrip.models.base.files.tree import NodeError, parse_document
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle

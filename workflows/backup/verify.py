@@ -15,9 +15,9 @@ from workflows.backup.common import (
     show_work,
 )
 from workflows.common.details import show_text
-from workflows.common.rejections import invalid_request, reject_if
+from workflows.common.events import record_operation
+from workflows.common.failures import invalid_request, reject_if
 from workflows.common.run_activity import run_activity
-from workflows.events.record import record_operation
 
 _RESTORE_DEADLINE = timedelta(minutes=90)
 """Enough for 8 GiB, etcd's largest database, to be downloaded, restored and loaded at 10 MB/s. For a

@@ -29,10 +29,9 @@ from workflows.backup.common import (
 from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup
 from workflows.common.details import show_text
-from workflows.common.failures import describe_failure
-from workflows.common.rejections import reject_if
+from workflows.common.events import record_operation
+from workflows.common.failures import describe_failure, reject_if
 from workflows.common.run_activity import MAX_SUMMARY_LENGTH, run_activity, wait_for_completion
-from workflows.events.record import record_operation
 from workflows.sandbox.drill import FullDrill
 
 BACKED_UP = "backed_up"

@@ -27,8 +27,7 @@ from workflows.cluster import validators
 from workflows.cluster.managed import ManagedCluster, describe_requester
 from workflows.cluster.ownership import ensure_adopted
 from workflows.cluster.state import RECONCILE
-from workflows.common.failures import unwrap
-from workflows.common.rejections import invalid_request, reject_if
+from workflows.common.failures import invalid_request, reject_if, unwrap
 from workflows.common.run_activity import run_check
 
 STALL_LIMIT = timedelta(hours=24)

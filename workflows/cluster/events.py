@@ -16,8 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.base.event_kind import EventKind
     from wdrip.models.cluster.operation import Operation
     from wdrip.models.events.alerts import Problem
-    from wdrip.models.events.event import Event
-    from wdrip.models.events.log import log_event
+    from wdrip.models.events.event import Event, log_event
     from wdrip.models.events.stream import Published, PublishTask
     from wdrip.models.reconcile.decision import Decision, Wait
     from wdrip.models.reconcile.step_kind import StepKind

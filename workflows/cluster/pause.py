@@ -15,7 +15,7 @@ with workflow.unsafe.imports_passed_through():
 from workflows.cluster import validators
 from workflows.cluster.managed import ManagedCluster, describe_requester
 from workflows.cluster.ownership import ensure_adopted
-from workflows.common.rejections import invalid_request, reject_if
+from workflows.common.failures import invalid_request, reject_if
 
 
 def validate_pause(cluster: ManagedCluster, request: PauseRequest) -> None:

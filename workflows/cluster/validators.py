@@ -15,7 +15,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.recovery.plan import ApproveRequest, RecoverRequest
 from workflows.cluster.managed import ManagedCluster
 from workflows.cluster.ownership import explain_how_to_continue
-from workflows.common.rejections import invalid_request, reject_if
+from workflows.common.failures import invalid_request, reject_if
 
 
 def require_same_cluster(cluster: ManagedCluster, request: ClusterRef) -> None:

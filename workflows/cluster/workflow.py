@@ -1,4 +1,8 @@
-"""The `Cluster` workflow: one for each cluster, from its creation to its deletion."""
+"""The `Cluster` workflow: one for each cluster, from its creation to its deletion.
+
+The workflow is pinned: a run stays on the version on which it started. A new run starts on the version that
+Temporal then assigns to the cluster, which is the current or the ramping one.
+"""
 
 import asyncio
 from collections.abc import Coroutine, Sequence
@@ -25,9 +29,13 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.settings import ConfigureRequest
     from wdrip.models.reconcile.master_replicas import check_replicas
     from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, RecoverRequest, WithdrawRequest
+from typing import NoReturn
+
+from temporalio import workflow
+from temporalio.workflow import ContinueAsNewVersioningBehavior
+
 from workflows.cluster import changes, health_checks, ownership, pause, validators
 from workflows.cluster.managed import ManagedCluster, describe_requester
-from workflows.cluster.new_run import begin_new_run, is_new_run_due
 from workflows.cluster.operations.base import LongOperation
 from workflows.cluster.operations.create import CreateOperation
 from workflows.cluster.operations.delete import DeleteOperation
@@ -336,3 +344,22 @@ class Cluster:
         failure = f"refused: {explain_cancellation(self._state.cluster)}"
         self._cluster.log_operation("cancel", "the workflow", why, workflow.now(), failure)
         self._cluster.show()
+
+
+def is_new_run_due(cluster: ManagedCluster) -> bool:
+    """True if the history is long, or the cluster is now assigned to another version of wdrip.
+
+    Temporal reports both with each workflow task, so an idle run finds out with its next task.
+    While a notification is on its way, this run continues to work: the new one would send it again. The
+    same holds for a rehearsal, whose result only this run gets.
+    """
+    info = workflow.info()
+    due = info.is_continue_as_new_suggested() or info.is_target_worker_deployment_version_changed()
+    return due and not cluster.events.is_sending and not cluster.run.is_rehearsing
+
+
+def begin_new_run(state: ClusterState) -> NoReturn:
+    """Continue as new with this state. Call it only between steps."""
+    workflow.continue_as_new(
+        state.trimmed(), initial_versioning_behavior=ContinueAsNewVersioningBehavior.AUTO_UPGRADE
+    )

@@ -1,9 +1,13 @@
-"""Finds out what went wrong from Temporal's nested exceptions."""
+"""Converts between wdrip's errors and Temporal's: reads nested failures, and rejects requests."""
 
-from temporalio import exceptions
+from temporalio import exceptions, workflow
 from temporalio.exceptions import ActivityError, ApplicationError, ChildWorkflowError, FailureError
 
 from wdrip.failures import OUTDATED
+
+with workflow.unsafe.imports_passed_through():
+    from wdrip.errors import InvalidInput
+    from wdrip.failures import INVALID_INPUT
 
 
 def failure_type(error: BaseException) -> str:
@@ -48,3 +52,16 @@ def _is_timeout(error: BaseException | None) -> bool:
     while isinstance(error, ActivityError | ChildWorkflowError):
         error = error.cause
     return isinstance(error, exceptions.TimeoutError)
+
+
+def invalid_request(field: str, problem: str, remedy: str) -> ApplicationError:
+    """Return the error that a validator or a handler raises to reject a request."""
+    return ApplicationError(
+        f"{field}: {problem}; {remedy}", field, problem, remedy, type=INVALID_INPUT, non_retryable=True
+    )
+
+
+def reject_if(error: InvalidInput | None) -> None:
+    """Reject the request if a check returned an error."""
+    if error is not None:
+        raise invalid_request(error.field, error.problem, error.remedy)

@@ -3,9 +3,8 @@
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from activities.create.first_master import Bootstrap
+    from activities.create.first_master import Bootstrap, Machines
     from activities.create.infrastructure import Infrastructure
-    from activities.create.machines import Machines
     from activities.tasks import BackendsTask, HandoverTask, InitTask, MachineTask, NodeTask, StartedMachine
     from wdrip.models.cluster.record import MachineRecord
 from workflows.common.child_progress import ReportingTracker

@@ -11,8 +11,7 @@ from temporalio.exceptions import FailureError
 with workflow.unsafe.imports_passed_through():
     from activities.backup.backups import Backups
     from activities.backup.schedules import BackupSchedules
-    from activities.delete.bucket import BucketObjects
-    from activities.delete.resources import CloudResources
+    from activities.delete.teardown import BucketObjects, CloudResources
     from wdrip.models.cluster.record import ClusterRecord
 from workflows.common.failures import describe_failure
 from workflows.common.progress import ProgressTracker, StepInfo

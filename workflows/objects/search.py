@@ -19,8 +19,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
     from wdrip.names import Queue
 from workflows.common.details import show_text
-from workflows.common.failures import describe_failure, unwrap
-from workflows.common.rejections import invalid_request, reject_if
+from workflows.common.failures import describe_failure, invalid_request, reject_if, unwrap
 from workflows.common.run_activity import run_activity, run_check
 from workflows.sandbox.requests import close_sandbox, request_dump
 

@@ -20,8 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery.endpoint import RecoveryEndpoint
     from activities.recovery.identity import RecoveryIdentity
     from activities.recovery.masters import RecoveryMasters
-    from activities.recovery.old_machines import OldMachines
-    from activities.recovery.preflight import RecoveryPreflight
+    from activities.recovery.old_machines import OldMachines, RecoveryPreflight
     from activities.recovery.sizes import RecoverySizes
     from activities.recovery.workers import RecoveryWorkers
     from activities.tasks import AddonsTask, BackupTask, RecoverTask

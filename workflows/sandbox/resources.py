@@ -23,7 +23,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.sandbox.dump import DumpRequest
     from wdrip.models.sandbox.machine import Purpose
     from wdrip.names import Queue
-from workflows.common.rejections import reject_if
+from workflows.common.failures import reject_if
 from workflows.common.run_activity import run_activity
 
 BUCKET_DEADLINE = timedelta(minutes=2)

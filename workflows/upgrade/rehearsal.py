@@ -23,10 +23,9 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.names import Queue
 from workflows.backup.workflow import Backup
 from workflows.common.details import show_text
-from workflows.common.failures import describe_failure, unwrap
-from workflows.common.rejections import invalid_request, reject_if
+from workflows.common.events import record_operation
+from workflows.common.failures import describe_failure, invalid_request, reject_if, unwrap
 from workflows.common.run_activity import run_activity, run_check, run_shielded, wait_for_completion
-from workflows.events.record import record_operation
 from workflows.sandbox.drill import FullDrill
 from workflows.sandbox.resources import BUCKET_DEADLINE, SandboxResources, remove_leftovers, show_operation
 from workflows.sandbox.workflow import OPEN_DEADLINE

@@ -11,7 +11,7 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.change.bindings import list_required_bindings
+from wdrip.planning.change.join_config import list_required_bindings
 from wdrip.security import pki
 
 SIGNING_SECONDS = 120

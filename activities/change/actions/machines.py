@@ -1,19 +1,24 @@
-"""The stages that change every machine in place."""
+"""The stages that change the ROS stack and the running machines in place."""
 
 from collections.abc import Callable
 from functools import partial
 
+from temporalio import activity
+
 from activities.api.session import cluster_api
 from activities.machine import bootstrap
 from activities.machine.lookup import find_machine, machines_in_service
+from activities.store.index import reject_former_owner
 from activities.store.memory import read_memory
 from activities.support.clients import Clients
+from activities.support.load_balancer import update_stack
 from activities.support.parallel import run_parallel
 from activities.support.waiting import pause
 from activities.tasks import NodeTask
 from wdrip import names
 from wdrip.clients.errors import CredentialsError, ThrottledError
 from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.infrastructure.template import stack_template
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
@@ -111,3 +116,13 @@ def run_on_machines(
     if others := abbreviate_list(sorted(nodes - {machine.record.node_name for machine in machines})):
         notes.append(f"Nodes without a machine of wdrip's did not get {what}: {others}")
     return notes
+
+
+def update_cluster_stack(clients: Clients, record: ClusterRecord) -> list[str]:
+    """The backends stay. A new allow-list must have passed the workflow `ChangeAllowList` already."""
+    reject_former_owner(clients.bucket(record.provider), record)
+    info = activity.info()
+    template = stack_template(record.config, first_zones=record.first_zones)
+    attempt_id = f"change/{info.workflow_run_id}/{info.activity_id}"
+    update_stack(clients.ros(record.provider), record, template, {}, attempt_id)
+    return []

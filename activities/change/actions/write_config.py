@@ -16,8 +16,8 @@ from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.nodes.kubeadm import dump_yaml, shared_configurations
 from wdrip.nodes.repair_operations import KUBEADM_CONFIG, kubelet_config_map_name
+from wdrip.planning.change.addons import addon_tags
 from wdrip.planning.change.former import list_former_records, list_known_packages
-from wdrip.planning.change.images import addon_tags
 from wdrip.planning.change.join_config import (
     Document,
     merge_cluster_configuration,

@@ -4,13 +4,13 @@ from collections.abc import Iterable, Iterator
 
 from activities.change.preflight.reads import Reads
 from activities.create import checklist
-from activities.create.checks import require_arguments
+from activities.create.checklist import require_arguments
 from activities.store.packages import has_package, read_package_index, read_pinned_hashes
 from activities.support.clients import Clients
 from wdrip.errors import InvalidInput
 from wdrip.models.change.findings import Severity
 from wdrip.models.config.optional_addon import enabled_addons
-from wdrip.planning.change.preflight import capacity
+from wdrip.planning.change.preflight import health
 from wdrip.planning.change.preflight.nodes import surges
 from wdrip.planning.change.preflight.report import Problem
 from wdrip.planning.change.preflight.scope import Scope
@@ -105,12 +105,12 @@ def check_quota(reads: Reads) -> Iterable[Problem]:
     if reads.scope.replaces_masters:
         new = vcpus.get(reads.scope.target.iaas.instance, checklist.MIN_MASTER_VCPUS)
         old = [vcpus.get(master.instance_type, new) for master in reads.masters()]
-        needs["the masters"] = capacity.count_master_vcpus(new, old)
-    yield from capacity.check_quota(needs, limits.used_vcpus, limits.max_vcpus)
+        needs["the masters"] = health.count_master_vcpus(new, old)
+    yield from health.check_quota(needs, limits.used_vcpus, limits.max_vcpus)
     sizes = {machine.node_pool: vcpus.get(machine.instance_type, 0) for machine in reads.machines()}
     surging = [pool.name for pool in reads.replaced_pools() if surges(pool.spec)]
     needs = {f"NodePool {name}": sizes.get(name, 0) for name in surging}
-    yield from capacity.check_quota(needs, limits.used_vcpus, limits.max_vcpus)
+    yield from health.check_quota(needs, limits.used_vcpus, limits.max_vcpus)
 
 
 def _candidate(clients: Clients, scope: Scope) -> checklist.Candidate:

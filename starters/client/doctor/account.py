@@ -17,7 +17,7 @@ from wdrip.infrastructure.template import UPDATED_TYPES, stack_parameters, stack
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
-from wdrip.planning.create import capacity
+from wdrip.planning.create import availability
 
 _POLICY_REMEDY = "grant the policy that `wdrip doctor --policy` prints"
 
@@ -153,13 +153,13 @@ def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | No
         records, _ = list_records(clients.bucket(provider.key))
         policies |= {one.name: one.config.backup for one in records if one.region == provider.region}
     now = datetime.now(UTC)
-    each = capacity.count_daily_commands(new.backup if new else BackupPolicy(), now)
-    needed = sum(capacity.count_daily_commands(policy, now) for policy in policies.values())
+    each = availability.count_daily_commands(new.backup if new else BackupPolicy(), now)
+    needed = sum(availability.count_daily_commands(policy, now) for policy in policies.values())
     message = (
         f"ECS reports {quota} Cloud Assistant commands a day; if it enforces that, it is enough for "
-        f"{capacity.count_clusters_in_quota(quota, each)} clusters that need {each} each"
+        f"{availability.count_clusters_in_quota(quota, each)} clusters that need {each} each"
     )
-    if not needed or capacity.count_clusters_in_quota(quota, needed):
+    if not needed or availability.count_clusters_in_quota(quota, needed):
         return Finding(message)
     problem = f"this bucket's clusters need {needed} of Cloud Assistant's {quota} commands a day when idle"
     remedy = "request more quota in the Quota Center, or back up less often"

@@ -10,7 +10,7 @@ from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.config.backup_policy import CopyTarget
 from wdrip.models.config.provider import Provider
-from wdrip.planning.backup.buckets import describe_public_access
+from wdrip.planning.backup.health import describe_public_access
 from wdrip.security.key_file import is_missing
 from wdrip.store.keys.index import key_reminders
 from wdrip.store.keys.master_key import require_bucket_without_key, require_key

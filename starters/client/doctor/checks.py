@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Collection, Sequence
+from datetime import UTC, datetime
 from functools import partial
 
 from activities.create.checklist import (
@@ -15,14 +16,22 @@ from activities.create.checklist import (
     check_zone,
 )
 from activities.support.clients import ConfiguredClients
-from starters.client.doctor import account, bucket, temporal
+from starters.client.doctor import account, bucket
 from starters.client.doctor.report import Report
 from starters.client.session import open_bucket
+from starters.client.temporal import no_worker_error, translate_rpc_errors
+from wdrip.clients.temporal import requirements
+from wdrip.clients.temporal.connection import connect, installation
+from wdrip.clients.temporal.worker_deployment import describe_queue
 from wdrip.errors import InvalidInput, WdripError
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import WdripConfig
 
 _ANYWHERE = "0.0.0.0/0"
+
+_WORKER_SECONDS = 5
+"""A worker that has just started needs a moment to make its version the current one."""
 
 
 def run_checks(
@@ -51,8 +60,8 @@ def run_checks(
     else:
         _run_cluster_checks(report, Candidate(cluster, provider, clients))
     report.run("commands", partial(account.check_commands, provider, clients, cluster), "credentials")
-    report.run("temporal", lambda: asyncio.run(temporal.check_server(config)))
-    report.run("worker", lambda: asyncio.run(temporal.check_worker(config)), "temporal")
+    report.run("temporal", lambda: asyncio.run(check_server(config)))
+    report.run("worker", lambda: asyncio.run(check_worker(config)), "temporal")
     return report
 
 
@@ -107,3 +116,32 @@ def _check_metadata(config: ClusterConfig) -> Finding:
         return Finding("the metadata service needs a token")
     warning = "set `iaas.metadataTokens: required`, if the image's agents use tokens"
     return Finding("the metadata service answers pods without a token", [warning])
+
+
+async def check_server(config: WdripConfig) -> Finding:
+    client = await connect(config)
+    version = await requirements.read_server_version(client)
+    warnings = requirements.require_server_version(version)
+    await requirements.require_search_attributes(client)
+    server = f"{version}, namespace" if version else "namespace"
+    return Finding(f"{server} {installation(config)}, with wdrip's search attributes", warnings)
+
+
+async def check_worker(config: WdripConfig) -> Finding:
+    """A worker polls only after it has checked its encryption key."""
+    client = await connect(config)
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + _WORKER_SECONDS
+    while True:
+        with translate_rpc_errors():
+            queue = await describe_queue(client)
+        ready = {
+            worker.identity
+            for worker in queue.workers
+            if worker.build_id in queue.accepting_builds and worker.until > datetime.now(UTC)
+        }
+        if ready:
+            return Finding(f"ready: {abbreviate_list(sorted(ready))}")
+        if clock() > deadline:
+            raise no_worker_error(client)
+        await asyncio.sleep(0.5)

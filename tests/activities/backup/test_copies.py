@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from activities.backup.copies import Copies
-from activities.store.backup_source import find_backup_bucket
+from activities.store.records import find_backup_bucket
 from activities.tasks import CopyTask
 from tests.activities.backup.harness import (
     ALL_OBJECTS,

@@ -7,7 +7,7 @@ from uuid import uuid4
 import pytest
 
 from activities.create.infrastructure import Infrastructure
-from activities.delete import resources
+from activities.delete import teardown
 from activities.support.clients import ConfiguredClients
 from localcloud.core.config import Config, InstanceType
 from localcloud.ecs.service import EcsService
@@ -57,7 +57,7 @@ def local(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]
 @pytest.fixture
 def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("activities.support.waiting.FIRST_INTERVAL", 0.05)
-    monkeypatch.setattr(resources, "RETRY_PAUSES", (0, 0))
+    monkeypatch.setattr(teardown, "RETRY_PAUSES", (0, 0))
     for module in ("support.load_balancer", "create.api_access"):
         monkeypatch.setattr(f"activities.{module}.pause", lambda _: None, raising=False)
 

@@ -5,8 +5,8 @@ from uuid import uuid4
 
 import yaml
 
-from activities.create.machines import Machines
-from activities.delete.resources import CloudResources
+from activities.create.first_master import Machines
+from activities.delete.teardown import CloudResources
 from activities.machine.launch import read_outputs
 from activities.support.clients import ConfiguredClients
 from activities.tasks import MachineTask

@@ -9,9 +9,9 @@ from activities.create import api_access
 from activities.create.api_access import ApiAccess
 from tests.activities.recovery.recoveries import Recovery
 from tests.world.networks import IN_VPC, config_with
-from wdrip.clients import reachability
+from wdrip.clients import slb
 from wdrip.clients.errors import EtcdCheckError
-from wdrip.clients.reachability import Reachability
+from wdrip.clients.slb import Reachability
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import Endpoints
 
@@ -30,16 +30,16 @@ def private(recovery: Recovery, monkeypatch: pytest.MonkeyPatch) -> SimpleNamesp
 def test_an_accepted_and_a_refused_connection_both_prove_a_route() -> None:
     with socket.socket() as server:
         server.bind(("127.0.0.1", 0))
-        assert reachability.probe(*server.getsockname()) is Reachability.REACHED
+        assert slb.probe(*server.getsockname()) is Reachability.REACHED
         server.listen()
-        assert reachability.probe(*server.getsockname()) is Reachability.REACHED
+        assert slb.probe(*server.getsockname()) is Reachability.REACHED
 
 
 @pytest.mark.parametrize("found", list(Reachability))
 def test_only_an_endpoint_that_is_known_to_be_unreachable_stops_a_create(
     private, run_late, monkeypatch, found: Reachability
 ) -> None:
-    monkeypatch.setattr(reachability, "probe", lambda address, port: found)
+    monkeypatch.setattr(slb, "probe", lambda address, port: found)
     if found in (Reachability.REACHED, Reachability.UNKNOWN):
         run_late(private.access.probe_private_endpoint, private.record)
         return

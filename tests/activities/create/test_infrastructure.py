@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from activities.create.infrastructure import Infrastructure
-from activities.delete.resources import CloudResources
+from activities.delete.teardown import CloudResources
 from activities.tasks import BackendsTask
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
@@ -101,7 +101,7 @@ def test_deleting_waits_until_the_stack_is_gone_and_may_be_repeated(
 def test_a_delete_that_fails_is_reported(
     cloud: MemoryCloud, run: Run, infrastructure: Infrastructure, record: ClusterRecord, monkeypatch
 ) -> None:
-    monkeypatch.setattr("activities.delete.resources.RETRY_PAUSES", (0,))
+    monkeypatch.setattr("activities.delete.teardown.RETRY_PAUSES", (0,))
     record = with_stack(run, infrastructure, record)
     stack = cloud.stacks.stacks[record.stack_id]
     cloud.stacks.delete_stack = lambda stack_id: cloud.stacks.stacks.update(  # type: ignore[method-assign]

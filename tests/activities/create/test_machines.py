@@ -4,8 +4,8 @@ import dataclasses
 
 import pytest
 
-from activities.create.machines import Machines
-from activities.delete.resources import CloudResources
+from activities.create.first_master import Machines
+from activities.delete.teardown import CloudResources
 from activities.tasks import MachineTask, StartedMachine
 from tests.activities.conftest import Run
 from tests.activities.indexed import add_to_index

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from activities.create.manifests import Manifests
+from activities.create.objects import Manifests
 from activities.tasks import ManifestsTask
 from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud
@@ -64,7 +64,7 @@ def test_manifests_use_their_own_field_manager(cloud: MemoryCloud, run: Run, tas
 def test_object_with_an_unknown_kind_is_reported_after_the_timeout(
     cloud: MemoryCloud, run: Run, task: ManifestsTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("activities.create.manifests.MAX_STALL_SECONDS", 0.0)
+    monkeypatch.setattr("activities.create.objects.MAX_STALL_SECONDS", 0.0)
     key = load_key(cloud.provider("alibaba.test"))
     cloud.oss.objects[REFERENCE] = encrypt_object(pack_manifests([manifest("Custom", "one")]), key, REFERENCE)
     notes = run(Manifests(cloud.clients()).apply_manifests, task)

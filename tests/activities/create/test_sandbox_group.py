@@ -8,7 +8,7 @@ from uuid import uuid4
 import pytest
 from rich.tree import Tree
 
-from activities.delete.resources import CloudResources
+from activities.delete.teardown import CloudResources
 from activities.machine.launch import read_outputs
 from activities.sandbox.machines import SandboxMachines
 from activities.sandbox.tasks import SandboxTask

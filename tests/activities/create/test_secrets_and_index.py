@@ -5,7 +5,7 @@ import json
 import pytest
 
 from activities.create.secrets import Secrets
-from activities.delete.bucket import BucketObjects
+from activities.delete.teardown import BucketObjects
 from activities.reconcile.access import CloudAccess
 from activities.store.index import Index, read_stored_objects
 from activities.store.secrets import read_bundle

@@ -8,11 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from activities.events import publish as publishing
-from activities.events.batches import Batches
-from activities.events.publish import publish
+from activities.events.publish import Batches, publish
 from activities.reconcile.events import build_cluster_events
 from tests.receivers import TOKEN, event, receiver, running_hook
-from wdrip.clients.notifications.settings import NotificationSettings
+from wdrip.clients.notifications.send import NotificationSettings
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.config.notifications import Notifications
@@ -83,9 +82,9 @@ async def test_five_workers_stay_within_a_robots_limit_and_ten_once_it_has_objec
     async def sleep(seconds: float) -> None:
         clock.now += max(seconds, 0)
 
-    monkeypatch.setattr("activities.events.batches.time", clock)
+    monkeypatch.setattr("activities.events.publish.time", clock)
     monkeypatch.setattr(
-        "activities.events.batches.asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": sleep})
+        "activities.events.publish.asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": sleep})
     )
     with running_hook(answer=b'{"errcode":0}') as hook:
         robot = settings(receiver(hook.url, kind))

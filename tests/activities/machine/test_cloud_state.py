@@ -7,7 +7,7 @@ import pytest
 from pydantic import SecretStr
 
 from activities.machine.lookup import await_status, find_machine, responds_after_boot, start_when_possible
-from activities.observation.system_events import read_system_events
+from activities.observation.cluster import read_system_events
 from activities.pools.launch import choose_image
 from tests.localcloud.ecs.cloud import running_ecs
 from wdrip.clients.ecs import EcsClient

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from activities.delete.resources import CloudResources
+from activities.delete.teardown import CloudResources
 from activities.healing.steps import MachineSteps
 from activities.machine.local_data import read_node_data
 from activities.observation.cluster import observe

@@ -7,14 +7,12 @@ from dataclasses import replace
 import pytest
 from temporalio.service import RPCError, RPCStatusCode
 
-from activities.metrics import clusters
-from activities.metrics.clusters import ClusterCache
-from activities.metrics.observations import MAX_AGE_SECONDS, Observations
-from activities.metrics.page import render_page
-from activities.metrics.server import MetricsServer
+from activities.metrics import server as clusters
+from activities.metrics.series import MAX_AGE_SECONDS, Observations, render_page
+from activities.metrics.server import ClusterCache, MetricsServer
 from wdrip import names
 from wdrip.errors import InvalidInput
-from wdrip.models.cluster.listed import ListedCluster
+from wdrip.models.cluster.reference import ListedCluster
 from wdrip.planning.events.metrics import Sample
 
 K8S = ListedCluster("k8s", uid="uid-1", region="cn-hangzhou", phase="Running")

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from activities.observation import reads
+from activities.observation import workload
 from activities.observation.join_check import find_join_problems
 from tests.activities.observation.test_idle import MASTERS, cloud, observe_once, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedApi, node_item, pod_item, pool_item
@@ -124,13 +124,13 @@ def test_server_that_throttles_everything_is_not_down(cloud, observe_once):
 def test_reads_that_all_hang_fit_into_a_pass(monkeypatch):
     api, now = ScriptedApi(), [0.0]
     api.request_seconds = REQUEST_SECONDS
-    monkeypatch.setattr(reads, "time", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr(workload, "time", SimpleNamespace(monotonic=lambda: now[0]))
 
     def hang():
         now[0] += api.request_seconds
         raise TemporaryError("no answer in time")
 
-    with reads.ApiReads(api) as reading:
+    with workload.ApiReads(api) as reading:
         reading.get(ApiRead.EVENTS, hang)
         reading.get(ApiRead.PODS, hang)
         assert (now[0], reading.get(ApiRead.NODES, lambda: "nodes")) == (
@@ -140,7 +140,7 @@ def test_reads_that_all_hang_fit_into_a_pass(monkeypatch):
         for read in ApiRead:
             reading.get(read, hang)
 
-    assert now[0] <= reads.MAX_SECONDS + REACH_SECONDS
+    assert now[0] <= workload.MAX_SECONDS + REACH_SECONDS
     assert (len(reading.failures), api.request_seconds) == (len(ApiRead), REQUEST_SECONDS)
 
 

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from activities.reconcile.crd_upgrade import upgrade_crds
+from activities.reconcile.status import upgrade_crds
 from tests.activities.scripted import ScriptedApi
 from wdrip.models.api import resources
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from activities.recovery.preflight import RecoveryPreflight
+from activities.recovery.old_machines import RecoveryPreflight
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
 from tests.activities.step_helpers import REPORT
 from wdrip import names

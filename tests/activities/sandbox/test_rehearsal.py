@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from activities.change import rehearsal as rehearsals
-from activities.change.rehearsal_settings import read_settings
+from activities.change.rehearsal import read_settings
 from activities.machine.bootstrap import image_repository
 from activities.sandbox.tasks import ChosenBackup, RehearsalTask
 from tests.activities.indexed import add_to_index
@@ -21,7 +21,7 @@ from wdrip.models.apply.rehearsal import RehearsalRequest
 from wdrip.models.change.template import Template
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.nodes.rehearsal_operations import SURVEY_PAGE
+from wdrip.nodes.change_operations import SURVEY_PAGE
 
 FOLDER = "etc/wdrip/rehearsal"
 GATE = {"name": "feature-gates", "value": "SidecarContainers=true"}

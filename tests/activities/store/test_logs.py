@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from activities.delete.bucket import BucketObjects
+from activities.delete.teardown import BucketObjects
 from activities.machine.run_command import LOG_TAIL_LENGTH, failure_reason, log_tail, run_operation
 from activities.runtime.interceptor import translate
 from activities.store.index import Index

@@ -3,8 +3,7 @@
 import pytest
 
 from activities.backup.backups import Backups
-from activities.delete.bucket import BucketObjects
-from activities.delete.resources import CloudResources
+from activities.delete.teardown import BucketObjects, CloudResources
 from activities.store.index import Index
 from activities.store.owners import Owners
 from activities.store.records import read_record

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from activities.create.checks import require_software
+from activities.create.checklist import require_software
 from activities.create.first_master import Bootstrap
 from activities.create.secrets import Secrets
 from activities.recovery.identity import RecoveryIdentity

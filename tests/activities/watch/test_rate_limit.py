@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.watch.rate_limit import RateLimiter
+from activities.watch.watch import RateLimiter
 
 
 def test_only_simultaneous_changes_are_delayed() -> None:

@@ -320,7 +320,7 @@ def test_a_lost_key_and_an_existing_cluster(account):
 
 def test_no_worker_no_temporal_and_no_configuration(account, monkeypatch):
     monkeypatch.setattr(names, "TASK_QUEUE", "nobody")
-    monkeypatch.setattr("starters.client.doctor.temporal._WORKER_SECONDS", 0)
+    monkeypatch.setattr("starters.client.doctor.checks._WORKER_SECONDS", 0)
     assert "no worker polls" in account.check(fails=["worker"])["worker"]["message"]
     monkeypatch.setattr("wdrip.clients.temporal.requirements.OLDEST_SERVER", (1, 99))
     assert "1.99 or later" in account.check(fails=["temporal"])["temporal"]["remedy"]

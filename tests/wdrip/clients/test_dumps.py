@@ -7,7 +7,7 @@ import pytest
 from tests.dumps import dump_lines, encrypt_dump
 from wdrip.errors import PermanentError
 from wdrip.models.sandbox.dump import ApiResource
-from wdrip.planning.sandbox.drills import describe_unreadable
+from wdrip.planning.sandbox.backups import describe_unreadable
 from wdrip.store.dumps import DumpReader, describe_answer
 
 SECRETS = ApiResource(version="v1", kind="Secret", plural="secrets", singular="secret", namespaced=True)

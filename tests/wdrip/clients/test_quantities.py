@@ -2,7 +2,7 @@
 
 import pytest
 
-from wdrip.clients.kubernetes.quantities import parse_amount
+from wdrip.clients.kubernetes.objects.fields import parse_amount
 
 
 @pytest.mark.parametrize(

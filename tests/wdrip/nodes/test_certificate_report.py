@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from wdrip.nodes.certificate_report import parse_earliest_expiry
+from wdrip.nodes.reports import parse_earliest_expiry
 
 NOW = datetime(2026, 12, 21, tzinfo=UTC)
 

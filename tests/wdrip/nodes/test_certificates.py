@@ -7,9 +7,9 @@ import tarfile
 from datetime import UTC, datetime, timedelta
 
 from tests.wdrip.nodes.sandbox import Sandbox
-from wdrip.nodes.certificate_report import parse_earliest_expiry
 from wdrip.nodes.etcd_operations import list_etcd_members
 from wdrip.nodes.operations import lacks_kubelet_certificate, renew_certificates, restart_services
+from wdrip.nodes.reports import parse_earliest_expiry
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import kubelet_archive, master_archive

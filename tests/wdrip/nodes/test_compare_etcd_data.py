@@ -8,7 +8,7 @@ import pytest
 from tests.wdrip.nodes.etcd_machine import EtcdMachine
 from wdrip import names
 from wdrip.nodes.etcd_operations import compare_etcd_data
-from wdrip.nodes.etcd_report import read_hashes
+from wdrip.nodes.reports import read_hashes
 from wdrip.planning.etcd.consistency import find_differing_members
 from wdrip.security.bundle import SecretsBundle
 

@@ -7,7 +7,7 @@ import pytest
 
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.nodes.etcd_operations import parse_added_member
-from wdrip.nodes.etcd_report import read_report
+from wdrip.nodes.reports import read_report
 
 FIRST, SECOND = 882411718160172653, 17934112402063393125
 

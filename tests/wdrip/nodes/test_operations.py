@@ -18,8 +18,7 @@ from wdrip.nodes import etcd_operations, operations, secret_files
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.launcher import MAX_COMMAND_BYTES, NodeOperation, launch
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.handover import encrypt_for_machine
-from wdrip.security.machine_files import master_archive, worker_archive
+from wdrip.security.machine_files import encrypt_for_machine, master_archive, worker_archive
 
 # As long as they come: a V4 signature with a temporary credential's security token.
 LONG_URL = "http://bucket.example/package?x-oss-signature=" + "a" * 1500

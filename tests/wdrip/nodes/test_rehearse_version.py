@@ -15,7 +15,7 @@ from tests.wdrip.nodes.test_open_backup import _FILL, _KUBECTL
 from tests.world.examples import CONFIG, with_version
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.nodes import rehearsal_operations as operations
+from wdrip.nodes import change_operations as operations
 from wdrip.nodes import sandbox_operations
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.kubeadm import shared_configurations

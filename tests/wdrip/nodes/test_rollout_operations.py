@@ -3,7 +3,7 @@
 import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
-from wdrip.nodes.rollout_operations import check_master, parse_master_problems, stop_api_server
+from wdrip.nodes.change_operations import check_master, parse_master_problems, stop_api_server
 
 _CTR = """#!/bin/bash
 case $* in

@@ -20,8 +20,7 @@ from wdrip.nodes.secret_files import (
 )
 from wdrip.security import pki
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.handover import encrypt_for_machine
-from wdrip.security.machine_files import master_archive, worker_archive
+from wdrip.security.machine_files import encrypt_for_machine, master_archive, worker_archive
 
 
 @pytest.fixture(scope="module")

@@ -10,15 +10,18 @@ import ssl
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from dataclasses import dataclass, field
 from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
-from wdrip import __version__
+from wdrip import __version__, names
 from wdrip.clients.errors import ThrottledError
 from wdrip.clients.notifications.formats import FORMATS, Request, is_accepted, is_rate_limited
+from wdrip.clients.temporal.connection import connect_settings
 from wdrip.errors import TemporaryError
-from wdrip.models.config.notifications import Receiver
+from wdrip.models.config.notifications import ENV_WEB_UI, Notifications, Receiver
+from wdrip.models.config.provider import WdripConfig
 from wdrip.planning.events.messages import Message
 from wdrip.security.redaction import HIDDEN
 
@@ -35,6 +38,8 @@ _ASCII_REMEDY = "use the mailbox's authorization code or an app password"
 _log = logging.getLogger(__name__)
 
 _smtp_threads = ThreadPoolExecutor(8, thread_name_prefix="smtp")
+
+_CLOUD_HOSTS = (".tmprl.cloud", ".api.temporal.io")
 
 
 async def send(receiver: Receiver, message: Message) -> None:
@@ -195,3 +200,27 @@ def _quote(answer: bytes, url: str, secret: str) -> str:
     for hidden in sorted({secret, *(word for word in words if len(word) > 5)} - {""}, key=len, reverse=True):
         text = text.replace(hidden, HIDDEN)
     return " ".join("".join(c if c.isprintable() else " " for c in text).split())[:_MAX_QUOTE]
+
+
+@dataclass(frozen=True)
+class NotificationSettings:
+    """The receivers, and the address for links to the Web UI."""
+
+    section: Notifications = field(default_factory=Notifications)
+    workflows_url: str = ""
+    """The page of the Web UI that lists the namespace's workflows."""
+
+    def link(self, cluster: str) -> str:
+        return f"{self.workflows_url}/{quote(names.cluster_workflow_id(cluster), safe='')}"
+
+
+def read_settings(config: WdripConfig) -> NotificationSettings:
+    """Raises InvalidInput if Temporal's settings cannot be read."""
+    section = config.file.notifications
+    if not section.receivers:
+        return NotificationSettings(section)
+    temporal = connect_settings(config)
+    host = str(temporal["target_host"]).rpartition(":")[0]
+    usual = "https://cloud.temporal.io" if host.endswith(_CLOUD_HOSTS) else f"http://{host}:8233"
+    web_ui = (section.web_ui or config.environment.get(ENV_WEB_UI) or usual).rstrip("/")
+    return NotificationSettings(section, f"{web_ui}/namespaces/{quote(temporal['namespace'])}/workflows")

@@ -11,8 +11,8 @@ from temporalio.api.workflowservice.v1 import ListWorkflowExecutionsRequest
 
 from wdrip import names
 from wdrip.clients.temporal.workflow_service import HasService
-from wdrip.models.cluster.listed import ListedCluster
 from wdrip.models.cluster.record import Phase
+from wdrip.models.cluster.reference import ListedCluster
 
 _QUERY = "WorkflowType = 'Cluster' AND ExecutionStatus != 'ContinuedAsNew'"
 _PAGE_SIZE = 1000

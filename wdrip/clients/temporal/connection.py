@@ -25,6 +25,15 @@ from wdrip.planning.ownership import has_address
 if TYPE_CHECKING:
     from temporalio.client import Client
 
+from dataclasses import replace
+
+from pydantic import BaseModel
+from temporalio.api.common.v1 import Payload
+from temporalio.contrib.pydantic import PydanticJSONPlainPayloadConverter, pydantic_data_converter
+from temporalio.converter import CompositePayloadConverter, DefaultPayloadConverter
+
+from wdrip.models.base.answer import read_answer
+
 _Connection = TypeVar("_Connection")
 
 _CONNECT_SECONDS = 10
@@ -50,8 +59,6 @@ async def connect(config: WdripConfig, **options: Any) -> "Client":
     the certificates, or if a certificate file cannot be read.
     """
     from temporalio.client import Client
-
-    from wdrip.clients.temporal.data_converter import answers_converter
 
     settings = {**connect_settings(config), "data_converter": answers_converter, **options}
     return await _await_connection(Client.connect(**settings), settings)
@@ -213,3 +220,22 @@ def _explain_connection_error(message: str, target: str, *, tls: bool) -> Invali
         f"no Temporal server answers at {target}",
         "start one (`wdrip up` for the local stack), or write its address there or in TEMPORAL_ADDRESS",
     )
+
+
+class _Json(PydanticJSONPlainPayloadConverter):
+    def from_payload(self, payload: Payload, type_hint: type | None = None) -> Any:
+        if isinstance(type_hint, type) and issubclass(type_hint, BaseModel):
+            return read_answer(type_hint, payload.data)
+        return super().from_payload(payload, type_hint)
+
+
+class _Converter(CompositePayloadConverter):
+    def __init__(self) -> None:
+        json = _Json()
+        others = DefaultPayloadConverter.default_encoding_payload_converters
+        super().__init__(
+            *(json if converter.encoding == json.encoding else converter for converter in others)
+        )
+
+
+answers_converter = replace(pydantic_data_converter, payload_converter_class=_Converter)

@@ -23,7 +23,7 @@ MAX_MACHINES = 1000
 """Per pool."""
 
 MAX_ZONES = 8
-"""The number of zones that fit into a cluster's network (`wdrip/planning/create/vswitches.py`)."""
+"""The number of zones that fit into a cluster's network (`wdrip/planning/create/network.py`)."""
 
 MAX_TAGS = 16
 """ECS allows 20 tags on a machine; four are wdrip's own."""

@@ -1,5 +1,6 @@
 """A change to a running cluster: a list of stages, which the reconcile loop completes one after the other."""
 
+from dataclasses import dataclass
 from datetime import datetime
 
 from pydantic import Field
@@ -127,3 +128,19 @@ FINISH_CONTROL_PLANE = ChangeStage(
 )
 UPDATE_ADDONS = ChangeStage(kind=StageKind.UPDATE_ADDONS, title="Update the add-ons")
 REWRITE_SECRETS = ChangeStage(kind=StageKind.REWRITE_SECRETS, title="Write every Secret again, encrypted")
+
+
+@dataclass(frozen=True)
+class RolloutStatus:
+    """The state of a stage that replaces the masters, or the worker nodes."""
+
+    outdated: tuple[str, ...]
+    """The instance ids of the outdated machines that are left. Of masters, only the voters."""
+    total: int
+    """How many machines are desired."""
+    done: bool
+    """True if none is outdated or surplus, and all are healthy."""
+    failure: str = ""
+    """Why the rollout cannot go on. Set only once its failed machines are removed."""
+    held: str = ""
+    """Why an outdated machine stays until a user consents, once its pool has nothing else to replace."""

@@ -4,6 +4,8 @@ A name is not enough: every bucket can have a cluster of that name, and a cluste
 again is a different one.
 """
 
+from dataclasses import dataclass
+
 from pydantic import BaseModel, ConfigDict
 
 
@@ -35,3 +37,19 @@ class ClusterRef(ClusterContext):
 
     uid: str = ""
     """Identifies the cluster, even if others have the same name."""
+
+
+@dataclass(frozen=True)
+class ListedCluster:
+    """The search attributes and the memo of a cluster's workflow. A text is empty if it is not set."""
+
+    name: str
+    uid: str = ""
+    managed: bool = True
+    """False if the workflow was terminated, and no other has adopted the cluster."""
+    region: str = ""
+    phase: str = ""
+    operation: str = ""
+    """The running operation, the kind of the running step, or the reason of the wait."""
+    backups: str = ""
+    """The reason of the condition BackedUp."""

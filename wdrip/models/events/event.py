@@ -4,6 +4,7 @@ The history in the bucket, Kubernetes Events, notifications and the worker's log
 """
 
 import hashlib
+import logging
 from typing import Self
 
 from pydantic import AwareDatetime, ConfigDict, Field
@@ -16,6 +17,8 @@ from wdrip.models.reconcile.memory import Attempt, Outcome
 
 PREEMPTED = "preempted: "
 """The start of the `detail` of a step that was stopped for more urgent work."""
+
+_log = logging.getLogger("wdrip.events")
 
 
 class Event(Stored):
@@ -111,3 +114,17 @@ class Event(Stored):
 
 
 _KINDS = {Outcome.DONE: EventKind.OPERATION_DONE, Outcome.FAILED: EventKind.OPERATION_FAILED}
+
+
+def log_event(cluster: str, event: Event) -> None:
+    """Log one line. The JSON format also shows the event's fields."""
+    seconds = round((event.at - event.since).total_seconds())
+    fields = {"id": event.id, **event.model_dump(mode="json"), "seconds": seconds}
+    _log.log(
+        logging.INFO if event.is_good else logging.WARNING,
+        "%s: %s%s",
+        cluster,
+        event.summary,
+        f" ({seconds} s)" if event.kind.is_operation or event.resolved else "",
+        extra={"fields": {"cluster": cluster, "event": fields}},
+    )

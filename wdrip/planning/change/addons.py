@@ -3,12 +3,13 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
+from wdrip.models.base.version import minor
+from wdrip.models.change.change import StageKind
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, OptionalAddon, enabled_addons
 from wdrip.models.observation.addon import Addon, AddonPod
 from wdrip.models.package import PackageEntry
-from wdrip.planning.change.former import list_former_records, list_known_packages
-from wdrip.planning.change.images import addon_tags
+from wdrip.planning.change.former import list_former_records, list_known_packages, list_trailing_packages
 from wdrip.planning.create.addons import DNS, PROXY, exclude_nodes
 from wdrip.planning.workloads.scheduling import selects
 
@@ -16,6 +17,9 @@ TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 """The annotation in which the API server counts the changes of a DaemonSet's pod template."""
 _POD_GENERATION = "pod-template-generation"
 """The label in which a DaemonSet's pod has that count."""
+
+_DNS_PREFIX_SINCE = (1, 8)
+"""Earlier tags of CoreDNS have no `v`."""
 
 
 def list_switched_addons(record: ClusterRecord) -> tuple[list[OptionalAddon], list[OptionalAddon]]:
@@ -89,3 +93,24 @@ def plan_rollout_around(
     all_ready = sum(pod.ready for pod in own) >= wanted
     missing = f"{updated} of {wanted} pods are new" if updated < wanted else ""
     return updated, missing, old[0] if old and all_ready else ""
+
+
+def addon_tags(package: PackageEntry) -> dict[str, str]:
+    """Return the tags of the package's kube-proxy and CoreDNS images, by image name."""
+    tags = {PROXY: f"v{package.versions.kubernetes}"}
+    if coredns := package.versions.coredns:
+        tags[DNS] = f"v{coredns}" if minor(coredns) >= _DNS_PREFIX_SINCE else coredns
+    return tags
+
+
+def list_other_image_sources(record: ClusterRecord) -> list[PackageEntry]:
+    """Return the packages besides the masters' whose images the add-ons may run on a new machine."""
+    others = list_trailing_packages(record)
+    if not others and record.change is not None and record.change.is_active:
+        # The masters do not run that version yet, but the other machines have its images already.
+        begun = record.change.stages[: record.change.index + 1]
+        others = [stage.package for stage in begun if stage.kind is StageKind.LOAD_IMAGES and stage.package][
+            -1:
+        ]
+    own = record.software and addon_tags(record.software)
+    return list({other.key: other for other in others if addon_tags(other) != own}.values())

@@ -7,12 +7,11 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.rehearsal import RehearsalReport
+from wdrip.models.apply.rehearsal import RehearsalReport, Survey
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import Versions
 from wdrip.models.package import PackageVersions
-from wdrip.models.sandbox.survey import Survey
 
 _OLDEST = (1, 33)
 

@@ -7,9 +7,8 @@ module only notices its end.
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from wdrip.models.api.conditions import Reason
-from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
-from wdrip.models.change.rollout import RolloutStatus
+from wdrip.models.api.conditions import Condition, ConditionType, Reason
+from wdrip.models.change.change import Change, ChangePhase, ChangeStage, RolloutStatus, StageKind
 from wdrip.models.change.template import Template
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait
@@ -144,3 +143,18 @@ class _Stage:
 
     def _wait(self, why: str) -> Wait:
         return Wait(message=f"{self.stage.title}: {why}", reason_code=Reason.CHANGE_RUNNING)
+
+
+def change_conditions(change: Change | None) -> list[Condition]:
+    """Return the condition `Changing`, unless the last change is done."""
+    if change is None or change.phase is ChangePhase.DONE:
+        return []
+    running = change.phase is ChangePhase.RUNNING
+    return [
+        Condition(
+            type=ConditionType.CHANGING,
+            status="True" if running else "False",
+            reason=Reason.CHANGE_RUNNING if running else Reason.CHANGE_STOPPED,
+            message=change.describe() + (f": {change.stage.title}" if running and change.stage else ""),
+        )
+    ]

@@ -1,6 +1,6 @@
 """Chooses the software package that provides the versions in a configuration."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
@@ -8,7 +8,9 @@ from wdrip.errors import InvalidInput
 from wdrip.models.base.version import minor, parse_version
 from wdrip.models.cluster.record import Versions
 from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.optional_addon import OptionalAddon, enabled_addons
 from wdrip.models.package import ARCHITECTURE, PackageEntry
+from wdrip.planning.create.optional_addons import require_addons
 
 Policy = Literal["exact", "nearest"]
 
@@ -147,3 +149,39 @@ def _no_package_error(
 
 def _is_same_version(one: str, other: str) -> bool:
     return one.removeprefix("v") == other.removeprefix("v")
+
+
+def choose_build(config: ClusterConfig, packages: Sequence[PackageEntry], policy: Policy) -> str | None:
+    """Return the Kubernetes version to build; None if one of the bucket's `packages` is the right one.
+
+    Raises InvalidInput if no build can satisfy the configuration, so that none is wasted.
+    """
+    written = config.kubernetes.version.removeprefix("v")
+    asked = parse_version(written)
+    number = ".".join(map(str, asked))
+    present = [package.versions.kubernetes for package in packages if package.architecture == ARCHITECTURE]
+    # Only one patch release of the oldest minor version builds everywhere, so any other will do too.
+    is_oldest = policy == "nearest" and asked[:2] == minor(OLDEST_BUILT)
+    if number in present or (is_oldest and asked[:2] in map(minor, present)):
+        return None
+    if number.rpartition(".")[0] not in BUILT_MINORS:
+        problem = f"wdrip has no package of Kubernetes {written}"
+        raise InvalidInput("kubernetes.version", problem, f"choose a release of {', '.join(BUILT_MINORS)}")
+    for field, requested, built in (
+        ("kubernetes.version", written, number),
+        ("runtime.name", config.runtime.name, "containerd"),
+    ):
+        if policy == "exact" and requested != built:
+            remedy = f"write {built}, or set `versionPolicy: nearest`"
+            raise InvalidInput(field, f"no package can have {requested}", remedy)
+    return OLDEST_BUILT if is_oldest else number
+
+
+def list_addon_builds(config: ClusterConfig, packages: Collection[str]) -> list[OptionalAddon]:
+    """Return the enabled add-ons whose package is not among `packages`.
+
+    Raises InvalidInput if the Kubernetes version is too old for one.
+    """
+    enabled = enabled_addons(config.addons)
+    require_addons(config, config.kubernetes.version, [addon.package for addon in enabled])
+    return [addon for addon in enabled if addon.package not in packages]

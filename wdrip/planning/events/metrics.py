@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from wdrip import names
 from wdrip.models.api.conditions import Reason
-from wdrip.models.cluster.listed import ListedCluster
+from wdrip.models.cluster.reference import ListedCluster
 from wdrip.models.reconcile.members import Health
 from wdrip.planning.events.problems import find_unhealthy
 from wdrip.planning.facts.control_plane import ControlPlane

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 from wdrip import names
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState, RetiredMachine
+from wdrip.models.observation.workload import INSTANCE_TYPE, REGION, ZONE
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import MASTERS
@@ -183,3 +184,22 @@ def describe_machines(machines: Sequence[MachineState]) -> str:
 def describe_masters(masters: Sequence[Master]) -> str:
     """List the instance ids, for a message."""
     return ", ".join(master.id for master in masters)
+
+
+def missing_labels(observation: ClusterObservation, region: str) -> dict[str, dict[str, str]]:
+    """Return the region, zone and instance type labels that each Node lacks, by Node name.
+
+    Nodes created before 0.4.0 were registered without them. An existing label is never changed: a cloud
+    controller manager writes these labels too.
+    """
+    machines = {machine.node_name: machine for machine in observation.machines if machine.zone_id}
+    missing = {}
+    for node in observation.nodes or ():
+        machine = machines.get(node.name)
+        if machine is None or node.topology_labels is None:
+            continue
+        wanted = {REGION: region, ZONE: machine.zone_id, INSTANCE_TYPE: machine.instance_type}
+        found = {key: value for key, value in wanted.items() if value and key not in node.topology_labels}
+        if found:
+            missing[node.name] = found
+    return missing

@@ -5,7 +5,7 @@ Its steps are those that scale up and down: `ControlPlane.to_replace` names one 
 
 from dataclasses import replace
 
-from wdrip.models.change.rollout import RolloutStatus
+from wdrip.models.change.change import RolloutStatus
 from wdrip.models.observation.workload import Workload
 from wdrip.models.reconcile.decision import Target
 from wdrip.planning.facts.control_plane import ControlPlane

@@ -7,8 +7,7 @@ from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.cleaning import clean, without_last_applied
 from wdrip.planning.objects.exclusions import describe_maker
-from wdrip.planning.objects.kinds import Json, Ref
-from wdrip.planning.objects.order import group_by_rank
+from wdrip.planning.objects.kinds import Json, Ref, group_by_rank
 from wdrip.planning.objects.rules.base import Context, Draft
 from wdrip.planning.objects.rules.table import rule_for
 from wdrip.planning.objects.search import ReadObjects, Survey, describe_omission, survey_objects

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 from collections.abc import Sequence
 
 from wdrip.models.objects.steps import FIELD_MANAGER, Owner, RestoreStep
@@ -12,6 +13,13 @@ from wdrip.planning.objects.rules.table import rule_for
 
 _MIN_SECRET_LENGTH = 4
 """A shorter value would also hide ordinary words."""
+
+_QUOTE_FOLLOWS = re.compile(
+    r"(Invalid|Unsupported|Duplicate) value|: Not found|denied (the )?request|cannot be handled"
+    r"|Internal error occurred(: failed calling webhook \"[^\"]*\")?|(?=[{\n])"
+)
+"""Validation prints the value of a field, such as a pod template with its environment, or a diff on further
+lines. Webhooks, policies and decoders print what they like."""
 
 
 def build_replacement(resource: str, content: Json, live: Json) -> Json:
@@ -66,3 +74,9 @@ def _list_later_managers(step: RestoreStep, live: Json) -> list[Json]:
 
 def _describe_owner(owner: Owner) -> str:
     return f"{owner.reference['kind']} {owner.reference['name']}"
+
+
+def without_quotes(message: str) -> str:
+    """Return the message up to where it may quote the object: the field, or who has refused it."""
+    found = _QUOTE_FOLLOWS.search(message)
+    return f"{message[: found.end()]} …" if found and message[found.end() :] else message

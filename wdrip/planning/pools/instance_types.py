@@ -15,7 +15,7 @@ from typing import Protocol
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import PoolInfrastructure
 from wdrip.models.package import ARCHITECTURE
-from wdrip.planning.create.alternatives import suggest_alternatives
+from wdrip.planning.create.availability import suggest_alternatives
 
 _MAX_SUGGESTIONS = 3
 

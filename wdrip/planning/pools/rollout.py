@@ -1,20 +1,23 @@
-"""Replacing a pool's outdated machines, with the steps that grow and shrink it.
+"""Replaces a pool's machines that are outdated or due for maintenance, by growing and shrinking the pool.
 
 The pool grows by up to `maxSurge` machines. A pod on each must reach a Service. Then it shrinks by as many
 outdated machines, and by `maxUnavailable` more. A new machine that fails is removed like any failed one.
 Before the next batch, the evicted workloads must be as Ready as they were (`evicted.py`).
+
+The pool grows by one machine. It is then above its size, and shrinks by the machine that is due.
 """
 
 from collections.abc import Iterable, Mapping
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.change.rollout import RolloutStatus
+from wdrip.models.change.change import RolloutStatus
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Decision, Settled, StepKind, Wait
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.system_events import find_due
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.pools import grow, shrink
@@ -143,3 +146,26 @@ def _list_newest(context: PoolContext, number: int) -> list[MachineState]:
     staying = select_staying(context, context.machines.ready)
     staying.sort(key=lambda machine: (machine.created, machine.instance_id))
     return staying[-number:] if number > 0 else []
+
+
+def launch_replacement(context: PoolContext) -> Act | None:
+    """Return the step that adds a machine for the earliest event. None unless all machines are Ready."""
+    plane, pool, machines = context.plane, context.pool, context.machines
+    ready = {machine.instance_id: machine for machine in machines.ready if machine.is_confirmed}
+    # An autoscaled pool that is above its written size would keep the additional machine.
+    written = {state.desired for state in plane.observation.node_pools or () if state.name == pool.name}
+    if {len(ready), len(machines.all) - len(machines.held)} != written:
+        return None
+    launched_for = {one.replaces for one in plane.memory.attempts if one.outcome is Outcome.DONE}
+    for event in find_due(plane.memory, ready, plane.config.maintenance_windows, plane.at):
+        # Skip a machine whose drain failed, or each pass would launch another replacement.
+        if plane.memory.last(event.instance_id, StepKind.SHRINK_POOL) or event.instance_id in launched_for:
+            continue
+        if plane.why_held(ready[event.instance_id]):
+            continue
+        act = grow.launch_replacements(
+            context, [ready[event.instance_id]], f"{event.describe()}, so it is replaced"
+        )
+        # The pool has what its user asked for, so it does not wait.
+        return act if isinstance(act, Act) else None
+    return None

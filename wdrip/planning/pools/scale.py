@@ -22,7 +22,7 @@ from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.gates.crds import describe_crd_problem
 from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
 from wdrip.planning.gates.pause import wait_for_annotation
-from wdrip.planning.pools import grow, renewal, rollout, shrink
+from wdrip.planning.pools import grow, rollout, shrink
 from wdrip.planning.pools.backoff import join_backoff, write_backoff
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.held import list_held
@@ -193,7 +193,7 @@ def _plan_without_excess(context: PoolContext) -> Decision:
     if machines.joining:
         return grow.wait_for_joins(machines.joining)
     return (
-        shrink.remove_unneeded(context) or renewal.launch_replacement(context) or _report_unhealthy(context)
+        shrink.remove_unneeded(context) or rollout.launch_replacement(context) or _report_unhealthy(context)
     )
 
 

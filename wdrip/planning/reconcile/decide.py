@@ -6,17 +6,19 @@ Each subject's step passes a gate, which may turn it into a wait, before it is c
 step that has to wait therefore delays nothing else.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObjects
+from wdrip.models.change.change import StageKind
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ApiRead, Observed
 from wdrip.models.observation.workload import ScalingDecision
-from wdrip.models.reconcile.decision import Act, Decision, Gate, QuorumLost, Settled, Wait, first_of
+from wdrip.models.reconcile.decision import Act, Decision, Gate, QuorumLost, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.memory import Memory, Obstacle
+from wdrip.models.reconcile.step_kind import Preemption, StepKind
 from wdrip.planning.change.rollback import plan_turn_forward
 from wdrip.planning.change.sequencer import plan_stage, precedes_healing
 from wdrip.planning.facts.control_plane import ControlPlane
@@ -186,3 +188,35 @@ def _has_failed(decision: Decision) -> bool:
 def _usable_zones(observed: Observed, config: ClusterConfig) -> Sequence[str]:
     zones = tuple(config.iaas.all_zones)
     return tuple(zone for zone in zones if zone in observed.vswitch_ids) if observed.vswitch_ids else zones
+
+
+_PLANNERS: Mapping[Preemption, Callable[[ControlPlane], Act | Wait | Settled | QuorumLost]] = {
+    Preemption.NEVER: lambda _plane: Settled(),
+    Preemption.OUTAGE: plan_control_plane,
+    Preemption.MASTERS: heal_control_plane,
+    Preemption.HEALING: plan_healing,
+}
+
+_WHOLE_STAGES = (StageKind.UPDATE_STACK, StageKind.WRITE_CONFIG)
+"""A wrong allow-list looks like an outage, and its stage takes it back. After half a configuration, healing
+would launch machines that cannot join."""
+
+
+def why_preempted(plane: ControlPlane, step: Act) -> str:
+    """Return why the running step must be preempted; empty if it continues.
+
+    plane: observed while the step runs. The step handles problems of its own machines, unless the quorum is
+    lost.
+    """
+    if step.step is StepKind.RUN_STAGE and plane.record and plane.record.stage_kind in _WHOLE_STAGES:
+        return ""
+    urgent = _PLANNERS[step.step.traits.preempted_by](plane)
+    if isinstance(urgent, QuorumLost):
+        return urgent.reason
+    if isinstance(urgent, Act) and not _subjects(urgent.target) & _subjects(step.target):
+        return urgent.reason
+    return ""
+
+
+def _subjects(target: Target) -> set[str]:
+    return {target.instance_id, *target.instance_ids} - {""}

@@ -11,8 +11,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.create.addons import Addons
     from activities.create.api_access import ApiAccess
     from activities.create.first_master import Bootstrap
-    from activities.create.manifests import Manifests
-    from activities.create.objects import Kubernetes
+    from activities.create.objects import Kubernetes, Manifests
     from activities.create.secrets import Secrets
     from activities.create.validation import Validation
     from activities.store.index import Index
@@ -26,9 +25,8 @@ with workflow.unsafe.imports_passed_through():
 from workflows.cluster.managed import HOUSEKEEPING_DEADLINE, ManagedCluster
 from workflows.cluster.operations.base import LongOperation
 from workflows.cluster.ownership import FIRST_REQUEST_TIMEOUT
-from workflows.common.failures import describe_failure, failure_type, unwrap
+from workflows.common.failures import describe_failure, failure_type, invalid_request, reject_if, unwrap
 from workflows.common.progress import StepInfo
-from workflows.common.rejections import invalid_request, reject_if
 from workflows.common.run_activity import run_activity, run_parallel, wait_for_completion
 from workflows.create import steps
 from workflows.create.first_master import BootstrapFirstMaster

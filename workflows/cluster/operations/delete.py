@@ -14,9 +14,8 @@ from workflows.cluster.operations.base import LongOperation
 from workflows.cluster.operations.create import delete_temporary_objects
 from workflows.cluster.ownership import ensure_adopted
 from workflows.cluster.validators import require_same_cluster
-from workflows.common.failures import describe_failure, unwrap
+from workflows.common.failures import describe_failure, invalid_request, unwrap
 from workflows.common.progress import StepInfo
-from workflows.common.rejections import invalid_request
 from workflows.delete import teardown
 
 

@@ -10,8 +10,8 @@ with workflow.unsafe.imports_passed_through():
     from activities.tasks import RecoverTask, RecoveryResult
     from wdrip import names
     from wdrip.failures import BACKUP_REFUSED, QUORUM_BACK, RECOVER_FAILED
+    from wdrip.models.cluster.changes import settle_way_back
     from wdrip.models.cluster.record import Phase
-    from wdrip.models.cluster.way_back import settle_way_back
     from wdrip.models.observation.addon import addons_unknown, recovery_unfinished
     from wdrip.models.recovery.plan import RECOVERED_FROM, Offer, OfferResponse, RecoverRequest, Stage
 from workflows.cluster import validators
@@ -21,9 +21,8 @@ from workflows.cluster.operations.base import LongOperation
 from workflows.cluster.ownership import ensure_adopted
 from workflows.cluster.recovery.offers import Offers
 from workflows.cluster.state import RECOVER, MachinesToRetire
-from workflows.common.failures import describe_failure, failure_type, unwrap
+from workflows.common.failures import describe_failure, failure_type, invalid_request, unwrap
 from workflows.common.progress import StepInfo
-from workflows.common.rejections import invalid_request
 from workflows.common.run_activity import wait_for_completion
 from workflows.recovery.stages import STAGE_SPECS, describe_stages
 from workflows.recovery.workflow import Recover

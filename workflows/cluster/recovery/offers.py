@@ -21,8 +21,7 @@ with workflow.unsafe.imports_passed_through():
     )
 from workflows.cluster.managed import ManagedCluster
 from workflows.cluster.state import RECOVER
-from workflows.common.failures import describe_failure, failure_type, unwrap
-from workflows.common.rejections import invalid_request, reject_if
+from workflows.common.failures import describe_failure, failure_type, invalid_request, reject_if, unwrap
 from workflows.common.run_activity import ActivityMethod, Argument, Result, run_activity
 
 OFFER_INTERVAL = timedelta(minutes=10)

@@ -20,7 +20,7 @@ from wdrip.clients.kubernetes.api import PODS
 from wdrip.errors import InvalidInput
 from wdrip.models.change.template import Template
 from wdrip.names import ANNOTATION_PAUSED
-from wdrip.planning.change.preflight.capacity import count_master_vcpus
+from wdrip.planning.change.preflight.health import count_master_vcpus
 from wdrip.planning.change.preflight.report import MAX_PER_CHECK
 from wdrip.security.bundle import SecretsBundle
 

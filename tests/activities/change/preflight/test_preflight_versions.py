@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.change.rollback import plan_way_back
+from activities.change.plan import plan_way_back
 from tests.activities.change.preflight.preflight_cluster import (
     PreflightCluster,
     assert_finds,

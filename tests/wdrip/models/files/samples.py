@@ -6,8 +6,7 @@ import pytest
 
 from tests.world.examples import CONFIG
 from wdrip.errors import InvalidInput, SeveralInvalid
-from wdrip.models.base.files.limits import MANIFESTS
-from wdrip.models.base.files.source import Source
+from wdrip.models.base.files.source import MANIFESTS, Source
 from wdrip.models.base.parsing import format_warnings, read_source, read_with_warnings
 from wdrip.models.config.audit_policy import AuditPolicy
 from wdrip.models.config.cluster import ClusterConfig

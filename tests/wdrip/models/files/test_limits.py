@@ -18,8 +18,7 @@ from tests.wdrip.models.files.samples import (
     refusal,
 )
 from tests.world.examples import ACCESS
-from wdrip.models.base.files.limits import MANIFESTS, SETTINGS
-from wdrip.models.base.files.source import Source
+from wdrip.models.base.files.source import MANIFESTS, SETTINGS, Source
 from wdrip.models.config.manifests import pack_manifests, read_manifests, unpack_manifests
 
 FILES = [

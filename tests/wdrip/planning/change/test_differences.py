@@ -14,7 +14,7 @@ from wdrip.models.apply.plan import ChangeRequest, Effect
 from wdrip.models.cluster.digests import master_digest, worker_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.planning.change.effects import EFFECTS, FIXED, VERSIONS
+from wdrip.planning.change.differences import EFFECTS, FIXED, VERSIONS
 from wdrip.planning.change.plan import plan_request
 
 K, J, H = "cn-hangzhou-k", "cn-hangzhou-j", "cn-hangzhou-h"

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from activities.change.api_inventory import parse_survey
-from starters.view.rehearsal import format_report
+from starters.view.change import format_report
 from tests.world.stocked import PACKAGE
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.apply.rehearsal import MAX_FINDINGS

@@ -14,7 +14,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Settled, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.pause import Pause
-from wdrip.planning.change.status import change_conditions
+from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.reconcile.decide import decide
 from wdrip.planning.worker_versions.features import SUPPORTED, StoredCluster, find_obstacle

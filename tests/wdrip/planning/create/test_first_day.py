@@ -9,8 +9,8 @@ from tests.world.stocked import PACKAGE
 from wdrip.clients.temporal.requirements import require_server_version
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.planning.create import capacity
-from wdrip.planning.create.builds import choose_build
+from wdrip.planning.create import availability
+from wdrip.planning.create.versions import choose_build
 
 CONFIG = example_config("c1")
 
@@ -21,24 +21,24 @@ def changed(section, **keys):
 
 def test_only_the_first_zone_must_have_stock():
     config = changed("iaas", zones=["cn-hangzhou-j"])
-    (warning,) = capacity.require_stock(config, {"cn-hangzhou-k": True, "cn-hangzhou-j": False})
+    (warning,) = availability.require_stock(config, {"cn-hangzhou-k": True, "cn-hangzhou-j": False})
     assert "cn-hangzhou-j" in warning
     with pytest.raises(InvalidInput, match=r"a zone that has it: cn-hangzhou-j$"):
-        capacity.require_stock(config, {"cn-hangzhou-k": False, "cn-hangzhou-j": True})
+        availability.require_stock(config, {"cn-hangzhou-k": False, "cn-hangzhou-j": True})
 
 
 def test_an_empty_answer_of_the_cloud_rejects_nothing():
-    assert capacity.require_stock(CONFIG, {}) == []
-    capacity.require_image_fits(CONFIG, ())
-    capacity.require_disk_fits(CONFIG, "cn-hangzhou-k", {})
+    assert availability.require_stock(CONFIG, {}) == []
+    availability.require_image_fits(CONFIG, ())
+    availability.require_disk_fits(CONFIG, "cn-hangzhou-k", {})
     with pytest.raises(InvalidInput, match=r"cloud_essd is out of stock.*cloud_auto"):
-        capacity.require_disk_fits(CONFIG, "cn-hangzhou-k", {"cloud_essd": False, "cloud_auto": True})
+        availability.require_disk_fits(CONFIG, "cn-hangzhou-k", {"cloud_essd": False, "cloud_auto": True})
 
 
 def test_the_last_vcpus_of_a_quota_can_be_used():
-    capacity.require_vcpus(4, 46, 50)
+    availability.require_vcpus(4, 46, 50)
     with pytest.raises(InvalidInput):
-        capacity.require_vcpus(4, 47, 50)
+        availability.require_vcpus(4, 47, 50)
 
 
 @pytest.mark.parametrize(
@@ -47,8 +47,8 @@ def test_the_last_vcpus_of_a_quota_can_be_used():
 )
 def test_clusters_in_a_quota_are_those_of_the_sizing_page(policy, commands, clusters):
     now = datetime(2026, 1, 1, tzinfo=UTC)
-    assert capacity.count_daily_commands(BackupPolicy.model_validate(policy), now) == commands
-    assert capacity.count_clusters_in_quota(2000, commands) == clusters
+    assert availability.count_daily_commands(BackupPolicy.model_validate(policy), now) == commands
+    assert availability.count_clusters_in_quota(2000, commands) == clusters
 
 
 @pytest.mark.parametrize(

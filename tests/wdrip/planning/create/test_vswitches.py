@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wdrip.planning.create.vswitches import MAX_ZONES, vswitch_ranges
+from wdrip.planning.create.network import MAX_ZONES, vswitch_ranges
 
 ZONES = [f"cn-hangzhou-{letter}" for letter in "abcdefgh"]
 

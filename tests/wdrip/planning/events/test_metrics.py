@@ -8,7 +8,7 @@ from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
 from tests.world.planes import plane
 from tests.world.world import World
-from wdrip.models.cluster.listed import ListedCluster
+from wdrip.models.cluster.reference import ListedCluster
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import CertificateEnd, Memory
 from wdrip.models.reconcile.pause import Pause

@@ -4,8 +4,8 @@ import pytest
 
 from tests.objects.items import TERMINATING, annotated, item, owned_by
 from tests.objects.plans import JOB, SHOP, export, plan
-from wdrip.planning.objects.refusals import without_quotes
 from wdrip.planning.objects.rules.rollouts import describe_missing_claim
+from wdrip.planning.objects.writes import without_quotes
 
 FINALIZER = {"finalizers": ["example.com/clean-up"]}
 BALANCER = {"annotations": {"service.beta.kubernetes.io/alibaba-cloud-loadbalancer-id": "lb-1"}}

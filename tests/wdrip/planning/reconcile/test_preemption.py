@@ -10,7 +10,7 @@ from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import Act, StepKind, Target
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER
 from wdrip.planning.facts.symptoms import refresh_memory
-from wdrip.planning.reconcile.preemption import why_preempted
+from wdrip.planning.reconcile.decide import why_preempted
 
 OF_MASTERS = [
     StepKind.LAUNCH_MASTER,

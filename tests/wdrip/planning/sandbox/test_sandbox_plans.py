@@ -9,8 +9,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import BackupIndex, Quality
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.sandbox.drill import FullDrillResult, FullDrills
-from wdrip.planning.sandbox.backups import choose_backup
-from wdrip.planning.sandbox.drills import describe_unreadable, is_full_drill_due
+from wdrip.planning.sandbox.backups import choose_backup, describe_unreadable, is_full_drill_due
 
 OTHERS, BAD, GOOD = "20211002-1034", "20211002-1024", "20211002-1014"
 INDEX = BackupIndex.of([entry(OTHERS, cluster_uid="earlier"), entry(BAD, Quality.BAD), entry(GOOD)])

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime
+from decimal import ROUND_CEILING, Decimal
+from functools import lru_cache
 from typing import Any
 
 from wdrip.models.observation.workload import Requirement, Selector
@@ -51,3 +53,16 @@ def get_map(item: Json, *keys: str) -> Json:
 
 def parse_time(text: str | None) -> datetime | None:
     return datetime.fromisoformat(text) if text else None
+
+
+# Thousands of Nodes and pods have the same few amounts.
+@lru_cache(maxsize=1024)
+def parse_amount(resource: str, quantity: str) -> int:
+    """Convert a quantity to an integer, rounded up: `cpu` in millicores, anything else in base units.
+
+    Raises ValueError when `quantity` is not a quantity.
+    """
+    from kubernetes.utils.quantity import parse_quantity
+
+    value: Decimal = parse_quantity(quantity)  # type: ignore[no-untyped-call]
+    return int((value * (1000 if resource == "cpu" else 1)).to_integral_value(ROUND_CEILING))

@@ -13,9 +13,9 @@ from wdrip.clients.kubernetes.objects.fields import (
     find_condition,
     get_list,
     get_map,
+    parse_amount,
     parse_time,
 )
-from wdrip.clients.kubernetes.quantities import parse_amount
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.observation.workload import (
     ATTACHABLE_VOLUMES_PREFIX,

@@ -9,11 +9,11 @@ from wdrip.clients.kubernetes.objects.fields import (
     find_condition,
     get_list,
     get_map,
+    parse_amount,
     parse_requirements,
     parse_selector,
     parse_time,
 )
-from wdrip.clients.kubernetes.quantities import parse_amount
 from wdrip.models.observation.workload import (
     NODE_NAME,
     SAFE_LOCAL_VOLUMES,

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import BinaryIO, Self
 
 from wdrip.errors import InvalidInput
-from wdrip.models.base.files.limits import SETTINGS, Limits, size_error
 
 _BOMS = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -26,6 +25,34 @@ _NOT_PRINTABLE = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ud800
 _JSON_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"?|[{}]')
 _JSON_ESCAPE = re.compile(r"\\u(d[89ab]\w\w)\\u(d[c-f]\w\w)|\\.", re.IGNORECASE | re.ASCII)
 _NEXT_OBJECT = re.compile(r"\s*(?=\{)")
+
+
+@dataclass(frozen=True)
+class Limits:
+    """`size` and `values` also apply to the file with its aliases expanded."""
+
+    size: int
+    """In bytes."""
+    depth: int
+    """Levels of mappings and lists."""
+    values: int
+    """Keys, scalars, mappings and lists."""
+
+
+SETTINGS = Limits(size=1_000_000, depth=50, values=100_000)
+"""For wdrip's own files and audit policies."""
+
+MANIFESTS = Limits(size=50_000_000, depth=200, values=2_000_000)
+"""For manifests and kubeconfigs. The schema of a CRD takes two levels for each level of its fields."""
+
+
+def limit_error(name: str, problem: str, remedy: str) -> InvalidInput:
+    return InvalidInput(name, problem, f"{remedy}, see the limits in docs/files.md")
+
+
+def size_error(name: str, limits: Limits) -> InvalidInput:
+    problem = f"is larger than the limit of {limits.size // 1_000_000} MB"
+    return limit_error(name, problem, "check that it is the right file")
 
 
 @dataclass(frozen=True)

@@ -15,8 +15,7 @@ import yaml
 
 from wdrip.errors import InvalidInput
 from wdrip.models.base.files.excerpts import IsPublic, Lines, nothing_is_public
-from wdrip.models.base.files.limits import SETTINGS, limit_error
-from wdrip.models.base.files.source import Source
+from wdrip.models.base.files.source import SETTINGS, Source, limit_error
 from wdrip.models.base.files.syntax_errors import syntax_error
 
 SCALAR, LIST, MAPPING = "scalar", "list", "mapping"

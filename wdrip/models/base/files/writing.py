@@ -6,7 +6,7 @@ from typing import Any
 
 import yaml
 
-from wdrip.models.base.escaping import escape_controls, escape_json_controls
+from wdrip.models.base.text import escape_controls, escape_json_controls
 
 _NEEDS_QUOTES = re.compile(r"[yYnN]|[-+.0-9][-+.0-9_eE]*|[-+]?0[xXoObB].*")
 """What another reader may take for a boolean or a number, although PyYAML does not."""

@@ -1,6 +1,6 @@
-"""Whether the cluster is healthy enough to replace machines, and stays within the version skew."""
+"""Checks that the cluster has the health, the version skew and the quota to replace its machines."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from wdrip import names
@@ -82,3 +82,23 @@ def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
     if foreign := [node.name for node in nodes if not node.role and not node.held]:
         text = f"Node {abbreviate_list(foreign)} is not a machine of wdrip, and is not upgraded"
         yield Problem(text, "upgrade it yourself, and give it the new kube-proxy image", Severity.WARNING)
+
+
+def count_master_vcpus(new: int, old: list[int]) -> int:
+    """Return the most vCPUs needed beyond today's: each new master starts before an old one leaves."""
+    extra = peak = 0
+    for size in sorted(old):
+        peak = max(peak, extra + new)
+        extra += new - size
+    return peak
+
+
+def check_quota(needs: Mapping[str, int], used: int, quota: int) -> Iterator[Problem]:
+    """needs: vCPUs by what needs them, e.g. `the masters`."""
+    for subject, vcpus in needs.items():
+        if vcpus and used + vcpus > quota:
+            yield Problem(
+                f"{used} of the account's {quota} pay-as-you-go vCPUs in this region are used, and replacing "
+                f"{subject} needs {vcpus} more",
+                "request more quota in the Quota Center, or release machines",
+            )

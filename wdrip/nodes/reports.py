@@ -1,10 +1,13 @@
-"""Parses the output of `list_etcd_members` and `compare_etcd_data`."""
+"""Parses what `list_etcd_members` and `compare_etcd_data` print about etcd and the certificates."""
 
 import json
+import re
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from typing import Any
 
 from wdrip.models.reconcile.members import DataHash, EtcdMember, Health
+from wdrip.models.reconcile.memory import CertificateEnd
 
 _BEGIN, _END = "-----BEGIN ETCD MEMBERS-----", "-----END ETCD MEMBERS-----"
 
@@ -14,6 +17,15 @@ _FULL = "alarm:NOSPACE"
 _CORRUPT = "alarm:CORRUPT"
 
 _Json = Mapping[str, Any]
+
+_LINE = re.compile(r"^wdrip-certificate (\d+) (\d+) (\S+)$", re.MULTILINE)
+_RENEWED = re.compile(
+    r"/etc/kubernetes/(pki/(apiserver|apiserver-kubelet-client|front-proxy-client)\.crt"
+    r"|(admin|super-admin|controller-manager|scheduler)\.conf)"
+    r"|kube-apiserver"
+)
+"""The certificates renewed by `kubeadm certs renew` and an API server restart. A kubelet renews its own; all
+others are valid for ten years."""
 
 
 def read_report(output: str) -> tuple[EtcdMember, ...] | None:
@@ -100,3 +112,19 @@ def _evaluate_health(answer: _Json | None, learner: bool, status: _Json) -> Heal
     errors = [error for error in status.get("errors", ()) if _FULL not in error]
     healthy = bool(status) and (learner or answer["health"]) and not errors
     return Health.HEALTHY if healthy else Health.UNHEALTHY
+
+
+def parse_earliest_expiry(output: str, now: datetime) -> CertificateEnd | None:
+    """Return the first to expire of the certificates that wdrip renews; None if the output lists none."""
+    found = [(int(end), int(written), file) for end, written, file in _LINE.findall(output)]
+    renewed = [certificate for certificate in found if _RENEWED.fullmatch(certificate[2])]
+    if not renewed:
+        return None
+    ends, written, file = min(renewed)
+    return CertificateEnd(
+        file=file,
+        ends=datetime.fromtimestamp(ends, UTC),
+        written=datetime.fromtimestamp(written, UTC),
+        read=now,
+        every={path: datetime.fromtimestamp(end, UTC) for end, _, path in sorted(found)},
+    )

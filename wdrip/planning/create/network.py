@@ -1,4 +1,4 @@
-"""Whether an existing VPC and its vSwitches fit a configuration."""
+"""Divides a new VPC's address range among vSwitches, and checks that an existing VPC fits a configuration."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import IPv4Network
@@ -11,6 +11,12 @@ from wdrip.models.config.existing_vpc import ExistingVpc
 
 FIRST_ZONE_ADDRESSES = 3
 """For the load balancer, the first master, and the machine that a recovery builds beside it."""
+
+VSWITCH_PREFIX = 20
+"""4,093 addresses per vSwitch, if the VPC is large enough."""
+
+MAX_ZONES = 8
+"""Room is reserved for this many zones, so that adding a zone later never moves an existing vSwitch."""
 
 
 class VSwitchFacts(Protocol):
@@ -90,3 +96,11 @@ def _find_vswitch_problem(
         problem = f"{name} has too few free addresses: {vswitch.free_addresses}, of at least {needed}"
         return InvalidInput(field, problem, "release addresses in it, or choose another vSwitch")
     return None
+
+
+def vswitch_ranges(vpc: IPv4Network, zones: Sequence[str]) -> dict[str, IPv4Network]:
+    """Return each zone's range. Appending a zone changes no earlier range. Raises ValueError for too many."""
+    if len(zones) > MAX_ZONES:
+        raise ValueError(f"{len(zones)} zones; at most {MAX_ZONES} have room in a VPC")
+    prefix = max(VSWITCH_PREFIX, vpc.prefixlen + (MAX_ZONES - 1).bit_length())
+    return dict(zip(zones, vpc.subnets(new_prefix=prefix), strict=False))

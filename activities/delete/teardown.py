@@ -1,4 +1,4 @@
-"""Deletes a cluster's resources in the cloud: its machines, its sandboxes' security groups and its stack."""
+"""Deletes a cluster's machines, security groups and stack, and its objects in the bucket except backups."""
 
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -8,15 +8,18 @@ from temporalio import activity
 
 from activities.create.infrastructure import find_own_stack
 from activities.machine.lookup import list_instances
-from activities.store.index import reject_former_owner
+from activities.store.index import is_own_entry, reject_former_owner, require_own_entry
+from activities.store.logs import remove_logs
 from activities.store.records import read_record
-from activities.support.group import ActivityGroup
+from activities.support.clients import ActivityGroup
 from activities.support.waiting import Pending, pause, wait_for
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.clients.errors import ForbiddenError
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.store.keys.secrets_lock import lock_secrets
+from wdrip.store.owners import remove_owners
 
 RETRY_PAUSES = (5, 15, 30, 60, 120)
 """Seconds before each further deletion of a stack. A deleted machine's network interface is released with a
@@ -144,3 +147,31 @@ def _find_sandbox_groups(ecs: EcsClient, tags: Mapping[str, str]) -> list[str]:
 
 def describe_instances(instances: list[Instance]) -> str:
     return ", ".join(f"machine {instance.instance_id} ({instance.status})" for instance in instances)
+
+
+class BucketObjects(ActivityGroup):
+    """Deleting an object that is already gone succeeds."""
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def remove_secrets(self, record: ClusterRecord) -> None:
+        """Delete the encrypted secrets, and the copies that recoveries made of them."""
+        bucket = self._clients.bucket(record.provider)
+        require_own_entry(bucket, record)
+        with lock_secrets(bucket, record.name, "delete"):
+            bucket.delete(names.secrets_key(record.name))
+            for copy in bucket.list(names.recovery_secrets_prefix(record.name)):
+                bucket.delete(copy.key)
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def remove_record(self, record: ClusterRecord) -> None:
+        """Delete the cluster's index entry, memory and stored objects. The logs of a failed create stay."""
+        bucket = self._clients.bucket(record.provider)
+        if is_own_entry(bucket, record):
+            if record.phase is Phase.DELETING:
+                remove_logs(bucket, record.name)
+            bucket.delete(names.stored_objects_key(record.name))
+            bucket.delete(names.memory_key(record.name))
+            for found in bucket.list(names.object_lists_prefix(record.name)):
+                bucket.delete(found.key)
+            remove_owners(bucket, record.uid)
+            bucket.delete(names.cluster_key(record.name))

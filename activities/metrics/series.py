@@ -1,0 +1,95 @@
+"""Stores the series of each cluster's latest observation, and renders them in Prometheus's text format.
+
+They are not gauges of Temporal's SDK, which can never remove a series.
+"""
+
+import re
+import threading
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from wdrip import names
+from wdrip.models.cluster.record import Phase
+from wdrip.models.cluster.reference import ListedCluster
+from wdrip.planning.events.metrics import DESCRIPTIONS, Sample, measure_workflow
+
+MAX_AGE_SECONDS = 600
+"""Twice the time between the passes of an idle cluster."""
+
+_OF_A_CLUSTER = re.compile(r'wdrip_(?P<etcd>etcd_)?\w+\{(?:.*,)?cluster="(?P<cluster>[^"]*)"')
+_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
+
+
+class _Entry(NamedTuple):
+    uid: str
+    expires: float
+    samples: Sequence[Sample]
+
+
+class Observations:
+    """Passes write it in their threads, and scrapes read it."""
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self.enabled = False
+        """False while nothing serves the series, so that passes need not compute them."""
+        self._clock = clock
+        self._lock = threading.Lock()
+        self._entries: dict[str, _Entry] = {}
+        """Oldest first."""
+
+    def put(self, cluster: str, uid: str, samples: Sequence[Sample]) -> None:
+        """Replace all series of the cluster, and forget the clusters whose series have expired."""
+        with self._lock:
+            now = self._clock()
+            self._entries.pop(cluster, None)
+            self._entries[cluster] = _Entry(uid, now + MAX_AGE_SECONDS, samples)
+            while self._entries[oldest := next(iter(self._entries))].expires <= now:
+                del self._entries[oldest]
+
+    def get(self, cluster: ListedCluster) -> Sequence[Sample]:
+        """Return the cluster's series, unless they have expired, are of an earlier cluster of that name, or
+        an operation such as a recovery is making them obsolete."""
+        with self._lock:
+            entry = self._entries.get(cluster.name)
+        if entry is None or entry.expires <= self._clock() or cluster.uid not in ("", entry.uid):
+            return ()
+        return entry.samples if cluster.managed and cluster.phase == Phase.RUNNING else ()
+
+
+OBSERVATIONS = Observations()
+
+
+def render_page(
+    from_sdk: str, clusters: Sequence[ListedCluster], listed_at: float, observations: Observations
+) -> str:
+    """Return the SDK's page without its obsolete series, followed by the series of these clusters."""
+    samples = [Sample(names.METRIC_LISTED, listed_at, {})]
+    observed = set[str]()
+    for cluster in clusters:
+        samples += measure_workflow(cluster)
+        if latest := observations.get(cluster):
+            samples += latest
+            observed.add(cluster.name)
+    managed = {cluster.name for cluster in clusters if cluster.managed}
+    return "\n".join([*_drop_obsolete(from_sdk, managed, observed), *_format(samples), ""])
+
+
+def _drop_obsolete(page: str, managed: Collection[str], observed: Collection[str]) -> Iterator[str]:
+    """The SDK serves every series that it ever had, also those of deleted clusters."""
+    for line in page.splitlines():
+        found = _OF_A_CLUSTER.match(line)
+        if not found or found["cluster"] in (observed if found["etcd"] else managed):
+            yield line
+
+
+def _format(samples: Iterable[Sample]) -> Iterator[str]:
+    by_metric: dict[str, list[str]] = {}
+    for metric, value, labels in samples:
+        pairs = ",".join([f'{key}="{text.translate(_ESCAPES)}"' for key, text in labels.items()])
+        series = f"{metric}{{{pairs}}}" if pairs else metric
+        by_metric.setdefault(metric, []).append(f"{series} {value:.15g}")
+    for metric, lines in by_metric.items():
+        yield f"# HELP {metric} {DESCRIPTIONS[metric]}"
+        yield f"# TYPE {metric} gauge"
+        yield from lines

@@ -124,9 +124,9 @@ async def _rescue(force: bool) -> int:
         workflow = result.workflow
         if result.moved:
             log(f"{workflow.id}: version {build} continues it")
-        elif result.obstacle:
+        elif result.blocker:
             log(
-                f"{workflow.id}: version {build} lacks a feature: the cluster {result.obstacle}; start a "
+                f"{workflow.id}: version {build} lacks a feature: the cluster {result.blocker}; start a "
                 f"worker of version {workflow.build_id}, or promote another that has it"
             )
         else:

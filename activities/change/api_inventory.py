@@ -1,4 +1,4 @@
-"""Reads a survey, which `rehearse-version.sh` writes on a sandbox's machine as lines of text:
+"""Reads an API inventory, which `rehearse-version.sh` writes on a sandbox's machine as lines of text:
 
 component NAME [REASON]         it started, or why it did not
 served NAME GROUP/VERSION       a resource that can be listed
@@ -15,7 +15,7 @@ import re
 import zlib
 
 from wdrip.errors import PermanentError
-from wdrip.models.apply.rehearsal import Survey
+from wdrip.models.apply.rehearsal import ApiInventory
 from wdrip.security.redaction import redact
 from wdrip.store.dumps import describe_answer
 
@@ -23,28 +23,28 @@ _COMMAND_FAILED = re.compile(r'^"command failed" err="(.*?)"?$')
 """How Kubernetes' components log the error that ends them."""
 
 
-def parse_survey(version: str, encoded: str) -> Survey:
-    """Parse a survey that is compressed, and in base64. Raises PermanentError if it is incomplete."""
+def parse_inventory(version: str, encoded: str) -> ApiInventory:
+    """Parse an API inventory that is compressed, and in base64. Raises PermanentError if it is incomplete."""
     try:
         text = gzip.decompress(base64.b64decode(encoded)).decode(errors="replace")
     except (ValueError, EOFError, gzip.BadGzipFile, zlib.error):
         raise PermanentError(f"the sandbox's report about Kubernetes {version} is incomplete") from None
-    survey = Survey(version)
+    inventory = ApiInventory(version)
     for line in text.split("\n"):
         kind, name, rest = [*line.split(" ", 2), "", ""][:3]
         match kind:
             case "component":
-                survey.components[name] = redact(_COMMAND_FAILED.sub(r"\1", rest))
+                inventory.components[name] = redact(_COMMAND_FAILED.sub(r"\1", rest))
             case "served":
-                survey.served.setdefault(name, set()).add(rest)
+                inventory.served.setdefault(name, set()).add(rest)
             case "unreadable":
-                survey.unreadable[name] = redact(describe_answer(rest))
+                inventory.unreadable[name] = redact(describe_answer(rest))
             case "keys":
-                survey.keys[name] = int(rest)
+                inventory.keys[name] = int(rest)
             case "crd":
-                survey.conversions[name] = rest
+                inventory.conversions[name] = rest
             case "aggregated":
-                survey.aggregated.append(name)
+                inventory.aggregated.append(name)
             case "admission":
-                survey.admission.append(name)
-    return survey
+                inventory.admission.append(name)
+    return inventory

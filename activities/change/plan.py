@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from temporalio import activity
 
-from activities.change.preflight.run import check_way_back, run_preflight
+from activities.change.preflight.run import check_rollback, run_preflight
 from activities.create.validation import require_command_fits, require_size
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
@@ -21,8 +21,8 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.planning.change.differences import with_value
 from wdrip.planning.change.machines import has_worker_of_other_version, list_outdated_masters, with_machines
-from wdrip.planning.change.plan import plan_request, require_well_formed, with_findings, with_premises
-from wdrip.planning.change.rollback import plan_back, plan_finalize, require_way_back
+from wdrip.planning.change.plan import plan_request, require_well_formed, with_findings, with_plan_digest
+from wdrip.planning.change.rollback import plan_back, plan_finalize, require_rollback
 from wdrip.planning.etcd.quorum import has_quorum
 from wdrip.store.backups import BackupStore
 from wdrip.store.second_copies import second_bucket
@@ -39,13 +39,13 @@ class ChangePlanning(ActivityGroup):
         in_service = machines_in_service(clients.ecs(record.provider), record)
         machines = [machine for machine in in_service if machine.instance_id not in memory.held]
         if request.back or request.finalize:
-            plan = plan_way_back(clients, record, request)
+            plan = plan_rollback(clients, record, request)
         else:
             plan = _plan_forward(clients, record, request, machines)
         plan = with_machines(
             plan, record, machines, memory.last_members, read_stored_objects(clients, record)
         )
-        return with_premises(plan, record)
+        return with_plan_digest(plan, record)
 
 
 def _plan_forward(
@@ -91,12 +91,12 @@ def _resolve_image(ecs: EcsClient, present: str, written: str) -> tuple[str, lis
     return present, [f"{written} has a newer image; to get it, write {newest.image_id} as iaas.image"]
 
 
-def plan_way_back(clients: Clients, record: ClusterRecord, request: ChangeRequest) -> ChangePlan:
+def plan_rollback(clients: Clients, record: ClusterRecord, request: ChangeRequest) -> ChangePlan:
     """Plan a request with `back` or `finalize`. Raises InvalidInput if it cannot be carried out."""
     ecs, bucket = clients.ecs(record.provider), clients.bucket(record.provider)
     if request.finalize:
         return plan_finalize(record, machines_in_service(ecs, record))
-    package = require_way_back(record).old.software
+    package = require_rollback(record).old.software
     # A machine gets the latest upload of that name if the package itself is gone.
     uploads = [entry for entry in read_package_index(bucket).packages if entry.name == package.name]
     if not any(bucket.head(entry.key) for entry in (package, *uploads) if entry.versions == package.versions):
@@ -111,4 +111,4 @@ def plan_way_back(clients: Clients, record: ClusterRecord, request: ChangeReques
         problem = f"etcd of {record.name} shows no quorum, so no machine can be replaced"
         raise InvalidInput("--back", problem, f"see `wdrip status {record.name}` and `wdrip recover`")
     plan = plan_back(record, machines, members, BackupStore(bucket, record.name).index(), clock.now())
-    return with_findings(plan, check_way_back(clients, record, plan), request.ignored_checks)
+    return with_findings(plan, check_rollback(clients, record, plan), request.ignored_checks)

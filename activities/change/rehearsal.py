@@ -13,7 +13,7 @@ from activities.change.actions.write_config import (
     parse_document,
     render_shared,
 )
-from activities.change.api_inventory import parse_survey
+from activities.change.api_inventory import parse_inventory
 from activities.machine.bootstrap import image_repository
 from activities.machine.run_command import run_operation
 from activities.recovery.offers import read_backup_secrets
@@ -28,7 +28,7 @@ from activities.support.parallel import run_both
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest, Survey
+from wdrip.models.apply.rehearsal import ApiInventory, RehearsalReport, RehearsalRequest
 from wdrip.models.change.change import Change
 from wdrip.models.change.template import Template
 from wdrip.models.cluster.record import ClusterRecord
@@ -63,8 +63,8 @@ class Rehearsals(ActivityGroup):
         old, new, entry = task.backup.package, task.request.package, task.backup.entry
         ecs = connect(self._clients, task.cluster, task.machine.instance_id)
         run_both(lambda: self._install(ecs, task), lambda: self._send_settings(task))
-        before = _survey(ecs, task, "old", old)
-        after = _survey(ecs, task, "new", new)
+        before = _take_inventory(ecs, task, "old", old)
+        after = _take_inventory(ecs, task, "new", new)
         return judge_rehearsal(before, after, entry.date, clock.now())
 
     def _install(self, ecs: EcsClient, task: RehearsalTask) -> None:
@@ -82,17 +82,19 @@ class Rehearsals(ActivityGroup):
         send_keys(self._clients, read_node(self._clients, task), archive)
 
 
-def _survey(ecs: EcsClient, task: RehearsalTask, side: operations.Side, package: PackageEntry) -> Survey:
+def _take_inventory(
+    ecs: EcsClient, task: RehearsalTask, side: operations.Side, package: PackageEntry
+) -> ApiInventory:
     instance_id, ip, size = task.machine.instance_id, task.machine.private_ip, task.backup.entry.size
     run_operation(ecs, instance_id, operations.rehearse_version(side, package.sha256, ip, size))
     pages = []
     for number in count():
-        output = run_operation(ecs, instance_id, operations.read_survey(side, number))
+        output = run_operation(ecs, instance_id, operations.read_inventory(side, number))
         with parsing_output(f"{instance_id} reported nothing about the rehearsal"):
-            pages.append(operations.parse_survey_page(output))
-        if len(pages[-1]) < operations.SURVEY_PAGE:
+            pages.append(operations.parse_inventory_page(output))
+        if len(pages[-1]) < operations.INVENTORY_PAGE:
             break
-    return parse_survey(package.versions.kubernetes, "".join(pages))
+    return parse_inventory(package.versions.kubernetes, "".join(pages))
 
 
 def read_settings(api: ClusterApi, record: ClusterRecord, task: RehearsalTask) -> dict[str, str]:

@@ -29,7 +29,7 @@ from wdrip.nodes import etcd_operations as etcd
 from wdrip.nodes.change_operations import stop_api_server
 from wdrip.nodes.operations import leave_cluster, restart_services
 from wdrip.planning.create.addons import DNS, choose_pod_to_move
-from wdrip.planning.etcd.quorum import Change, ChangeKind, project_change, voters
+from wdrip.planning.etcd.quorum import ChangeKind, MembershipChange, project_change, voters
 from wdrip.planning.masters.scale import MAX_PARALLEL_JOINS
 
 _PROMOTION_SECONDS = 120
@@ -127,7 +127,7 @@ class MasterSteps:
         ecs, members = self._read_etcd(task)
         member_id = _member_id(task, members)
         votes = voters(members.members)
-        projected = project_change(members.members, Change(ChangeKind.INTERRUPT, member_id))
+        projected = project_change(members.members, MembershipChange(ChangeKind.INTERRUPT, member_id))
         # A full etcd serves only reads, and has no other way to get space.
         full = any(member.full for member in members.members)
         if len(votes) > 1 and not full and not projected.safe:
@@ -145,7 +145,7 @@ class MasterSteps:
             (machine for machine in members.machines if machine.instance_id == target.instance_id), None
         )
         if member_id:
-            projected = project_change(members.members, Change(ChangeKind.REMOVE, member_id))
+            projected = project_change(members.members, MembershipChange(ChangeKind.REMOVE, member_id))
             if not projected.safe:
                 raise PermanentError(f"its etcd member was not removed: {projected.reason}")
             if machine is not None and not target.zone_id:

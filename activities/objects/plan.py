@@ -24,7 +24,7 @@ from wdrip.planning.objects.kinds import Json, Key, Ref, group_by_rank
 from wdrip.planning.objects.plan import LiveObject, Planner, terminating_error
 from wdrip.planning.objects.rules.base import LiveCluster
 from wdrip.planning.objects.rules.state import find_release
-from wdrip.planning.objects.search import Survey, survey_objects
+from wdrip.planning.objects.search import BackupScan, scan_objects
 from wdrip.planning.objects.selection import resolve_selection
 from wdrip.planning.objects.services import Allocation, list_allocations
 from wdrip.planning.objects.volumes import Volume
@@ -102,19 +102,19 @@ class _Run:
     ) -> None:
         self._request, self._cluster, self._dump = request, cluster, dump
         selection = resolve_selection(request, dump.resources)
-        survey = survey_objects(selection, dump.resources, dump.objects)
-        self._resources = {*survey.resources, *kinds.DEPENDENCIES, *(ref.resource for ref in survey.needs)}
+        scan = scan_objects(selection, dump.resources, dump.objects)
+        self._resources = {*scan.resources, *kinds.DEPENDENCIES, *(ref.resource for ref in scan.needs)}
         self._served = {resource.name: resource for resource in dump.resources}
-        old = map(Volume.of, (item for _, item in dump.objects([kinds.VOLUMES]))) if survey.claims else ()
+        old = map(Volume.of, (item for _, item in dump.objects([kinds.VOLUMES]))) if scan.claims else ()
         volumes = {volume.name: volume for volume in old}
-        live = cluster.try_read(partial(self._observe, survey))
+        live = cluster.try_read(partial(self._observe, scan))
         if isinstance(live, str):
             # A workload that is restored without its claims would start on empty volumes.
             raise PermanentError(f"{live}; nothing was changed")
         if request.target_namespace in live.terminating_namespaces:
             raise terminating_error(request)
         self.planner = Planner(
-            request, selection, survey, dump.resources, volumes, live, other_cluster=other_cluster
+            request, selection, scan, dump.resources, volumes, live, other_cluster=other_cluster
         )
         self.counts = Counter[Action]()
         self.samples: tuple[list[str], ...] = ([], [], [])
@@ -146,11 +146,11 @@ class _Run:
             items = filter(None, (self._cluster.api.read(kinds.object_path(resource, key)) for key in keys))
         return {kinds.key_of(item): LiveObject.of(resource.name, item) for item in items}
 
-    def _observe(self, survey: Survey) -> LiveCluster:
-        has_storage = bool(survey.resources & {kinds.CLAIMS, kinds.VOLUMES})
+    def _observe(self, scan: BackupScan) -> LiveCluster:
+        has_storage = bool(scan.resources & {kinds.CLAIMS, kinds.VOLUMES})
         volumes = map(Volume.of, self._list(_VOLUMES) if has_storage else ())
-        claims = self._list(_CLAIMS, self._request.target_namespace) if survey.claims else ()
-        taken = self._cluster.try_read(self._list_taken) if kinds.SERVICES in survey.resources else {}
+        claims = self._list(_CLAIMS, self._request.target_namespace) if scan.claims else ()
+        taken = self._cluster.try_read(self._list_taken) if kinds.SERVICES in scan.resources else {}
         namespaces = {
             item["metadata"]["name"]: kinds.is_terminating(item) for item in self._list(_NAMESPACES)
         }
@@ -161,14 +161,14 @@ class _Run:
             claims=set(map(kinds.key_of, claims)),
             # The API server rejects what is taken in any case.
             allocations={} if isinstance(taken, str) else taken,
-            related=dict(self._read_related(survey)),
+            related=dict(self._read_related(scan)),
             autoscaled=self._list_autoscaled(),
-            releases=self._list_releases(survey),
+            releases=self._list_releases(scan),
         )
 
-    def _read_related(self, survey: Survey) -> Iterator[tuple[Ref, Json | None]]:
+    def _read_related(self, scan: BackupScan) -> Iterator[tuple[Ref, Json | None]]:
         request = self._request
-        for ref in survey.related:
+        for ref in scan.related:
             pause(0)
             if resource := self._served.get(ref.resource):
                 namespace = request.target_namespace if ref.namespace == request.namespace else ref.namespace
@@ -183,9 +183,9 @@ class _Run:
         targets = ((kinds.key_of(item)[0], item["spec"]["scaleTargetRef"]) for item in items)
         return {(target["kind"], (namespace, target["name"])) for namespace, target in targets}
 
-    def _list_releases(self, survey: Survey) -> dict[Key, list[int]]:
+    def _list_releases(self, scan: BackupScan) -> dict[Key, list[int]]:
         releases: dict[Key, list[int]] = {}
-        for resource in survey.release_resources:
+        for resource in scan.release_resources:
             path = kinds.collection_path(self._served[resource], self._request.target_namespace)
             records = self._cluster.api.iterate_metadata(path, "owner=helm")
             for release, revision in filter(None, map(find_release, records)):

@@ -22,7 +22,7 @@ from wdrip.planning.objects.search import (
     describe_lack,
     describe_namespace_lack,
     list_missing_resources,
-    survey_objects,
+    scan_objects,
 )
 from wdrip.planning.objects.selection import UnknownKindError, check_request, resolve_selection
 from wdrip.planning.sandbox.backups import choose_backup
@@ -107,16 +107,16 @@ class ObjectSearches(ActivityGroup):
                 return Inspection(lack=str(error))
             if missing := list_missing_resources(selection, dump.resources, task.cluster_resources):
                 return Inspection(missing_resources=missing)
-            survey = survey_objects(selection, dump.resources, dump.objects)
+            scan = scan_objects(selection, dump.resources, dump.objects)
         notes = []
         if unreadable := sorted(() if selection.resources else dump.unreadable):
             reason = dump.unreadable[unreadable[0]]
             notes.append(f"{abbreviate_list(unreadable)} are left out: in the backup, {reason}")
-        if survey.withheld:
+        if scan.withheld:
             notes.append(
-                f"objects that are left out unless you name them: {survey.withheld} (of kube-system, "
+                f"objects that are left out unless you name them: {scan.withheld} (of kube-system, "
                 "MasterSet, NodePools, webhooks, admission policies and the pod network's allocations)"
             )
         if not request.namespace and selection.resources == {kinds.NAMESPACES}:
             notes.append("only the Namespace itself is selected; for the objects in it, use --namespace")
-        return Inspection(lack=describe_lack(selection, survey, dump.unreadable), notes=tuple(notes))
+        return Inspection(lack=describe_lack(selection, scan, dump.unreadable), notes=tuple(notes))

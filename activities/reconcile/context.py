@@ -18,11 +18,11 @@ from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.problems import find_problems
 from wdrip.planning.facts.symptoms import refresh_memory, retain_workers
-from wdrip.planning.facts.system_events import cloud_obstacles
-from wdrip.planning.gates.pause import pause_obstacles, record_pauses
+from wdrip.planning.facts.system_events import cloud_blockers
+from wdrip.planning.gates.pause import pause_blockers, record_pauses
 from wdrip.planning.healing.workers import record_held
 from wdrip.planning.pools.autoscaler.plan import record_scaling
-from wdrip.planning.reconcile.blockers import observed_obstacles, recovery_obstacles, select_write_obstacles
+from wdrip.planning.reconcile.blockers import observed_blockers, recovery_blockers, select_write_blockers
 
 Task = PassTask | StepWatchTask
 
@@ -105,11 +105,11 @@ def begin_pass(access: Access, task: Task) -> PassContext:
     memory = record_pauses(refresh_memory(previous, observation, observed.pools), observation, task.pause)
     memory = record_held(ControlPlane(observation, memory, record.config, record))
     # Failed writes are reported until the next status is written.
-    failed = select_write_obstacles(previous.obstacles) if observation.api is Health.HEALTHY else ()
-    obstacles = (*find_problems(observation, memory), *observed_obstacles(observation), *failed)
-    obstacles += (*recovery_obstacles(task.addons), *pause_obstacles(memory, observation))
-    obstacles += tuple(cloud_obstacles(memory, observation))
-    memory = memory.model_copy(update={"obstacles": obstacles})
+    failed = select_write_blockers(previous.obstacles) if observation.api is Health.HEALTHY else ()
+    blockers = (*find_problems(observation, memory), *observed_blockers(observation), *failed)
+    blockers += (*recovery_blockers(task.addons), *pause_blockers(memory, observation))
+    blockers += tuple(cloud_blockers(memory, observation))
+    memory = memory.model_copy(update={"obstacles": blockers})
     objects, stored = _store_objects(access, record, observed, task, notes)
     record_observation(record, observation, memory, objects)
     return PassContext(access, task, record, loaded, previous, observed, memory, objects, stored, notes)

@@ -31,7 +31,7 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.turns import why_drain_is_preempted
-from wdrip.planning.reconcile.blockers import may_have_been_slow, select_write_obstacles, write_obstacles
+from wdrip.planning.reconcile.blockers import may_have_been_slow, select_write_blockers, write_blockers
 from wdrip.planning.reconcile.decide import Plan, decide, why_preempted
 from wdrip.planning.recovery.approval import describe_quorum_return
 
@@ -95,7 +95,7 @@ def reconcile(access: Access, task: PassTask) -> Pass:
         record=change,
         memory_version=version,
         reported=reported,
-        write_failed=bool(select_write_obstacles(context.memory.obstacles)),
+        write_failed=bool(select_write_blockers(context.memory.obstacles)),
         notes=tuple(context.notes),
         actions_needed=context.memory.actions_needed,
         problems=list_problems(plane, plan, task.backups),
@@ -146,8 +146,8 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
     plan = _decide(context, released, ignore_specs=bool(task.unwritten))
     if plan.pending is not None:
         context.memory = drop_finished_repeats(context.memory, plan.pending)
-    obstacles = (*context.memory.obstacles, *plan.deferred)
-    context.memory = context.memory.model_copy(update={"obstacles": obstacles})
+    blockers = (*context.memory.obstacles, *plan.deferred)
+    context.memory = context.memory.model_copy(update={"obstacles": blockers})
     if task.unwritten and not isinstance(plan.chosen, Act | QuorumLost):
         wait = Wait(message=task.unwritten, reason_code=Reason.SIZES_NOT_WRITTEN)
         return replace(plan, chosen=wait, masters=wait)
@@ -200,7 +200,7 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
         addons=task.addons,
         draining=draining,
     )
-    written, failed = digest(status, plan.chosen), select_write_obstacles(memory.obstacles)
+    written, failed = digest(status, plan.chosen), select_write_blockers(memory.obstacles)
     if written == memory.reported and not (status.done or status.events or draining or failed):
         return True
     if isinstance(task, PassTask) and isinstance(plan.chosen, Act) and any(map(may_have_been_slow, failed)):
@@ -212,8 +212,8 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
     except WdripError as error:
         context.notes.append(f"the status could not be written: {error}")
         written, errors = "", error.errors if isinstance(error, IncompleteStatusError) else []
-    obstacles = (*(other for other in memory.obstacles if other not in failed), *write_obstacles(errors))
-    context.memory = memory.model_copy(update={"reported": written, "obstacles": obstacles})
+    blockers = (*(other for other in memory.obstacles if other not in failed), *write_blockers(errors))
+    context.memory = memory.model_copy(update={"reported": written, "obstacles": blockers})
     return bool(written)
 
 

@@ -43,10 +43,10 @@ from wdrip.planning.pools.node_labels import find_left_excluded, find_rollout_ma
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.status import pool_status, with_transition_times
 from wdrip.planning.reconcile.blockers import (
-    observed_obstacles,
-    obstacle_conditions,
-    select_write_obstacles,
-    write_obstacles,
+    blocker_conditions,
+    observed_blockers,
+    select_write_blockers,
+    write_blockers,
 )
 
 MAX_SECONDS = 15
@@ -147,7 +147,7 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         observation.master_set.model_dump_json() if observation.master_set else "",
         [pool.model_dump_json() for pool in observation.node_pools or ()],
         observation.backends,
-        [obstacle for obstacle in task.memory.obstacles if not select_write_obstacles([obstacle])],
+        [blocker for blocker in task.memory.obstacles if not select_write_blockers([blocker])],
         task.memory.unelected,
         task.memory.pause,
         change_conditions(task.record.change),
@@ -216,10 +216,8 @@ def _add_pod_event(api: ClusterApi, event: Json) -> None:
 def _write_master_set(api: ClusterApi, task: StatusTask, raw: Json, errors: Sequence[str]) -> None:
     previous = _parse_conditions(raw)
     status = masters_status(task.plane, task.masters, previous, task.backups, task.addons)
-    obstacles = obstacle_conditions(
-        (*observed_obstacles(task.observed.observation), *write_obstacles(errors))
-    )
-    others = [*obstacles, *change_conditions(task.record.change)]
+    blockers = blocker_conditions((*observed_blockers(task.observed.observation), *write_blockers(errors)))
+    others = [*blockers, *change_conditions(task.record.change)]
     more = with_transition_times(others, previous, status.observed_generation, task.plane.at)
     _write_if_changed(
         api, MASTER_SETS, raw, status.model_copy(update={"conditions": [*status.conditions, *more]})

@@ -113,7 +113,7 @@ def build_status(
         full_drill=facts.full_drills,
         sandboxes=facts.sandboxes,
         offer=_describe_offer(facts.offer),
-        warnings=[obstacle.message for obstacle in facts.memory.obstacles if not obstacle.serious],
+        warnings=[blocker.message for blocker in facts.memory.obstacles if not blocker.serious],
         notes=[*record.notes, *facts.problems],
     )
 
@@ -164,7 +164,7 @@ def _find_outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
         for master in _build_masters(facts, seen)
         if master.machine
     ]
-    outages += [obstacle.message for obstacle in facts.memory.obstacles if obstacle.serious]
+    outages += [blocker.message for blocker in facts.memory.obstacles if blocker.serious]
     if facts.progress and facts.progress.condition == Reason.NOT_SEEN:
         outages.append(facts.progress.wait_message)
     elif (

@@ -22,7 +22,7 @@ from wdrip.clients.temporal.worker_deployment import (
 )
 from wdrip.errors import InvalidInput
 from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow
-from wdrip.planning.worker_versions.features import SUPPORTED, find_obstacle
+from wdrip.planning.worker_versions.features import SUPPORTED, find_blocker
 from wdrip.planning.worker_versions.plan import (
     CLUSTER,
     VersionUse,
@@ -66,7 +66,7 @@ class Rescue:
     workflow: OpenWorkflow
     moved: bool
     """True if the current version has taken it over; otherwise that version cannot continue its history."""
-    obstacle: str = ""
+    blocker: str = ""
     """If no rescue was tried: the cluster's feature that the current version lacks."""
 
 
@@ -141,11 +141,11 @@ async def undo(client: Client, build_id: str, *, force: bool = False) -> str:
 
 
 async def _require_features(client: Client, moving: Sequence[OpenWorkflow], build: str, force: bool) -> None:
-    if obstacles := await _find_obstacles(client, moving, build, force):
-        raise missing_features_error(build, obstacles)
+    if blockers := await _find_blockers(client, moving, build, force):
+        raise missing_features_error(build, blockers)
 
 
-async def _find_obstacles(
+async def _find_blockers(
     client: Client, workflows: Sequence[OpenWorkflow], build: str, force: bool
 ) -> dict[str, str]:
     """Return why workflows must not move to `build`, by cluster. `force` ignores unreadable features."""
@@ -169,7 +169,7 @@ async def _find_obstacles(
         for workflow in moving
         for cluster in stored[workflow.cluster]
         if (
-            reason := find_obstacle(
+            reason := find_blocker(
                 cluster, present=advertised[workflow.build_id], target=advertised[build], force=force
             )
         )
@@ -187,12 +187,12 @@ async def rescue(client: Client, *, force: bool = False) -> tuple[str, list[Resc
         raise InvalidInput("worker", "no worker of the current version runs", "start one, then try again")
     build = current.version.build_id
     workflows = find_workflows_to_rescue(state.versions, build)
-    obstacles = await _find_obstacles(client, workflows, build, force)
+    blockers = await _find_blockers(client, workflows, build, force)
     slots = asyncio.Semaphore(_MAX_PARALLEL)
 
     async def rescue_one(workflow: OpenWorkflow) -> Rescue:
-        if workflow.cluster in obstacles:
-            return Rescue(workflow, moved=False, obstacle=obstacles[workflow.cluster])
+        if workflow.cluster in blockers:
+            return Rescue(workflow, moved=False, blocker=blockers[workflow.cluster])
         async with slots:
             return Rescue(workflow, await _try_move(client, workflow, build))
 

@@ -116,7 +116,7 @@ def assert_runs(cluster: LiveCluster, version: str, masters: int, workers: int) 
     assert_controllers_work(cluster)
 
 
-def test_a_cluster_that_was_not_upgraded_has_no_way_back(cluster: LiveCluster) -> None:
+def test_a_cluster_that_was_not_upgraded_has_no_rollback(cluster: LiveCluster) -> None:
     assert "nothing to go back to" in upgrade(cluster, "--back", "--yes", fails=2).err
 
 

@@ -217,7 +217,7 @@ def test_deleted_add_on_is_shown_and_the_cluster_is_as_healthy_as_before() -> No
     assert "deleted add-ons, not created again: DaemonSet kube-proxy" in rendered(tree(found), 200)
 
 
-def test_serious_obstacle_is_unhealthy_and_a_minor_one_is_a_warning() -> None:
+def test_serious_blocker_is_unhealthy_and_a_minor_one_is_a_warning() -> None:
     held = Obstacle(reason="NodeTerminating", message="Node n1 is held by example.com/keep", serious=False)
     refused = Obstacle(reason="StatusRefused", message="webhook \x1b[2Jgate denies it", serious=True)
     lingering = status_of(facts(memory=observed(obstacles=(held,))))

@@ -39,4 +39,4 @@ async def test_refused_status_is_retried_although_the_cluster_is_settled(stage, 
         while len(settled_tries) < 3 or (await stage.progress()).settled is None:
             await asyncio.sleep(POLL_SECONDS)
     (stored,) = stage.world.memories.values()
-    assert [obstacle.message for obstacle in stored.memory.obstacles] == [DENIED]
+    assert [blocker.message for blocker in stored.memory.obstacles] == [DENIED]

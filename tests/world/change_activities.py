@@ -11,7 +11,7 @@ from wdrip.models.backup.index import BackupIndex
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.memory import Memory
 from wdrip.package.versions import companions
-from wdrip.planning.change.plan import plan_request, require_well_formed, with_premises
+from wdrip.planning.change.plan import plan_request, require_well_formed, with_plan_digest
 from wdrip.planning.change.rollback import plan_back, plan_finalize
 
 
@@ -40,6 +40,6 @@ def change_activities(world: World) -> list[Callable[[PlanTask], ChangePlan]]:
             plan = plan_finalize(record, seen.machines)
         else:
             plan = plan_request(record, task.request, [OLD, NEW], "exact")
-        return with_premises(plan, record)
+        return with_plan_digest(plan, record)
 
     return [plan_change]

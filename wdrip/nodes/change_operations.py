@@ -12,7 +12,7 @@ from wdrip.planning.change.addons import addon_tags
 
 Side = Literal["old", "new"]
 
-SURVEY_PAGE = 15_000
+INVENTORY_PAGE = 15_000
 """Characters. The launcher prints 16,000 bytes."""
 
 _SETTINGS = "etc/wdrip/rehearsal"
@@ -96,15 +96,15 @@ def rehearse_version(side: Side, package: str, ip: str, size: int) -> NodeOperat
     return render(f"rehearse-{side}", parameters, script="rehearse-version", parts=parts)
 
 
-def read_survey(side: Side, page: int) -> NodeOperation:
-    """Print a page of what `rehearse_version` found, from 0. The last one is shorter than SURVEY_PAGE."""
-    columns = f"{page * SURVEY_PAGE + 1}-{(page + 1) * SURVEY_PAGE}"
-    return render("read-survey", {"SIDE": side, "COLUMNS": columns}, parts=("isolation",))
+def read_inventory(side: Side, page: int) -> NodeOperation:
+    """Print a page of what `rehearse_version` found, from 0. The last one is shorter than INVENTORY_PAGE."""
+    columns = f"{page * INVENTORY_PAGE + 1}-{(page + 1) * INVENTORY_PAGE}"
+    return render("read-inventory", {"SIDE": side, "COLUMNS": columns}, parts=("isolation",))
 
 
-def parse_survey_page(output: str) -> str:
-    """Return the page that `read_survey` printed. Raises ValueError if there is none."""
-    match = re.search(r"(?m)^wdrip-survey (\S*)\.$", output)
+def parse_inventory_page(output: str) -> str:
+    """Return the page that `read_inventory` printed. Raises ValueError if there is none."""
+    match = re.search(r"(?m)^wdrip-inventory (\S*)\.$", output)
     if match is None:
-        raise ValueError("no survey")
+        raise ValueError("no inventory")
     return match[1]

@@ -96,7 +96,7 @@ class Rehearse:
         # The drill needs its quota. If this fails, `_finish` tries again.
         with suppress(FailureError):
             await self._resources.release_machine()
-        return RehearsalReport(**dict(report) | await self._try_way_back(report))
+        return RehearsalReport(**dict(report) | await self._try_rollback(report))
 
     async def _take_backup(self) -> BackupEntry:
         """An earlier backup may be from the previous version, or have what the user has just deleted."""
@@ -120,7 +120,7 @@ class Rehearse:
             else:
                 return await wait_for_completion(child)
 
-    async def _try_way_back(self, report: RehearsalReport) -> dict[str, object]:
+    async def _try_rollback(self, report: RehearsalReport) -> dict[str, object]:
         """Recover the backup with the old version, in a full drill. Return the report's changed fields."""
         subject = f"the way back, a recovery with Kubernetes {report.old_version}"
         self._show(f"trying {subject}")

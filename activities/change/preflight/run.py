@@ -21,7 +21,7 @@ from wdrip.planning.change.preflight.scope import Scope
 
 _Rule = Callable[[Reads], Iterable[Problem]]
 
-_CHECKS_OF_WAY_BACK = (Check.WEBHOOKS, Check.BUDGETS, Check.NODES, Check.CAPACITY)
+_CHECKS_OF_ROLLBACK = (Check.WEBHOOKS, Check.BUDGETS, Check.NODES, Check.CAPACITY)
 
 _log = getLogger(__name__)
 
@@ -38,13 +38,13 @@ def run_preflight(
     return _run_rules(clients, scope, _select_rules(scope))
 
 
-def check_way_back(clients: Clients, record: ClusterRecord, plan: ChangePlan) -> list[PreflightFinding]:
+def check_rollback(clients: Clients, record: ClusterRecord, plan: ChangePlan) -> list[PreflightFinding]:
     """Return what the way back would wait for or lose. It may be urgent, so only lost data is an error."""
-    scope = Scope.of_way_back(record, plan)
+    scope = Scope.of_rollback(record, plan)
     rules = [
         (check, rule if rule is cluster.check_volumes else _only_warning(rule))
         for check, rule in _select_rules(scope)
-        if check in _CHECKS_OF_WAY_BACK or rule is cluster.check_new_kubelet_gates
+        if check in _CHECKS_OF_ROLLBACK or rule is cluster.check_new_kubelet_gates
     ]
     return _run_rules(clients, scope, rules)
 

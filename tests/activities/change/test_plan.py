@@ -98,7 +98,7 @@ def test_a_master_of_another_spec_is_replaced_although_the_file_is_the_same(
     assert plan({}).masters == ["i-c"]
 
 
-def test_only_an_upgrade_replaces_a_worker_node_that_a_stopped_way_back_has_left(cloud, plan):
+def test_only_an_upgrade_replaces_a_worker_node_that_a_stopped_rollback_has_left(cloud, plan):
     assert plan(kubernetes="1.36.8").is_empty
     cloud.machines.tag_instances(["i-w2"], {names.TAG_SPEC: "of-another-version"})
     assert plan({}).is_empty

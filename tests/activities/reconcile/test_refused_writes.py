@@ -29,7 +29,7 @@ DOWN = TemporaryError('cannot write: failed calling webhook "guard": context dea
 
 @pytest.fixture
 def one_pass(cloud, run, record):
-    """Runs a pass that has three Events to write; returns its result and the stored obstacles."""
+    """Runs a pass that has three Events to write; returns its result and the stored blockers."""
     cloud.api.pools = {name: pool_item(name, desired=0) for name in "pq"}
     access, now = CloudAccess(cloud.clients()), datetime.now(UTC)
     done = tuple(
@@ -53,10 +53,10 @@ def conditions(item):
 def test_refused_write_is_reported_until_it_succeeds_and_stops_no_other(cloud, one_pass, write, error):
     fail(cloud.api, write, error)
 
-    found, (obstacle,) = one_pass()
+    found, (blocker,) = one_pass()
 
     assert (found.reported, found.write_failed) == (False, True)
-    assert (obstacle.message, obstacle.serious) == (str(error), True)
+    assert (blocker.message, blocker.serious) == (str(error), True)
     others = {"set_finalizers": "finalizers", "add_event": "event", "set_status": "status"}
     del others[write]
     assert {change[0] for change in cloud.api.changes} == set(others.values())
@@ -64,9 +64,9 @@ def test_refused_write_is_reported_until_it_succeeds_and_stops_no_other(cloud, o
         assert conditions(cloud.api.masters)["WritesAccepted"] == str(error)
 
     delattr(cloud.api, write)
-    found, obstacles = one_pass()
+    found, blockers = one_pass()
 
-    assert (found.reported, found.write_failed, obstacles) == (True, False, ())
+    assert (found.reported, found.write_failed, blockers) == (True, False, ())
     assert "WritesAccepted" not in conditions(cloud.api.masters)
 
 
@@ -93,18 +93,18 @@ def test_step_does_not_wait_for_a_webhook_that_timed_out_before(cloud, one_pass)
     one_pass()
     cloud.api.pools["p"]["spec"]["infra"]["desiredCapacity"] = 1
 
-    found, obstacles = one_pass()
+    found, blockers = one_pass()
 
     assert isinstance(found.decision, Act)
-    assert (len(calls), len(obstacles)) == (1, 1)
+    assert (len(calls), len(blockers)) == (1, 1)
 
 
 def test_conflict_is_retried_but_not_reported(cloud, one_pass):
     fail(cloud.api, "set_finalizers", ConflictError("the object has been modified"))
 
-    found, obstacles = one_pass()
+    found, blockers = one_pass()
 
-    assert (found.reported, obstacles) == (False, ())
+    assert (found.reported, blockers) == (False, ())
 
 
 def test_failed_read_and_terminating_node_are_reported(cloud, one_pass):
@@ -134,8 +134,8 @@ def test_refused_master_set_does_not_stop_the_pools_from_being_recreated():
 
 
 @pytest.mark.parametrize(("reason", "serious"), [("AdmissionBlocks", True), ("AddOnsNotReady", False)])
-def test_unhealthy_add_ons_after_a_recovery_are_an_obstacle(cloud, run, record, reason, serious):
+def test_unhealthy_add_ons_after_a_recovery_are_a_blocker(cloud, run, record, reason, serious):
     access, left = CloudAccess(cloud.clients()), AddonHealth(ok=False, reason=reason, message="left")
     run(partial(reconcile, access, PassTask(cluster=record.key, addons=left)))
-    (obstacle,) = access.memory(record.key).memory.obstacles
-    assert (obstacle.message, obstacle.serious) == ("left", serious)
+    (blocker,) = access.memory(record.key).memory.obstacles
+    assert (blocker.message, blocker.serious) == ("left", serious)

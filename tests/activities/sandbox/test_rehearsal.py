@@ -21,7 +21,7 @@ from wdrip.models.apply.rehearsal import RehearsalRequest
 from wdrip.models.change.template import Template
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.nodes.change_operations import SURVEY_PAGE
+from wdrip.nodes.change_operations import INVENTORY_PAGE
 
 FOLDER = "etc/wdrip/rehearsal"
 GATE = {"name": "feature-gates", "value": "SidecarContainers=true"}
@@ -108,14 +108,14 @@ def test_a_package_that_is_not_in_the_bucket_is_refused(recovery, running):
         recovery.run(check, rehearsal(running).request)
 
 
-def test_a_survey_of_many_crds_arrives_whole(running, monkeypatch):
+def test_an_inventory_of_many_crds_arrives_whole(running, monkeypatch):
     names = [os.urandom(20).hex() for _ in range(1000)]
     encoded = base64.b64encode(
         gzip.compress("".join(f"crd {name} None\n" for name in names).encode())
     ).decode()
-    pages = [encoded[start : start + SURVEY_PAGE] for start in range(0, len(encoded) + 1, SURVEY_PAGE)]
-    outputs = iter(["done", *(f"wdrip-survey {page}.\n" for page in pages)])
+    pages = [encoded[start : start + INVENTORY_PAGE] for start in range(0, len(encoded) + 1, INVENTORY_PAGE)]
+    outputs = iter(["done", *(f"wdrip-inventory {page}.\n" for page in pages)])
     monkeypatch.setattr(rehearsals, "run_operation", lambda *_: next(outputs))
 
     assert len(pages) > 1
-    assert list(rehearsals._survey(None, rehearsal(running), "new", NEW).conversions) == names
+    assert list(rehearsals._take_inventory(None, rehearsal(running), "new", NEW).conversions) == names

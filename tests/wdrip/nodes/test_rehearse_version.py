@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from activities.change.api_inventory import parse_survey
+from activities.change.api_inventory import parse_inventory
 from activities.create.first_master import kubeadm_input
 from localcloud.images import default_cache
 from tests.e2e.test_rehearsal import BLOCKING_WEBHOOK
@@ -37,7 +37,7 @@ kind: NetworkPolicy
 metadata: {name: none}
 spec: {podSelector: {}}
 """
-_LOGS = "tail -n 5 /var/lib/wdrip/sandbox/rehearsal/*/{survey,*.log} | cut -c1-400"
+_LOGS = "tail -n 5 /var/lib/wdrip/sandbox/rehearsal/*/{inventory,*.log} | cut -c1-400"
 _KILL = '[[ $1 != kill ]] || { kill -KILL "$(<"/run/units/${!#}.pid")"; sleep 1; }'
 
 
@@ -54,7 +54,7 @@ def test_every_kind_of_finding_is_made_in_one_run(sandbox, tmp_path):
         assert result.code == 0, result.output + sandbox.run(_LOGS).output
         return result.output
 
-    def survey(side, extra):
+    def inventory(side, extra):
         machine = MachineRecord(instance_id="i-1", private_ip=IP, zone_id="k", role="master")
         documents = shared_configurations(kubeadm_input(configure(extra), f"v{NEWEST_VERSION}", machine, ()))
         corefile = COREFILE if extra else COREFILE.replace("own_plugin", "loop")
@@ -65,7 +65,9 @@ def test_every_kind_of_finding_is_made_in_one_run(sandbox, tmp_path):
             sandbox.path(f"/{name}").parent.mkdir(parents=True, exist_ok=True)
             sandbox.path(f"/{name}").write_text(text)
         succeed(operations.rehearse_version(side, package, IP, len(snapshot)))
-        return parse_survey(side, operations.parse_survey_page(succeed(operations.read_survey(side, 0))))
+        return parse_inventory(
+            side, operations.parse_inventory_page(succeed(operations.read_inventory(side, 0)))
+        )
 
     built = build_package(default_cache(), NEWEST_VERSION, print)
     package, url = built.sha256, built.archive.as_uri()
@@ -84,7 +86,7 @@ def test_every_kind_of_finding_is_made_in_one_run(sandbox, tmp_path):
     assert created.code == 0, created.output
 
     # With RBAC, an API server is not ready until it has created the default roles, past the webhook.
-    old, new = survey("old", ""), survey("new", NEW)
+    old, new = inventory("old", ""), inventory("new", NEW)
     report = judge_rehearsal(old, new, backup.date, datetime.now(UTC))
 
     assert set(old.components.values()) == {""}, sandbox.run(_LOGS).output

@@ -24,7 +24,7 @@ def downloads() -> Downloads:
     return Downloads()
 
 
-def test_reachable_downloads_have_no_obstacle(tmp_path: Path, downloads: Downloads) -> None:
+def test_reachable_downloads_have_no_blocker(tmp_path: Path, downloads: Downloads) -> None:
     assert OfficialSite(tmp_path, quiet, downloads.open).unreachable("1.37.3", "amd64") is None
 
 
@@ -40,9 +40,9 @@ def test_unreachable_site_is_reported_with_its_reason(
     tmp_path: Path, downloads: Downloads, problem: OSError
 ) -> None:
     downloads.down = problem
-    obstacle = OfficialSite(tmp_path, quiet, downloads.open).unreachable("1.37.3", "amd64")
-    assert obstacle is not None
-    assert str(getattr(problem, "reason", problem)) in obstacle
+    blocker = OfficialSite(tmp_path, quiet, downloads.open).unreachable("1.37.3", "amd64")
+    assert blocker is not None
+    assert str(getattr(problem, "reason", problem)) in blocker
 
 
 def test_both_sites_must_be_reachable(tmp_path: Path, downloads: Downloads) -> None:
@@ -63,10 +63,10 @@ def test_site_that_never_answers_does_not_hold_up_the_build(tmp_path: Path) -> N
         raise OSError("too late")
 
     site = OfficialSite(tmp_path, quiet, hang)  # type: ignore[arg-type]
-    obstacle = site.unreachable("1.37.3", "amd64", deadline=0.1)
+    blocker = site.unreachable("1.37.3", "amd64", deadline=0.1)
     assert not released.is_set()
     released.set()
-    assert "no answer within" in (obstacle or "")
+    assert "no answer within" in (blocker or "")
 
 
 def test_version_that_was_never_released_is_rejected(tmp_path: Path, downloads: Downloads) -> None:

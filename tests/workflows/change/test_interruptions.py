@@ -114,7 +114,7 @@ async def test_user_stops_an_upgrade_and_the_new_master_leaves(stage: Stage):
     assert [host.id for host in stage.world.cluster.masters()] == [before.machines[0].instance_id]
 
 
-async def test_way_back_replaces_an_upgrade_whose_last_old_master_is_being_drained(stage: Stage):
+async def test_rollback_replaces_an_upgrade_whose_last_old_master_is_being_drained(stage: Stage):
     await running(stage, workers=1)
     cluster, before = stage.world.cluster, record_of(stage)
     old = set(cluster.hosts)

@@ -62,7 +62,7 @@ async def test_a_failure_is_a_result_and_a_line_of_the_history(stage: Stage) -> 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("verdict", [True, False])
-async def test_the_way_back_fails_it_only_with_a_verdict(stage: Stage, verdict: bool) -> None:
+async def test_the_rollback_fails_it_only_with_a_verdict(stage: Stage, verdict: bool) -> None:
     stage.world.fail("rehearse_versions", Fault.HANGS)
     handle = await start(stage)
     await stage.until_called("rehearse_versions")

@@ -82,7 +82,7 @@ class RehearsalReport(BaseModel):
 
 
 @dataclass
-class Survey:
+class ApiInventory:
     """Resources are named as kubectl writes them, e.g. `secrets` or `deployments.apps`."""
 
     version: str

@@ -32,7 +32,7 @@ from wdrip.models.base.files.shapes import Shape, find_public_keys, shape_of
 from wdrip.models.base.files.source import Source
 from wdrip.models.base.files.syntax_errors import DASH_WITHOUT_SPACE
 from wdrip.models.base.files.tree import MAPPING, SCALAR, Node, NodeError, parse_document
-from wdrip.models.base.files.typed import Location, Problem, TypedReader, find_node
+from wdrip.models.base.files.typed import FieldProblem, Location, TypedReader, find_node
 
 _FIELD_ERROR = "wdrip_refused"
 
@@ -58,7 +58,7 @@ _MESSAGES = {
     "less_than_equal": ("is too large", "write {le} or less"),
     "too_long": ("has too many entries", "list at most {max_length}"),
 }
-"""Problem and remedy by pydantic's type of error."""
+"""FieldProblem and remedy by pydantic's type of error."""
 
 Model = TypeVar("Model", bound=BaseModel)
 
@@ -220,12 +220,12 @@ def validate_as_user_input(model: type[BaseModel]) -> Callable[[Any], Any]:
     return read
 
 
-def _to_warning(found: Problem, source: Source) -> FileWarning:
+def _to_warning(found: FieldProblem, source: Source) -> FileWarning:
     place = source.name if found.line is None else f"{source.name}, line {found.line + 1}"
     return FileWarning(found.location, found.problem, f"{found.remedy} ({place})", found.unusable)
 
 
-def _validate(model: type[Model], document: Mapping[str, Any]) -> tuple[Model | None, list[Problem]]:
+def _validate(model: type[Model], document: Mapping[str, Any]) -> tuple[Model | None, list[FieldProblem]]:
     try:
         return model.model_validate(document, extra="forbid", context=_USER_INPUT), []
     except ValidationError as error:
@@ -234,7 +234,7 @@ def _validate(model: type[Model], document: Mapping[str, Any]) -> tuple[Model | 
     return None, list(islice(_describe_errors(details, model), _MAX_PROBLEMS))
 
 
-def _describe_errors(errors: Sequence[ErrorDetails], model: type[BaseModel]) -> Iterator[Problem]:
+def _describe_errors(errors: Sequence[ErrorDetails], model: type[BaseModel]) -> Iterator[FieldProblem]:
     """Yield unknown keys first: a misspelled key is often why another one is missing."""
     meant = set[Location]()
     for error in errors:
@@ -244,7 +244,7 @@ def _describe_errors(errors: Sequence[ErrorDetails], model: type[BaseModel]) -> 
             near = _find_similar_key(str(written), known)
             meant.add((*above, near))
             remedy = f"did you mean `{near}`?" if near else f"known here: {', '.join(known)}"
-            yield Problem(error["loc"], "is unknown", remedy)
+            yield FieldProblem(error["loc"], "is unknown", remedy)
     for error in errors:
         if error["type"] != "extra_forbidden" and (error["type"] != "missing" or error["loc"] not in meant):
             yield _describe_error(error, model)
@@ -256,26 +256,28 @@ def _find_similar_key(written: str, known: Sequence[str]) -> str:
     return by_lower_case[near[0]] if near else ""
 
 
-def _describe_error(error: ErrorDetails, model: type[BaseModel]) -> Problem:
+def _describe_error(error: ErrorDetails, model: type[BaseModel]) -> FieldProblem:
     kind, location, context = error["type"], error["loc"], error.get("ctx", {})
     if kind == _FIELD_ERROR:
         parts = re.findall(r"\[(\d+)\]|([^.\[]+)", context["field"])
         below = (int(index) if index else key for index, key in parts)
-        return Problem((*location, *below), context["problem"], context["remedy"])
+        return FieldProblem((*location, *below), context["problem"], context["remedy"])
     if error["input"] is None:
-        return Problem(location, "has no value", "write one, or remove the line if the key is optional")
+        return FieldProblem(location, "has no value", "write one, or remove the line if the key is optional")
     if kind == "literal_error":
-        return Problem(location, "has a value that is not supported", f"choose {context['expected']}")
+        return FieldProblem(location, "has a value that is not supported", f"choose {context['expected']}")
     if kind not in _MESSAGES:
-        return Problem(location, error["msg"].lower(), "see `wdrip schema` for what is allowed")
+        return FieldProblem(location, error["msg"].lower(), "see `wdrip schema` for what is allowed")
     problem, remedy = _MESSAGES[kind]
     if kind == "model_type" and (shape := _shape_at(model, location)).keys:
         keys = ", ".join(f"`{key}: …`" for key in shape.required_keys or shape.keys)
-        return Problem(location, problem, f"indent {'' if shape.required_keys else 'any of '}{keys} below it")
-    return Problem(location, problem, remedy.format_map(context))
+        return FieldProblem(
+            location, problem, f"indent {'' if shape.required_keys else 'any of '}{keys} below it"
+        )
+    return FieldProblem(location, problem, remedy.format_map(context))
 
 
-def _name_cause(problem: Problem, root: Node, model: type[BaseModel]) -> Problem:
+def _name_cause(problem: FieldProblem, root: Node, model: type[BaseModel]) -> FieldProblem:
     """Add what is hard to see in a rejected key or value, such as a full-width character."""
     node, _ = find_node(root, problem.location)
     if node is None:
@@ -295,7 +297,7 @@ def _name_cause(problem: Problem, root: Node, model: type[BaseModel]) -> Problem
     if cause is None:
         return problem
     cause = hide_secret(cause) if shape.allows(SecretStr) else cause
-    return Problem(
+    return FieldProblem(
         problem.location, f"{problem.problem}: it {cause[0]}", cause[1], None if is_key else node.line
     )
 
@@ -304,7 +306,7 @@ def _first_key(node: Node) -> str:
     return str(node.children[0].text) if node.kind is MAPPING and node.children else ""
 
 
-def _locate(problem: Problem, root: Node, lines: Lines) -> Problem:
+def _locate(problem: FieldProblem, root: Node, lines: Lines) -> FieldProblem:
     line = find_node(root, problem.location)[1] if problem.line is None else problem.line
     is_missing_at_top = problem.problem == _MESSAGES["missing"][0] and len(problem.location) == 1
     return replace(
@@ -312,7 +314,7 @@ def _locate(problem: Problem, root: Node, lines: Lines) -> Problem:
     )
 
 
-def _hide_stray_text(problem: Problem, root: Node, source: Source) -> Problem:
+def _hide_stray_text(problem: FieldProblem, root: Node, source: Source) -> FieldProblem:
     """YAML reads `b` in `{secret: a,b}` as a key, which the message must not name."""
     node, _ = find_node(root, problem.location)
     if problem.problem != "is unknown" or node is None or node.start != node.end:
@@ -320,10 +322,10 @@ def _hide_stray_text(problem: Problem, root: Node, source: Source) -> Problem:
     if source.text[: node.start].rstrip().endswith(":"):
         return problem
     remedy = f"write `key: value`, and put a value that has a comma in quotes; {problem.remedy}"
-    return Problem(problem.location[:-1], "has an entry without a key", remedy)
+    return FieldProblem(problem.location[:-1], "has an entry without a key", remedy)
 
 
-def _to_invalid_input(problems: Sequence[Problem]) -> InvalidInput:
+def _to_invalid_input(problems: Sequence[FieldProblem]) -> InvalidInput:
     found = [InvalidInput(_format_path(item.location), item.problem, item.remedy) for item in problems]
     return found[0] if len(found) == 1 else SeveralInvalid(found[:_MAX_PROBLEMS])
 

@@ -42,7 +42,7 @@ def finish_stage(record: ClusterRecord, now: datetime) -> ClusterRecord:
     # The record stays small: only the titles are still needed.
     stages = [done.model_copy(update={"template": None, "package": None}) for done in stages]
     record = _update(record, stages=stages, origin=Template(), previous=None)
-    return settle_way_back(_update(record, phase=ChangePhase.DONE, ended=now, message=""), now)
+    return settle_rollback(_update(record, phase=ChangePhase.DONE, ended=now, message=""), now)
 
 
 def stop_change(
@@ -91,14 +91,14 @@ def _write_for_rollout(record: ClusterRecord, template: Template | None) -> Clus
 
 
 def _write(record: ClusterRecord, template: Template | None) -> ClusterRecord:
-    return track_way_back(record, record.with_template(template))
+    return track_rollback(record, record.with_template(template))
 
 
 def _update(record: ClusterRecord, **fields: object) -> ClusterRecord:
     return record.model_copy(update={"change": record.change and record.change.model_copy(update=fields)})
 
 
-def track_way_back(before: ClusterRecord, after: ClusterRecord) -> ClusterRecord:
+def track_rollback(before: ClusterRecord, after: ClusterRecord) -> ClusterRecord:
     """Return `after`, with a way back to `before` if the masters get another package.
 
     Going back preserves it: machines and backups of both packages still exist. While the worker nodes return,
@@ -115,7 +115,7 @@ def track_way_back(before: ClusterRecord, after: ClusterRecord) -> ClusterRecord
     return after.model_copy(update={"way_back": way})
 
 
-def settle_way_back(record: ClusterRecord, now: datetime) -> ClusterRecord:
+def settle_rollback(record: ClusterRecord, now: datetime) -> ClusterRecord:
     """Give the way back its end, unless it has one. Call it when a change is done."""
     way = record.way_back
     if way is None or way.until is not None:

@@ -14,7 +14,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry
 from wdrip.planning.change.chain import list_version_differences, plan_chain, resolve_version
 from wdrip.planning.change.differences import complete_config, list_differences, with_differences, with_value
-from wdrip.planning.change.stages import list_stages, owes_worker_upgrade
+from wdrip.planning.change.stages import has_pending_worker_upgrade, list_stages
 from wdrip.planning.create.versions import Policy
 
 
@@ -60,7 +60,7 @@ def plan_request(
     software = record.software or (find_software() if chain and find_software else None)
     is_behind = has_outdated_workers or record.worker_software is not None
     # A file always names the masters' version, so it does not ask for that on worker nodes that went back.
-    upgrades_workers = is_behind if request.kubernetes else owes_worker_upgrade(record)
+    upgrades_workers = is_behind if request.kubernetes else has_pending_worker_upgrade(record)
     stages = list_stages(
         record.model_copy(update={"config": config, "software": software}),
         desired,
@@ -108,7 +108,7 @@ def with_findings(
     return plan.model_copy(update={"findings": findings, "notes": notes})
 
 
-def with_premises(plan: ChangePlan, record: ClusterRecord) -> ChangePlan:
+def with_plan_digest(plan: ChangePlan, record: ClusterRecord) -> ChangePlan:
     """Add the digest of the record and of what the user approves.
 
     etcd's leader and the sizes of pools do not count: they change without anybody's doing.

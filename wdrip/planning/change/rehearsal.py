@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from wdrip.errors import InvalidInput
-from wdrip.models.apply.rehearsal import RehearsalReport, Survey
+from wdrip.models.apply.rehearsal import ApiInventory, RehearsalReport
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import Versions
@@ -57,7 +57,7 @@ def require_next_version(current: Versions, wanted: PackageVersions) -> None:
             raise InvalidInput("package", problem, "rehearse the next minor version, or a patch of this one")
 
 
-def judge_rehearsal(old: Survey, new: Survey, date: str, now: datetime) -> RehearsalReport:
+def judge_rehearsal(old: ApiInventory, new: ApiInventory, date: str, now: datetime) -> RehearsalReport:
     """Compare what the two versions did with the backup of `date`."""
     found = _Findings()
     _compare_components(old, new, found)
@@ -80,7 +80,7 @@ def judge_rehearsal(old: Survey, new: Survey, date: str, now: datetime) -> Rehea
     )
 
 
-def _compare_components(old: Survey, new: Survey, found: _Findings) -> None:
+def _compare_components(old: ApiInventory, new: ApiInventory, found: _Findings) -> None:
     for name, error in new.components.items():
         # An error in the settings that all kubelets share is reported once.
         if not error or (name.startswith("kubelet/") and error == new.components.get("kubelet")):
@@ -96,13 +96,13 @@ def _describe_component(name: str) -> str:
     return name.replace("kubelet/", "the kubelet of NodePool ")
 
 
-def _find_prefix(resource: str, survey: Survey) -> str:
+def _find_prefix(resource: str, inventory: ApiInventory) -> str:
     """Return where etcd has the resource's objects."""
     plural, _, group = resource.partition(".")
-    return f"{group}/{plural}" if resource in survey.conversions else _PREFIXES.get(resource, plural)
+    return f"{group}/{plural}" if resource in inventory.conversions else _PREFIXES.get(resource, plural)
 
 
-def _compare_keys(old: Survey, new: Survey, found: _Findings) -> None:
+def _compare_keys(old: ApiInventory, new: ApiInventory, found: _Findings) -> None:
     """What is not served is in no list, so only etcd's keys show it."""
     known = {*_INTERNAL_PREFIXES, *(_find_prefix(name, new) for name in (*new.served, *new.unreadable))}
     before = {_find_prefix(name, old): name for name in old.served}
@@ -118,7 +118,7 @@ def _compare_keys(old: Survey, new: Survey, found: _Findings) -> None:
             found.warnings.append(f"etcd has keys below /registry/{prefix} ({count}) that no API serves")
 
 
-def _compare_lists(old: Survey, new: Survey, found: _Findings) -> None:
+def _compare_lists(old: ApiInventory, new: ApiInventory, found: _Findings) -> None:
     for name, error in sorted(new.unreadable.items()):
         if new.conversions.get(name) == "Webhook" and "conversion webhook" in error:
             continue
@@ -128,7 +128,7 @@ def _compare_lists(old: Survey, new: Survey, found: _Findings) -> None:
             found.failures.append(f"{name} can no longer be listed: {error}")
 
 
-def _compare_api_versions(old: Survey, new: Survey, found: _Findings) -> None:
+def _compare_api_versions(old: ApiInventory, new: ApiInventory, found: _Findings) -> None:
     if not old.served:
         found.not_rehearsed.append(f"which APIs are removed: the API server of {old.version} did not start")
     removed = defaultdict(list)
@@ -141,7 +141,7 @@ def _compare_api_versions(old: Survey, new: Survey, found: _Findings) -> None:
     ]
 
 
-def _list_unreachable(new: Survey, found: _Findings) -> None:
+def _list_unreachable(new: ApiInventory, found: _Findings) -> None:
     """Name what needs one of the cluster's pods."""
     converted = [name for name, strategy in new.conversions.items() if strategy == "Webhook"]
     subjects = {

@@ -33,7 +33,7 @@ from wdrip.planning.facts.topology import runs_on
 from wdrip.planning.recovery.plan import describe_loss
 
 
-def require_way_back(record: ClusterRecord, flag: str = "--back") -> WayBack:
+def require_rollback(record: ClusterRecord, flag: str = "--back") -> WayBack:
     """Raise InvalidInput if there is none, or if a change runs that is not the last upgrade or its return."""
     name, change = record.name, record.change
     if change is not None and change.is_active and not _belongs_to_upgrade(record, change):
@@ -53,7 +53,7 @@ def plan_back(
     now: datetime,
 ) -> ChangePlan:
     """Plan the return to the package before the last upgrade. Raises InvalidInput if there is no way."""
-    way, name = require_way_back(record), record.name
+    way, name = require_rollback(record), record.name
     old = [machine for machine in machines if runs(record, machine, way.old)]
     is_changing = record.change is not None and record.change.is_active
     has_new_master = any(machine.role == names.ROLE_MASTER and machine not in old for machine in machines)
@@ -97,7 +97,7 @@ def plan_back(
 
 def plan_finalize(record: ClusterRecord, machines: Sequence[MachineState]) -> ChangePlan:
     """Plan to give up the way back. Raises InvalidInput while the masters run two packages."""
-    way, name = require_way_back(record, "--finalize"), record.name
+    way, name = require_rollback(record, "--finalize"), record.name
     present = way.old if record.software == way.old.software else way.new
     masters = [machine for machine in machines if machine.role == names.ROLE_MASTER]
     if not all(runs(record, master, present) for master in masters):

@@ -42,7 +42,7 @@ def list_stages(
     The record has the differences that need no stage, and names its package if there is a chain.
     upgrades_workers: the worker nodes get the masters' package, even without a chain.
     """
-    effects, owed = {difference.effect for difference in differences}, _list_owed(record)
+    effects, pending = {difference.effect for difference in differences}, _list_pending(record)
     config, stages = record.config, list[ChangeStage]()
     for effect, kind, title in (
         (Effect.STACK, StageKind.UPDATE_STACK, "Update the stack"),
@@ -55,7 +55,7 @@ def list_stages(
     phases = plan_phases(record, config, upgrades=bool(chain))
     if chain:
         config = with_fields(config, desired, *VERSIONS)
-        upgrade = [FINISH_CONTROL_PLANE] * (StageKind.FINISH_CONTROL_PLANE in owed)
+        upgrade = [FINISH_CONTROL_PLANE] * (StageKind.FINISH_CONTROL_PLANE in pending)
         upgrade += _list_chain(record, config, chain, rehearse)
         # If the first step has a rehearsal, nothing is touched before it.
         first = next((stage for stage in upgrade[:2] if stage.kind is StageKind.REHEARSE), None)
@@ -66,15 +66,15 @@ def list_stages(
             stages += _roll_masters(purpose, phase, transition)
     if not chain:
         package = record.software if upgrades_workers else None
-        stages += _list_rest(package, owed, replaces_workers=Effect.MACHINES in effects)
-    elif _STRATEGY_POOLS.kind in owed:
-        # It stays owed if the upgrade stops before its own pools.
+        stages += _list_rest(package, pending, replaces_workers=Effect.MACHINES in effects)
+    elif _STRATEGY_POOLS.kind in pending:
+        # It stays pending if the upgrade stops before its own pools.
         stages.append(_STRATEGY_POOLS)
     if Effect.ADDONS in effects:
         stages += _switch_addons(record, with_differences(config, desired, differences, Effect.ADDONS))
     # Last, since one Secret that a rule protects stops it in every change.
     encrypts = config.kubernetes.encrypt_secrets
-    if encrypts and (REWRITE_SECRETS.kind in owed or not record.config.kubernetes.encrypt_secrets):
+    if encrypts and (REWRITE_SECRETS.kind in pending or not record.config.kubernetes.encrypt_secrets):
         stages.append(REWRITE_SECRETS)
     return stages
 
@@ -88,7 +88,7 @@ def list_unfinished(record: ClusterRecord) -> list[ChangeStage]:
     ]
 
 
-def owes_worker_upgrade(record: ClusterRecord) -> bool:
+def has_pending_worker_upgrade(record: ClusterRecord) -> bool:
     """True if the worker nodes are behind because an upgrade has stopped, and not because they went back."""
     remaining = record.change.remaining if record.change and record.worker_software else []
     return any(
@@ -98,13 +98,15 @@ def owes_worker_upgrade(record: ClusterRecord) -> bool:
     )
 
 
-def _list_owed(record: ClusterRecord) -> set[StageKind]:
+def _list_pending(record: ClusterRecord) -> set[StageKind]:
     """Return the stages of a stopped change that no difference would bring about again."""
     change = record.change
     remaining = change.remaining if change and change.phase is ChangePhase.STOPPED else []
-    # These are owed only for masters that were replaced.
-    owed = takewhile(lambda stage: stage.kind in (FINISH_CONTROL_PLANE.kind, UPDATE_ADDONS.kind), remaining)
-    return {stage.kind for stage in (*owed, *list_unfinished(record)) if stage.template is None}
+    # These are pending only for masters that were replaced.
+    pending = takewhile(
+        lambda stage: stage.kind in (FINISH_CONTROL_PLANE.kind, UPDATE_ADDONS.kind), remaining
+    )
+    return {stage.kind for stage in (*pending, *list_unfinished(record)) if stage.template is None}
 
 
 def _list_chain(
@@ -162,13 +164,13 @@ def _roll_masters(purpose: str, config: ClusterConfig, transition: Transition | 
 
 
 def _list_rest(
-    package: PackageEntry | None, owed: set[StageKind], *, replaces_workers: bool
+    package: PackageEntry | None, pending: set[StageKind], *, replaces_workers: bool
 ) -> list[ChangeStage]:
     """Return the stages after the masters'. package: the one that the worker nodes are upgraded to."""
     if package:
         return [FINISH_CONTROL_PLANE, UPDATE_ADDONS, _upgrade_pools(package)]
-    rest = [stage for stage in (FINISH_CONTROL_PLANE, UPDATE_ADDONS) if stage.kind in owed]
-    return rest + [_STRATEGY_POOLS] * (replaces_workers or _STRATEGY_POOLS.kind in owed)
+    rest = [stage for stage in (FINISH_CONTROL_PLANE, UPDATE_ADDONS) if stage.kind in pending]
+    return rest + [_STRATEGY_POOLS] * (replaces_workers or _STRATEGY_POOLS.kind in pending)
 
 
 def _switch_addons(record: ClusterRecord, config: ClusterConfig) -> list[ChangeStage]:

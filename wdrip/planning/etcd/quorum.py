@@ -23,7 +23,7 @@ class ChangeKind(StrEnum):
 
 
 @dataclass(frozen=True)
-class Change:
+class MembershipChange:
     """A change to the membership. `member_id` is empty for a new member, which has no id yet."""
 
     kind: ChangeKind
@@ -124,7 +124,7 @@ def describe_quorum(members: Sequence[EtcdMember]) -> str:
     return f"{len(healthy(votes))} of {len(votes)} voters healthy, {quorum(len(votes))} needed"
 
 
-def project_change(members: Sequence[EtcdMember], change: Change) -> Projection:
+def project_change(members: Sequence[EtcdMember], change: MembershipChange) -> Projection:
     """Predict whether the quorum holds before and after `change`.
 
     Going from 1 to 2 voters or from 2 to 1 is risky but unavoidable: one failure loses the quorum. Both are

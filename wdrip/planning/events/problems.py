@@ -115,9 +115,7 @@ def _check_control_plane(plane: ControlPlane) -> Iterator[tuple[str, str]]:
         for symptom, state in _MASTER_SYMPTOMS.items():
             if master.id in plane.memory.joined and plane.since(symptom, master.id):
                 yield Reason.MASTER_UNHEALTHY, f"master {master.id} {state}"
-    yield from (
-        (obstacle.reason, obstacle.message) for obstacle in plane.memory.obstacles if obstacle.serious
-    )
+    yield from ((blocker.reason, blocker.message) for blocker in plane.memory.obstacles if blocker.serious)
 
 
 def _find_lost_quorum(decision: Decision) -> Problem | None:

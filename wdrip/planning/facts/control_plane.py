@@ -18,7 +18,7 @@ from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.etcd.quorum import Change, ChangeKind, Projection, healthy, project_change
+from wdrip.planning.etcd.quorum import ChangeKind, MembershipChange, Projection, healthy, project_change
 from wdrip.planning.facts import (
     circuit_breakers,
     leases,
@@ -296,7 +296,7 @@ class ControlPlane:
         """
         removed = next((member for member in self.members if member.id == member_id), None)
         if kind in (ChangeKind.PROMOTE, ChangeKind.ADD_LEARNER) or not healthy([removed] if removed else []):
-            return project_change(self.members, Change(kind, member_id))
+            return project_change(self.members, MembershipChange(kind, member_id))
         restarting = {node.name for node in self.nodes.values() if node.crashing}
         members = [
             member.model_copy(update={"health": Health.UNKNOWN})
@@ -304,7 +304,7 @@ class ControlPlane:
             else member
             for member in self.members
         ]
-        return project_change(members, Change(kind, member_id))
+        return project_change(members, MembershipChange(kind, member_id))
 
     # --- health of each master ---
 

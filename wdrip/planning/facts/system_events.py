@@ -72,7 +72,7 @@ def find_due(
     ]
 
 
-def cloud_obstacles(memory: Memory, observation: ClusterObservation) -> Iterator[Obstacle]:
+def cloud_blockers(memory: Memory, observation: ClusterObservation) -> Iterator[Obstacle]:
     """Yield the locks and the planned maintenance, for `wdrip status` and the MasterSet."""
     for lock in sorted({machine.lock for machine in observation.machines} - {""}):
         locked = [machine for machine in observation.machines if machine.lock == lock]

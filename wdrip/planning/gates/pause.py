@@ -133,7 +133,7 @@ def wait_for_annotation(held: str) -> Wait:
     return Wait(message=message, reason_code=Reason.NODE_PAUSED)
 
 
-def pause_obstacles(memory: Memory, observation: ClusterObservation) -> Iterator[Obstacle]:
+def pause_blockers(memory: Memory, observation: ClusterObservation) -> Iterator[Obstacle]:
     """Yield what a user must not forget: paused Nodes, and a change to etcd that the pause interrupts."""
     paused = sorted(
         machine.node_name for machine in observation.machines if machine.instance_id in memory.paused_machines

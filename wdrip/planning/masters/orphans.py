@@ -58,7 +58,7 @@ def plan_orphaned_node(plane: ControlPlane, gate: Gate = lambda decision: decisi
     """Delete the Node of a machine that is gone, so that its pods are recreated elsewhere.
 
     The Node stays while the machine's member is still in etcd, to show that work is left. A terminating Node
-    is not an orphan; `obstacles.py` reports its finalizers.
+    is not an orphan; `blockers.py` reports its finalizers.
     """
     members = {member.name for member in plane.members}
     nodes = [node for node in plane.orphaned_nodes if node.name not in members]

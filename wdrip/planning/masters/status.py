@@ -98,13 +98,13 @@ def _hold_conditions(plane: ControlPlane) -> Iterator[Condition]:
         (Type.NODES_PAUSED, Reason.NODE_PAUSED),
         (Type.MAINTENANCE_PENDING, Reason.OUTSIDE_WINDOW),
     ):
-        if messages := [obstacle.message for obstacle in plane.memory.obstacles if obstacle.reason == reason]:
+        if messages := [blocker.message for blocker in plane.memory.obstacles if blocker.reason == reason]:
             yield _condition(type_, True, reason, "; ".join(messages))
 
 
 def _cloud_conditions(plane: ControlPlane) -> Iterator[Condition]:
     def describe(reason: Reason) -> str:
-        return "; ".join(obstacle.message for obstacle in plane.memory.obstacles if obstacle.reason == reason)
+        return "; ".join(blocker.message for blocker in plane.memory.obstacles if blocker.reason == reason)
 
     if message := describe(Reason.MAINTENANCE_PLANNED):
         yield _condition(Type.CLOUD_MAINTENANCE, True, Reason.MAINTENANCE_PLANNED, message)

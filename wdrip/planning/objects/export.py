@@ -10,7 +10,7 @@ from wdrip.planning.objects.exclusions import describe_maker
 from wdrip.planning.objects.kinds import Json, Ref, group_by_rank
 from wdrip.planning.objects.rules.base import Context, Draft
 from wdrip.planning.objects.rules.table import rule_for
-from wdrip.planning.objects.search import ReadObjects, Survey, describe_omission, survey_objects
+from wdrip.planning.objects.search import BackupScan, ReadObjects, describe_omission, scan_objects
 from wdrip.planning.objects.selection import Selection
 from wdrip.planning.objects.volumes import Volume
 
@@ -19,33 +19,31 @@ def plan_export(
     selection: Selection, served: Sequence[ApiResource], read: ReadObjects
 ) -> Iterator[tuple[ApiResource, Draft]]:
     """Yield the selected objects in the order in which to apply them, also those that are left out."""
-    survey = survey_objects(selection, served, read)
+    scan = scan_objects(selection, served, read)
     volumes = {item["metadata"]["name"]: Volume.of(item) for _, item in read([kinds.VOLUMES])}
-    claims = {
-        name: key for key, name in survey.claims.items() if Ref(kinds.VOLUMES, "", name) in survey.selected
-    }
-    context = Context(survey.backup, volumes, claims_by_volume=claims)
+    claims = {name: key for key, name in scan.claims.items() if Ref(kinds.VOLUMES, "", name) in scan.selected}
+    context = Context(scan.backup, volumes, claims_by_volume=claims)
     # Other needed objects are not added, because applying the file would overwrite them if they exist.
-    added = {ref for ref in survey.needs if ref.resource == kinds.REPLICA_SETS}
-    for resources in group_by_rank(survey.resources | {ref.resource for ref in added}, with_status=False):
+    added = {ref for ref in scan.needs if ref.resource == kinds.REPLICA_SETS}
+    for resources in group_by_rank(scan.resources | {ref.resource for ref in added}, with_status=False):
         for resource, item in read(resources):
             is_added = Ref(resource.name, *kinds.key_of(item)) in added
             if not (is_added or selection.includes(resource, item)):
                 continue
             draft = Draft(resource.name, item, {})
-            if not is_added and (reason := _describe_omission(selection, survey, resource.name, item)):
+            if not is_added and (reason := _describe_omission(selection, scan, resource.name, item)):
                 draft.omission = Action.SKIP, reason
             else:
                 draft.content = without_last_applied(clean(resource.name, item))
                 rule = rule_for(resource.name)
-                draft.warnings += filter(None, [rule.describe_repetition(item, survey.backup)])
+                draft.warnings += filter(None, [rule.describe_repetition(item, scan.backup)])
                 rule.export(draft, context)
             yield resource, draft
 
 
-def _describe_omission(selection: Selection, survey: Survey, resource: str, item: Json) -> str:
+def _describe_omission(selection: Selection, scan: BackupScan, resource: str, item: Json) -> str:
     if describe_maker(resource, item):
         return "a controller makes it"
-    if survey.namespaces.get(kinds.key_of(item)[0]):
+    if scan.namespaces.get(kinds.key_of(item)[0]):
         return "its namespace was being deleted at the backup"
-    return describe_omission(selection, survey.backup, resource, item)
+    return describe_omission(selection, scan.backup, resource, item)

@@ -18,7 +18,7 @@ from wdrip.planning.objects.kinds import Json, Key, Ref
 from wdrip.planning.objects.rules.base import Context, Draft, LiveCluster
 from wdrip.planning.objects.rules.cluster import is_plain_default_account
 from wdrip.planning.objects.rules.table import rule_for
-from wdrip.planning.objects.search import Survey
+from wdrip.planning.objects.search import BackupScan
 from wdrip.planning.objects.selection import Selection
 from wdrip.planning.objects.services import (
     is_balancer,
@@ -79,7 +79,7 @@ class Planner:
         self,
         request: RestoreRequest,
         selection: Selection,
-        survey: Survey,
+        scan: BackupScan,
         served: Sequence[ApiResource],
         old_volumes: Mapping[str, Volume],
         cluster: LiveCluster,
@@ -87,20 +87,20 @@ class Planner:
         other_cluster: bool,
     ) -> None:
         """served, old_volumes: the backup's resources and PersistentVolumes."""
-        self._request, self._selection, self._survey = request, selection, survey
+        self._request, self._selection, self._scan = request, selection, scan
         self._cluster, self._other_cluster = cluster, other_cluster
         self._by_kind = {(resource.group, resource.kind): resource for resource in served}
         claims_by_volume = {
             volume: self._move(key)
-            for key, volume in survey.claims.items()
+            for key, volume in scan.claims.items()
             if volume and self._move(key) not in cluster.claims
         }
         is_moved = request.target_namespace != request.namespace
         self._context = Context(
-            backup=survey.backup,
+            backup=scan.backup,
             old_volumes=old_volumes,
             cluster=cluster,
-            selected=survey.selected,
+            selected=scan.selected,
             other_cluster=other_cluster,
             is_copy=is_moved and request.namespace in cluster.active_namespaces,
             claims_by_volume=claims_by_volume,
@@ -161,7 +161,7 @@ class Planner:
         else:
             step = self._decide_existing(resource, draft, live)
         # A workload that exists is checked too, so that a repeated `--wait` does not succeed too early.
-        if (live or step.path) and (expected := rule_for(resource.name).expect(item, self._survey.backup)):
+        if (live or step.path) and (expected := rule_for(resource.name).expect(item, self._scan.backup)):
             return step.model_copy(update={"expected": expected, "path": kinds.object_path(resource, key)})
         return step
 
@@ -222,7 +222,7 @@ class Planner:
 
     def _apply_rule(self, draft: Draft, live: LiveObject | None) -> None:
         rule = rule_for(draft.resource)
-        harm = "" if live else rule.describe_repetition(draft.item, self._survey.backup)
+        harm = "" if live else rule.describe_repetition(draft.item, self._scan.backup)
         if self._context.is_copy and draft.key[0]:
             harm = harm or rule.describe_rivalry(draft.item)
         if harm and draft.resource not in self._selection.resources:
@@ -235,7 +235,7 @@ class Planner:
             rule.create(draft, self._context)
 
     def _describe_exclusion(self, resource: ApiResource, item: Json, live: LiveObject | None) -> str:
-        if self._survey.namespaces.get(kinds.key_of(item)[0]):
+        if self._scan.namespaces.get(kinds.key_of(item)[0]):
             return "its namespace was being deleted at the backup"
         if resource.name == kinds.VOLUMES and live is None:
             volumes = self._cluster.volumes
@@ -245,12 +245,12 @@ class Planner:
 
     def _is_needed(self, resource: ApiResource, item: Json) -> bool:
         namespace, name = kinds.key_of(item)
-        if Ref(resource.name, namespace, name) in self._survey.needs:
+        if Ref(resource.name, namespace, name) in self._scan.needs:
             return rule_for(resource.name).can_be_added(item, self._context)
         needed: Mapping[str, Collection[str]] = {
-            kinds.NAMESPACES: self._survey.needed_namespaces,
+            kinds.NAMESPACES: self._scan.needed_namespaces,
             # A CRD is named after its resource.
-            kinds.CRDS: self._survey.needed_resources,
+            kinds.CRDS: self._scan.needed_resources,
             kinds.VOLUMES: self._context.claims_by_volume,
         }
         is_missing = resource.name != kinds.VOLUMES or name not in self._cluster.volumes
@@ -266,7 +266,7 @@ class Planner:
     def _lacks_owners(self, item: Json, live: LiveObject) -> bool:
         """True if an earlier restore was interrupted, or could not create an owner."""
         return live.restored_owners is not None and any(
-            owner["uid"] in self._survey.restorable
+            owner["uid"] in self._scan.restorable
             and (owner["kind"], owner["name"]) not in live.restored_owners
             for owner in kinds.owners_of(item)
         )

@@ -21,7 +21,7 @@ ReadObjects = Callable[[Collection[str]], Iterable[tuple[ApiResource, Json]]]
 
 
 @dataclass
-class Survey:
+class BackupScan:
     """What a backup has of a selection. It grows with the number of objects by their uids only."""
 
     backup: BackupFacts
@@ -53,39 +53,39 @@ class Survey:
     """Why the first selected object that cannot be restored is not."""
 
 
-def survey_objects(selection: Selection, served: Sequence[ApiResource], read: ReadObjects) -> Survey:
-    survey = Survey(_gather_facts(served, read))
+def scan_objects(selection: Selection, served: Sequence[ApiResource], read: ReadObjects) -> BackupScan:
+    scan = BackupScan(_gather_facts(served, read))
     others = {resource.name for resource in served if selection.covers(resource)} - {kinds.NAMESPACES}
     for resource, item in chain(read([kinds.NAMESPACES]), read(others)):
         namespace, name = kinds.key_of(item)
         if resource.name == kinds.NAMESPACES:
-            survey.namespaces[name] = kinds.is_terminating(item)
+            scan.namespaces[name] = kinds.is_terminating(item)
         if not selection.matches(resource, item):
             continue
         if selection.withholds(resource, item):
-            survey.withheld += 1
+            scan.withheld += 1
             continue
-        survey.resources.add(resource.name)
-        if survey.namespaces.get(namespace):
+        scan.resources.add(resource.name)
+        if scan.namespaces.get(namespace):
             continue
         if (resource.name, name) in selection.named and not kinds.is_terminating(item):
-            survey.present.add((resource.name, name))
-        if reason := describe_omission(selection, survey.backup, resource.name, item):
-            survey.excluded = survey.excluded or f"{resource.kind} {name}: {reason}"
+            scan.present.add((resource.name, name))
+        if reason := describe_omission(selection, scan.backup, resource.name, item):
+            scan.excluded = scan.excluded or f"{resource.kind} {name}: {reason}"
             continue
-        survey.restorable.add(item["metadata"]["uid"])
-        survey.has_content |= resource.name != kinds.NAMESPACES
-        survey.needed_namespaces.add(namespace)
-        survey.needed_resources.add(resource.name)
+        scan.restorable.add(item["metadata"]["uid"])
+        scan.has_content |= resource.name != kinds.NAMESPACES
+        scan.needed_namespaces.add(namespace)
+        scan.needed_resources.add(resource.name)
         if resource.name == kinds.CLAIMS:
-            survey.claims[namespace, name] = item["spec"].get("volumeName", "")
+            scan.claims[namespace, name] = item["spec"].get("volumeName", "")
         if find_release(item):
-            survey.release_resources.add(resource.name)
+            scan.release_resources.add(resource.name)
         if not namespace:
-            survey.selected.add(Ref(resource.name, "", name))
-        survey.needs.update(rule_for(resource.name).list_needs(item, survey.backup))
-        survey.related.update(rule_for(resource.name).list_related(item, survey.backup))
-    return survey
+            scan.selected.add(Ref(resource.name, "", name))
+        scan.needs.update(rule_for(resource.name).list_needs(item, scan.backup))
+        scan.related.update(rule_for(resource.name).list_related(item, scan.backup))
+    return scan
 
 
 def describe_omission(selection: Selection, backup: BackupFacts, resource: str, item: Json) -> str:
@@ -104,25 +104,25 @@ def _gather_facts(served: Sequence[ApiResource], read: ReadObjects) -> BackupFac
     return backup
 
 
-def describe_lack(selection: Selection, survey: Survey, unreadable: Mapping[str, str]) -> str:
+def describe_lack(selection: Selection, scan: BackupScan, unreadable: Mapping[str, str]) -> str:
     """Return why a backup does not have the selected objects; empty if it has them."""
-    if problem := describe_namespace_lack(selection.namespace, survey.namespaces):
+    if problem := describe_namespace_lack(selection.namespace, scan.namespaces):
         return problem
     if lost := sorted(selection.resources & unreadable.keys()):
         return f"{lost[0]} cannot be read: {unreadable[lost[0]]}"
-    if missing := sorted("/".join(named) for named in selection.named - survey.present):
+    if missing := sorted("/".join(named) for named in selection.named - scan.present):
         return f"there is no {abbreviate_list(missing)}"
     # A namespace that was deleted and created again is empty in the newer backups.
-    if survey.has_content or survey.present or (survey.restorable and selection.resources):
+    if scan.has_content or scan.present or (scan.restorable and selection.resources):
         return ""
-    if survey.withheld:
+    if scan.withheld:
         return "nothing is selected but objects that are restored only when named"
-    is_explained = survey.excluded and (selection.resources or selection.selector.requirements)
-    return "nothing is selected" + (f" that can be restored ({survey.excluded})" if is_explained else "")
+    is_explained = scan.excluded and (selection.resources or selection.selector.requirements)
+    return "nothing is selected" + (f" that can be restored ({scan.excluded})" if is_explained else "")
 
 
 def describe_namespace_lack(namespace: str, namespaces: Mapping[str, bool]) -> str:
-    """namespaces: as in `Survey`."""
+    """namespaces: as in `BackupScan`."""
     if namespace and namespace not in namespaces:
         return f"there is no namespace {namespace}"
     return f"namespace {namespace} is terminating" if namespaces.get(namespace) else ""

@@ -112,16 +112,16 @@ def plan_drain(
     else:
         delete = ()
     denied = [rejected[pod.full_name] for pod in (*allowed, *delete) if pod.full_name in rejected]
-    obstacles = _describe_obstacles(terminating, blocked, denied)
+    blockers = _describe_blockers(terminating, blocked, denied)
     until = cordoned_at + timedelta(seconds=policy.timeout_seconds)
     if now >= until:
         refusal = find_refusal(denied[0]) if denied and not blocked else None
         if refusal is not None and policy.on_timeout == "Stop":
             prefix = "the machine stays; make the eviction possible, or set drain.onTimeout to Delete: "
             return DrainRound(DrainOutcome.GAVE_UP, message=refusal.describe(prefix))
-        return _plan_timeout(policy, obstacles, blocked, len(remaining))
+        return _plan_timeout(policy, blockers, blocked, len(remaining))
     evict = allowed[:MAX_EVICTIONS]
-    message = f"{_describe_progress(evict, obstacles)}, until {until:%H:%M:%S} UTC"
+    message = f"{_describe_progress(evict, blockers)}, until {until:%H:%M:%S} UTC"
     return DrainRound(DrainOutcome.IN_PROGRESS, evict, blocked, message, delete=delete)
 
 
@@ -183,10 +183,10 @@ def _covers(budget: BudgetState, pod: PodState) -> bool:
 
 
 def _plan_timeout(
-    policy: DrainPolicy, obstacles: str, blocked: tuple[BlockedPod, ...], pods: int
+    policy: DrainPolicy, blockers: str, blocked: tuple[BlockedPod, ...], pods: int
 ) -> DrainRound:
     minutes = policy.timeout_seconds / 60
-    left = f"after {minutes:g} minutes {pods} {'pod is' if pods == 1 else 'pods are'} left; {obstacles}"
+    left = f"after {minutes:g} minutes {pods} {'pod is' if pods == 1 else 'pods are'} left; {blockers}"
     if policy.on_timeout == "Delete":
         return DrainRound(DrainOutcome.FORCED, (), blocked, f"{left}; they are deleted with the machine")
     fix = "make the eviction possible"
@@ -196,14 +196,14 @@ def _plan_timeout(
     return DrainRound(DrainOutcome.GAVE_UP, (), blocked, f"{left}; {remedy}")
 
 
-def _describe_progress(evict: Sequence[PodState], obstacles: str) -> str:
+def _describe_progress(evict: Sequence[PodState], blockers: str) -> str:
     bare = [pod.full_name for pod in evict if not pod.owner]
     lost = f"; {_list_pods(bare)} {'has' if len(bare) == 1 else 'have'} no controller and will not come back"
     subject = "1 pod is" if len(evict) == 1 else f"{len(evict)} pods are"
-    return f"{subject} being evicted, {obstacles}" + (lost if bare else "")
+    return f"{subject} being evicted, {blockers}" + (lost if bare else "")
 
 
-def _describe_obstacles(
+def _describe_blockers(
     terminating: Sequence[str], blocked: Sequence[BlockedPod], denied: Sequence[str]
 ) -> str:
     parts = []

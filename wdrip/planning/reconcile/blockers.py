@@ -24,7 +24,7 @@ MAX_PER_KIND = 5
 """How many failed writes, and how many sets of finalizers, are reported."""
 
 
-def observed_obstacles(observation: ClusterObservation) -> tuple[Obstacle, ...]:
+def observed_blockers(observation: ClusterObservation) -> tuple[Obstacle, ...]:
     """Return the failed reads, and the deleted Nodes that finalizers block."""
     reads = [
         Obstacle(reason=Reason.READ_FAILED, message=error, serious=True)
@@ -36,11 +36,11 @@ def observed_obstacles(observation: ClusterObservation) -> tuple[Obstacle, ...]:
             blocked.setdefault(node.finalizers, []).append(node.name)
     return (
         *reads,
-        *(_finalizer_obstacle(sorted(blocked[key]), key) for key in sorted(blocked)[:MAX_PER_KIND]),
+        *(_finalizer_blocker(sorted(blocked[key]), key) for key in sorted(blocked)[:MAX_PER_KIND]),
     )
 
 
-def recovery_obstacles(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
+def recovery_blockers(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
     """Return what is still wrong after the last recovery; serious if it will not resolve itself."""
     if addons is None or addons.ok:
         return ()
@@ -51,40 +51,40 @@ def recovery_obstacles(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
     )
 
 
-def write_obstacles(errors: Iterable[str]) -> tuple[Obstacle, ...]:
-    """Return one obstacle per refusing webhook or policy, and per other error. Only refusals are serious."""
+def write_blockers(errors: Iterable[str]) -> tuple[Obstacle, ...]:
+    """Return one blocker per refusing webhook or policy, and per other error. Only refusals are serious."""
     found: dict[str, Obstacle] = {}
     for error in errors:
         refusal = find_refusal(error)
         reason = Reason.WRITE_REFUSED if refusal else Reason.WRITE_FAILED
         denied = refusal is not None and not refusal.unreachable
-        obstacle = Obstacle(reason=reason, message=error, serious=refusal is not None, denied=denied)
-        found.setdefault(refusal.refuser if refusal else error, obstacle)
+        blocker = Obstacle(reason=reason, message=error, serious=refusal is not None, denied=denied)
+        found.setdefault(refusal.refuser if refusal else error, blocker)
     return tuple(found.values())[:MAX_PER_KIND]
 
 
-def select_write_obstacles(obstacles: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
+def select_write_blockers(blockers: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
     return tuple(
-        obstacle for obstacle in obstacles if obstacle.reason in (Reason.WRITE_REFUSED, Reason.WRITE_FAILED)
+        blocker for blocker in blockers if blocker.reason in (Reason.WRITE_REFUSED, Reason.WRITE_FAILED)
     )
 
 
-def may_have_been_slow(obstacle: Obstacle) -> bool:
+def may_have_been_slow(blocker: Obstacle) -> bool:
     """True if the failed write may have been slow, because it was not simply denied."""
-    return not obstacle.denied
+    return not blocker.denied
 
 
-def obstacle_conditions(obstacles: Iterable[Obstacle]) -> list[Condition]:
-    """Return the MasterSet's conditions for the obstacles, each with its first message. All are False."""
+def blocker_conditions(blockers: Iterable[Obstacle]) -> list[Condition]:
+    """Return the MasterSet's conditions for the blockers, each with its first message. All are False."""
     found: dict[str, Condition] = {}
-    for obstacle in obstacles:
-        if kind := _CONDITION_TYPES.get(obstacle.reason):
-            condition = Condition(type=kind, status="False", reason=obstacle.reason, message=obstacle.message)
+    for blocker in blockers:
+        if kind := _CONDITION_TYPES.get(blocker.reason):
+            condition = Condition(type=kind, status="False", reason=blocker.reason, message=blocker.message)
             found.setdefault(kind, condition)
     return list(found.values())
 
 
-def _finalizer_obstacle(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstacle:
+def _finalizer_blocker(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstacle:
     patch = '{"metadata":{"finalizers":null}}'
     message = (
         f"finalizer {abbreviate_list(finalizers)} blocks the deletion of Node {abbreviate_list(nodes, 1)}; "

@@ -98,7 +98,7 @@ def plan_settings(
     template = _plan_template(record, chosen, source, reads_encrypted=has_key and not encrypts)
     settings = settings.model_copy(update={"template": template})
     written = _find_written_template(settings.applied_to(record), at_backup)
-    stages = _list_owed_stages(chosen, at_backup, encrypted=encrypts)
+    stages = _list_pending_stages(chosen, at_backup, encrypted=encrypts)
     if written is not None or FINISH_CONTROL_PLANE in stages:
         stages = (_WRITE_CONFIG, *stages)
     return settings.model_copy(update={"follow_up": stages, "written": written})
@@ -169,20 +169,20 @@ def _find_written_template(recovered: ClusterRecord, at_backup: ClusterRecord) -
     return None
 
 
-def _list_owed_stages(
+def _list_pending_stages(
     chosen: ClusterRecord, at_backup: ClusterRecord, *, encrypted: bool
 ) -> tuple[ChangeStage, ...]:
     """Return the stages that a change does once for a cluster, and that the restored data still lacks."""
-    owed, way = at_backup.change.remaining if at_backup.change else [], at_backup.way_back
+    pending, way = at_backup.change.remaining if at_backup.change else [], at_backup.way_back
     is_older = minor(at_backup.kubernetes_version) < minor(chosen.kubernetes_version)
     is_unfinished = (
         way is not None
         and at_backup.software == way.new.software
         and at_backup.worker_software is not None
-        and any(stage.kind is StageKind.UPDATE_ADDONS for stage in owed)
+        and any(stage.kind is StageKind.UPDATE_ADDONS for stage in pending)
     )
     is_before_encryption = chosen.change is not None and not at_backup.config.kubernetes.encrypt_secrets
-    has_plain_secrets = is_before_encryption or any(stage.kind is REWRITE_SECRETS.kind for stage in owed)
+    has_plain_secrets = is_before_encryption or any(stage.kind is REWRITE_SECRETS.kind for stage in pending)
     return (
         *(_FINISH if is_older or is_unfinished else ()),
         *[REWRITE_SECRETS] * (encrypted and has_plain_secrets),

@@ -130,7 +130,7 @@ FEATURES: Mapping[str, Feature] = {
 SUPPORTED = frozenset(FEATURES)
 
 
-def find_obstacle(
+def find_blocker(
     cluster: StoredCluster | str, *, present: Collection[str], target: Collection[str], force: bool = False
 ) -> str:
     """Return why a cluster must not move to a version, e.g. `uses kubernetes.encryptSecrets`; empty if it

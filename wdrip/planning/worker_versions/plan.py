@@ -189,10 +189,10 @@ def find_clusters_leaving_ramp(
     ]
 
 
-def missing_features_error(build: str, obstacles: Mapping[str, str]) -> InvalidInput:
-    """Return the error that refuses a move. `obstacles` has a reason for each cluster, e.g. `uses …`."""
-    listed = [f"cluster {name} {why}" for name, why in sorted(obstacles.items())[:MAX_LISTED]]
-    more = f", and {len(obstacles) - MAX_LISTED} more" if len(obstacles) > MAX_LISTED else ""
+def missing_features_error(build: str, blockers: Mapping[str, str]) -> InvalidInput:
+    """Return the error that refuses a move. `blockers` has a reason for each cluster, e.g. `uses …`."""
+    listed = [f"cluster {name} {why}" for name, why in sorted(blockers.items())[:MAX_LISTED]]
+    more = f", and {len(blockers) - MAX_LISTED} more" if len(blockers) > MAX_LISTED else ""
     return InvalidInput(
         "--build-id",
         f"version {build} lacks a feature: {', '.join(listed)}{more}",

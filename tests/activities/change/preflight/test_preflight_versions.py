@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.change.plan import plan_way_back
+from activities.change.plan import plan_rollback
 from tests.activities.change.preflight.preflight_cluster import (
     PreflightCluster,
     assert_finds,
@@ -39,12 +39,12 @@ def back(cluster, recovery):
     cluster.cloud.machines.tag_instances(["i-m0"], {names.TAG_SPEC: master_digest(record)})
     cluster.cloud.machines.tag_instances(["i-w0"], {names.TAG_SPEC: worker_digest(record)})
     return lambda **fields: recovery.run(
-        plan_way_back, cluster.cloud, record, ChangeRequest(back=True, **fields)
+        plan_rollback, cluster.cloud, record, ChangeRequest(back=True, **fields)
     )
 
 
 @pytest.mark.parametrize("role", ["masters", "workers"])
-def test_way_back_is_refused_for_local_data_on_a_node_that_it_replaces(cluster, back, role):
+def test_rollback_is_refused_for_local_data_on_a_node_that_it_replaces(cluster, back, role):
     new, old, *_ = getattr(cluster, role)
     cluster.add_local_volume("stays", old)
     assert back().findings == []
@@ -55,12 +55,12 @@ def test_way_back_is_refused_for_local_data_on_a_node_that_it_replaces(cluster, 
     assert "lose their local volumes" in ordered.notes[-1]
 
 
-def test_way_back_only_warns_of_what_loses_no_data(cluster, back):
+def test_rollback_only_warns_of_what_loses_no_data(cluster, back):
     cluster.add_pod("pinned", cluster.workers[0], nodeSelector={"kubernetes.io/hostname": cluster.workers[0]})
     assert_finds(back().findings, ("nodes", "Warning", "default/pinned"))
 
 
-def test_way_back_is_planned_although_the_cluster_cannot_be_read(cluster, back):
+def test_rollback_is_planned_although_the_cluster_cannot_be_read(cluster, back):
     cluster.server.refused |= set(cluster.server.lists)
     assert {finding.severity for finding in back().findings} == {"Unknown"}
 
@@ -72,10 +72,10 @@ def test_new_kubelet_gate_is_refused_while_an_older_kubelet_would_get_it(cluster
     assert_finds(cluster.apply(kubernetes=GATE), ("arguments", "Error", "1.35.4"))
 
 
-def test_way_back_names_a_kubelet_gate_that_was_added_after_the_upgrade(cluster):
+def test_rollback_names_a_kubelet_gate_that_was_added_after_the_upgrade(cluster):
     record = upgraded(cluster.record, "1.37.3")
     record = record.with_template(Template(config=changed(record.config, kubernetes=GATE)))
-    (problem,) = check_new_kubelet_gates(Scope.of_way_back(record, ChangePlan(cluster="c", summary="")))
+    (problem,) = check_new_kubelet_gates(Scope.of_rollback(record, ChangePlan(cluster="c", summary="")))
     assert "1.36.8 would get the feature gate OnlyInTheNewVersion" in problem.text
 
 

@@ -178,7 +178,7 @@ def test_the_version_policy_decides_on_another_patch_of_etcd() -> None:
         plan_request(cluster(), request, PACKAGES, "exact")
 
 
-def test_the_plan_says_that_a_second_upgrade_ends_the_first_ones_way_back() -> None:
+def test_the_plan_says_that_a_second_upgrade_ends_the_first_ones_rollback() -> None:
     first = upgrade(cluster(V35), "1.36")
     assert first.notes == []
     assert "no longer lead to Kubernetes 1.35.4" in upgrade(carry_out(cluster(V35), first), "1.37").notes[0]

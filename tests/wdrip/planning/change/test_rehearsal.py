@@ -1,4 +1,4 @@
-"""What a rehearsal reports, from the surveys of the two versions."""
+"""What a rehearsal reports, from the inventories of the two versions."""
 
 import base64
 import gzip
@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from activities.change.api_inventory import parse_survey
+from activities.change.api_inventory import parse_inventory
 from starters.view.change import format_report
 from tests.world.stocked import PACKAGE
 from wdrip.errors import InvalidInput, PermanentError
@@ -41,8 +41,8 @@ def encode(text):
 
 
 def judge(old="", new="", both="", base=PLAIN):
-    before = parse_survey("1.36.8", encode(PLAIN + both + old))
-    after = parse_survey("1.37.3", encode(base + both + new))
+    before = parse_inventory("1.36.8", encode(PLAIN + both + old))
+    after = parse_inventory("1.37.3", encode(base + both + new))
     return judge_rehearsal(before, after, "20211002-1024", datetime.now(UTC))
 
 
@@ -133,9 +133,9 @@ def test_a_report_is_bounded_and_prints_a_users_text_as_text():
     assert "\x1b" not in printed
 
 
-def test_a_survey_whose_end_is_missing_gives_no_verdict():
+def test_an_inventory_whose_end_is_missing_gives_no_verdict():
     with pytest.raises(PermanentError, match="incomplete"):
-        parse_survey("1.37.3", encode(PLAIN)[:-8])
+        parse_inventory("1.37.3", encode(PLAIN)[:-8])
 
 
 @pytest.mark.parametrize(

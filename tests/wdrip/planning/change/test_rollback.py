@@ -85,7 +85,7 @@ def test_with_an_old_master_left_the_new_ones_are_replaced_and_no_backup_is_need
 
 
 @pytest.mark.parametrize("old_member", [[], [member(OLD_MASTER, learner=True)]])
-def test_an_old_machine_that_does_not_vote_is_no_way_back(old_member):
+def test_an_old_machine_that_does_not_vote_is_no_rollback(old_member):
     plan = back(MIDDLE, OLD_MASTER, NEW_MASTER, OLD_WORKER, members=[member(NEW_MASTER), *old_member])
     assert (kinds(plan), plan.template, plan.restores) == ("WriteConfig", None, LAST)
 
@@ -165,16 +165,16 @@ def test_settings_that_were_changed_after_the_upgrade_stay():
 
 @pytest.mark.parametrize("to", [PATCH, V37])
 @pytest.mark.parametrize(
-    ("edits", "owed"),
+    ("edits", "pending"),
     [
         ({"kubernetes.encryptSecrets": True}, StageKind.REWRITE_SECRETS),
         ({"iaas.disk.size": "80G"}, StageKind.ROLL_POOLS),
     ],
 )
-def test_going_back_does_what_a_stopped_change_has_left_undone(to, edits, owed):
+def test_going_back_does_what_a_stopped_change_has_left_undone(to, edits, pending):
     def stop(record):
         return carry_out(
-            record, apply(record, edits | {"kubernetes.version": record.config.kubernetes.version}), owed
+            record, apply(record, edits | {"kubernetes.version": record.config.kubernetes.version}), pending
         )
 
     def upgraded(record, until=None):
@@ -182,7 +182,7 @@ def test_going_back_does_what_a_stopped_change_has_left_undone(to, edits, owed):
 
     for record in (stop(upgraded(cluster())), upgraded(stop(cluster()), StageKind.FINISH_CONTROL_PLANE)):
         last = back(record, machine(names.ROLE_MASTER, record)).stages[-1]
-        assert (last.kind, last.template) == (owed, None)
+        assert (last.kind, last.template) == (pending, None)
 
 
 def test_going_back_rewrites_no_secret_if_the_encryption_has_stopped_before_it_began():
@@ -198,7 +198,7 @@ def test_a_chain_goes_back_by_its_last_step():
     assert (record.way_back.old.software, record.way_back.new.software) == (V36, V37)
 
 
-def test_the_way_back_ends_a_week_after_the_upgrade():
+def test_the_rollback_ends_a_week_after_the_upgrade():
     assert MIDDLE.way_back.until is None
     assert back(AFTER, NEW_MASTER, now=NOW + timedelta(days=6, hours=23)).restores == LAST
     with pytest.raises(InvalidInput, match="ended on 2026-01-08 00:00 UTC"):

@@ -11,7 +11,7 @@ from wdrip.models.change.change import StageKind
 from wdrip.models.change.findings import PreflightCheck, PreflightFinding, Severity
 from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY
 from wdrip.planning.change.agreements import MAX_FORMER_ISSUERS, token_issuer
-from wdrip.planning.change.plan import require_well_formed, with_findings, with_premises
+from wdrip.planning.change.plan import require_well_formed, with_findings, with_plan_digest
 
 ARGUMENTS, ENCRYPT = "kubernetes.apiServer.extraArgs", {"kubernetes.encryptSecrets": True}
 DEFAULT, NEW = "https://kubernetes.default.svc.cluster.domain", "https://issuer.example"
@@ -112,26 +112,26 @@ def test_an_upgrade_that_stopped_at_its_rehearsal_leaves_nothing_to_complete() -
 
 
 @pytest.mark.parametrize(
-    ("edits", "owed"),
+    ("edits", "pending"),
     [(ENCRYPT, StageKind.REWRITE_SECRETS), ({"iaas.disk.size": "80G"}, StageKind.ROLL_POOLS)],
 )
 @pytest.mark.parametrize("earlier", [0, 1])
 def test_what_follows_the_masters_of_a_stopped_change_is_done_by_the_next(
-    edits: Any, owed: StageKind, earlier: int
+    edits: Any, pending: StageKind, earlier: int
 ) -> None:
-    stopped = carry_out(cluster(), apply(cluster(), edits), stop_at=owed)
+    stopped = carry_out(cluster(), apply(cluster(), edits), stop_at=pending)
     stopped.change.index -= earlier
-    assert kinds(apply(stopped, edits)) == owed
+    assert kinds(apply(stopped, edits)) == pending
 
 
 @pytest.mark.parametrize(
-    ("edits", "owed"),
+    ("edits", "pending"),
     [(ENCRYPT, StageKind.REWRITE_SECRETS), ({"iaas.disk.size": "80G"}, StageKind.ROLL_POOLS)],
 )
-def test_work_stays_owed_if_an_upgrade_follows_and_stops_too(edits: Any, owed: StageKind) -> None:
-    stopped = carry_out(cluster(), apply(cluster(), edits), stop_at=owed)
+def test_work_stays_owed_if_an_upgrade_follows_and_stops_too(edits: Any, pending: StageKind) -> None:
+    stopped = carry_out(cluster(), apply(cluster(), edits), stop_at=pending)
     stopped = carry_out(stopped, upgrade(stopped, "1.37.3"), stop_at=StageKind.REHEARSE)
-    assert kinds(apply(stopped, edits)) == owed
+    assert kinds(apply(stopped, edits)) == pending
 
 
 def test_a_secret_that_cannot_be_rewritten_holds_back_nothing_of_later_changes() -> None:
@@ -152,7 +152,7 @@ def test_premises_follow_the_record_and_the_plan_but_not_the_leader_or_a_pools_s
     def premises(record: Any = record, masters: str = "ab", size: int = 1, surge: str = "1") -> str:
         pool = PlannedPool(name="blue", machines=size, max_surge=surge, max_unavailable="0")
         plan = upgrade(record, "1.37.3").model_copy(update={"masters": list(masters), "pools": [pool]})
-        return with_premises(plan, record).premises
+        return with_plan_digest(plan, record).premises
 
     assert premises(masters="ba", size=2) == premises()
     others = (
@@ -162,7 +162,7 @@ def test_premises_follow_the_record_and_the_plan_but_not_the_leader_or_a_pools_s
         premises(record.model_copy(update={"uid": "uid-2"})),
     )
     assert premises() not in others
-    plan = with_premises(upgrade(record, "1.37.3"), record)
+    plan = with_plan_digest(upgrade(record, "1.37.3"), record)
     assert plan.find_refusal(ChangeRequest(premises=plan.premises)) is None
     assert plan.find_refusal(ChangeRequest(premises="other")).field == "premises"
 

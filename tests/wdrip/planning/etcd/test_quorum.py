@@ -6,8 +6,8 @@ import pytest
 
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.planning.etcd.quorum import (
-    Change,
     ChangeKind,
+    MembershipChange,
     describe_quorum,
     has_quorum,
     project_change,
@@ -56,7 +56,7 @@ def test_projection_is_right_for_every_membership_and_change() -> None:
         well = kinds.count("healthy")
         quorum_holds = majority(well, votes)
         assert has_quorum(members) is quorum_holds
-        assert project_change(members, Change(ChangeKind.ADD_LEARNER)).safe is (
+        assert project_change(members, MembershipChange(ChangeKind.ADD_LEARNER)).safe is (
             quorum_holds and not any(member.learner for member in members)
         )
         for member, kind in zip(members, kinds, strict=True):
@@ -72,7 +72,7 @@ def test_projection_is_right_for_every_membership_and_change() -> None:
                 (ChangeKind.PROMOTE, promoted),
                 (ChangeKind.INTERRUPT, majority(well - healthy, votes)),
             ):
-                result = project_change(members, Change(change, member.id))
+                result = project_change(members, MembershipChange(change, member.id))
                 assert result.safe is safe, (kinds, change, kind, result)
                 assert result.reason
 
@@ -98,18 +98,21 @@ def test_going_between_one_and_two_voters_needs_healthy_members(
 ) -> None:
     """1 → 2 and 2 → 1 pass only while everybody is healthy. The subject is the last member."""
     members = membership(kinds)
-    assert project_change(members, Change(change, members[-1].id)).safe is safe
+    assert project_change(members, MembershipChange(change, members[-1].id)).safe is safe
 
 
 def test_change_to_a_non_member_is_unsafe() -> None:
     members = membership(("healthy", "healthy", "healthy"))
-    assert not project_change(members, Change(ChangeKind.REMOVE, "ffff")).safe
+    assert not project_change(members, MembershipChange(ChangeKind.REMOVE, "ffff")).safe
 
 
 def test_reason_has_the_voter_counts() -> None:
     members = membership(("healthy", "unknown", "unhealthy"))
     assert describe_quorum(members) == "1 of 3 voters healthy, 2 needed"
-    assert "1 of 3 voters healthy" in project_change(members, Change(ChangeKind.REMOVE, members[2].id)).reason
+    assert (
+        "1 of 3 voters healthy"
+        in project_change(members, MembershipChange(ChangeKind.REMOVE, members[2].id)).reason
+    )
 
 
 def test_unstarted_voter_votes_from_the_moment_it_is_added() -> None:

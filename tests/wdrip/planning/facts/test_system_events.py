@@ -14,7 +14,7 @@ from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, StepKind, 
 from wdrip.models.reconcile.system_events import SystemEvent, SystemEvents
 from wdrip.planning.events.problems import list_problems
 from wdrip.planning.facts.symptoms import refresh_memory
-from wdrip.planning.facts.system_events import cloud_obstacles, must_read_events
+from wdrip.planning.facts.system_events import cloud_blockers, must_read_events
 from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.healing.outage import plan_control_plane
 from wdrip.planning.masters.status import masters_status
@@ -146,7 +146,7 @@ def locked(cluster, host, lock):
     observation = observation.model_copy(update={"machines": tuple(machines)})
     memory = refresh_memory(cluster.memory, observation)
     return plane(
-        observation, memory.model_copy(update={"obstacles": tuple(cloud_obstacles(memory, observation))})
+        observation, memory.model_copy(update={"obstacles": tuple(cloud_blockers(memory, observation))})
     )
 
 

@@ -11,7 +11,7 @@ from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
 from wdrip.models.cluster.settings import Settings
 from wdrip.models.keys import KeyIndex
 from wdrip.models.reconcile.pause import Pause
-from wdrip.planning.worker_versions.features import SUPPORTED, StoredCluster, find_obstacle
+from wdrip.planning.worker_versions.features import SUPPORTED, StoredCluster, find_blocker
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 FIXED = {"infra": {"desiredCapacity": 0}}
@@ -45,11 +45,11 @@ def test_cluster_that_is_held_still_does_not_go_to_a_version_that_would_ignore_t
         (replace(plain, has_held_machines=True), "local volumes"),
         (replace(plain, record=plain.record.model_copy(update={"config": config})), "maintenanceWindows"),
     ):
-        assert named in find_obstacle(held, present=SUPPORTED, target=())
+        assert named in find_blocker(held, present=SUPPORTED, target=())
 
 
 def test_cluster_without_new_features_may_go_back():
-    assert find_obstacle(cluster(), present=SUPPORTED, target=()) == ""
+    assert find_blocker(cluster(), present=SUPPORTED, target=()) == ""
 
 
 @pytest.mark.parametrize(
@@ -61,31 +61,31 @@ def test_cluster_without_new_features_may_go_back():
         ({"autoscaling": {"min": 0, "max": 3}}, "desiredCapacity"),
     ],
 )
-def test_pool_that_the_other_version_would_not_understand_is_an_obstacle(spec, field):
-    assert find_obstacle(cluster(spec), present=SUPPORTED, target=(), force=True).endswith(field)
-    assert find_obstacle(cluster(spec), present=SUPPORTED, target=SUPPORTED) == ""
+def test_pool_that_the_other_version_would_not_understand_is_a_blocker(spec, field):
+    assert find_blocker(cluster(spec), present=SUPPORTED, target=(), force=True).endswith(field)
+    assert find_blocker(cluster(spec), present=SUPPORTED, target=SUPPORTED) == ""
 
 
 @pytest.mark.parametrize(
     "stored", ["the bucket does not answer", cluster(phase=Phase.RECOVERING), cluster(left_out={"large": 1})]
 )
-def test_unknown_use_is_an_obstacle_where_the_cluster_would_lose_a_feature(stored):
-    assert find_obstacle(stored, present=SUPPORTED, target=()).startswith("may use")
-    assert find_obstacle(stored, present=SUPPORTED, target=(), force=True) == ""
-    assert find_obstacle(stored, present=(), target=()) == ""
+def test_unknown_use_is_a_blocker_where_the_cluster_would_lose_a_feature(stored):
+    assert find_blocker(stored, present=SUPPORTED, target=()).startswith("may use")
+    assert find_blocker(stored, present=SUPPORTED, target=(), force=True) == ""
+    assert find_blocker(stored, present=(), target=()) == ""
 
 
 def test_feature_of_a_newer_version_than_the_command_counts_as_unknown():
-    found = find_obstacle(cluster(), present={*SUPPORTED, "upgrades"}, target=SUPPORTED)
+    found = find_blocker(cluster(), present={*SUPPORTED, "upgrades"}, target=SUPPORTED)
     assert "upgrades (unknown" in found
 
 
-def test_key_is_an_obstacle_from_the_start_of_its_rotation():
+def test_key_is_a_blocker_from_the_start_of_its_rotation():
     first = KeyIndex.of(["a"])
     finished = first.with_pending("b").with_active("b").model_copy(update={"resealing": False})
     found = [
-        find_obstacle(replace(cluster(), keys=keys), present=SUPPORTED, target=())
+        find_blocker(replace(cluster(), keys=keys), present=SUPPORTED, target=())
         for keys in (first, first.with_pending("b"), finished)
     ]
     assert found[0] == ""
-    assert all("encryption key" in obstacle for obstacle in found[1:])
+    assert all("encryption key" in blocker for blocker in found[1:])

@@ -208,9 +208,9 @@ class SharedStage(Stage):
         """Return what users can read now: in `wdrip status`, and in the status of MasterSet and NodePools."""
         cluster, decision = self.cluster, self.loop.decision
         statuses = [cluster.masters_status, *(pool.get("status") for pool in cluster.pool_objects.values())]
-        obstacles = [obstacle.message for obstacle in self.loop.memory.obstacles]
+        blockers = [blocker.message for blocker in self.loop.memory.obstacles]
         waits = decision.reason if isinstance(decision, Wait) else ""
-        return "\n".join([waits, *obstacles, json.dumps(statuses, indent=1)])
+        return "\n".join([waits, *blockers, json.dumps(statuses, indent=1)])
 
     def sound(self, pool: str = "") -> list[Host]:
         """The machines of a pool, or the masters, that are a working part of the cluster."""

@@ -18,7 +18,7 @@ from wdrip.models.reconcile.decision import Wait
 EXCLUDED = "node.kubernetes.io/exclude-from-external-load-balancers"
 
 ENDURANCE = timedelta(minutes=45)
-"""How long the obstacles stay at least after the last event."""
+"""How long the blockers stay at least after the last event."""
 
 DEADLINE = timedelta(hours=4)
 """How much longer possible work may take: replacements are limited per hour, and a failed drain pauses."""
@@ -58,7 +58,7 @@ class WorkloadStage(SharedStage):
         return [host for host in self.cluster.workers(POOL) if host.id in self.judge.outdated]
 
     def play(self, events: Iterable[Event]) -> None:
-        """Let the events happen, and require the work that is possible. Then remove all obstacles, and
+        """Let the events happen, and require the work that is possible. Then remove all blockers, and
         require that the cluster ends as it was asked. Raises RuleBroken."""
         events, waiting = list(events), self._count_waiting()
         self.happen(events)
@@ -70,7 +70,7 @@ class WorkloadStage(SharedStage):
             self.run(DEADLINE, until=lambda: self._count_waiting() <= waiting)
             if self._count_waiting() > waiting:
                 self.judge._fail(f"a rollout has left pods without a Node: {self.loop.decision!r}")
-        self._remove_obstacles()
+        self._remove_blockers()
         self._require_convergence()
         self.judge.check()
 
@@ -83,7 +83,7 @@ class WorkloadStage(SharedStage):
 
     def _after_change(self) -> None:
         super()._after_change()
-        self.obstructed = self.obstructed or (bool(self.outdated()) and self._has_obstacle())
+        self.obstructed = self.obstructed or (bool(self.outdated()) and self._has_blocker())
 
     def _follow_advice(self) -> None:
         """See `Stage`. The deletion of the Node counts as an order."""
@@ -98,7 +98,7 @@ class WorkloadStage(SharedStage):
         """Count the Pending pods, except those whose needs show only once a new machine exists."""
         return sum(not pod.owner.needs for pod in self.cluster.pending_pods())
 
-    def _has_obstacle(self) -> bool:
+    def _has_blocker(self) -> bool:
         cluster, spec = self.cluster, self.cluster.manifests[POOL]
         size, surge = spec["infra"]["desiredCapacity"], spec["strategy"]["maxSurge"]
         all_work = all(host.works for host in cluster.hosts.values()) and not self.judge.deleted_nodes
@@ -135,9 +135,9 @@ class WorkloadStage(SharedStage):
         replaceable = [host.id for host in self.outdated() if not self.judge.may_stay(host)]
         return f"a possible rollout leaves {replaceable}" if replaceable and not self.obstructed else ""
 
-    def _remove_obstacles(self) -> None:
+    def _remove_blockers(self) -> None:
         cluster = self.cluster
-        self.judge.log.append(f"{cluster.now():%H:%M:%S} users remove all obstacles")
+        self.judge.log.append(f"{cluster.now():%H:%M:%S} users remove all blockers")
         cluster.sold_out.clear()
         self.send_neighbours_away()
         if len(broken := [host for host in cluster.masters() if host.fault]) > 1:

@@ -47,7 +47,7 @@ _TIGHT_COMMENT = re.compile(r"[ \t]+#[!-~]")
 
 
 @dataclass(frozen=True)
-class Problem:
+class FieldProblem:
     """What is wrong with one value."""
 
     location: Location
@@ -66,8 +66,8 @@ class TypedReader:
     """The environment variables that are set."""
     text: str = field(default="", repr=False)
     """The file, for what the nodes leave out: anchors and comments."""
-    problems: list[Problem] = field(default_factory=list)
-    warnings: list[Problem] = field(default_factory=list)
+    problems: list[FieldProblem] = field(default_factory=list)
+    warnings: list[FieldProblem] = field(default_factory=list)
     """Probable mistakes that do not reject the file. They never quote a secret."""
 
     def read(self, node: Node, shape: Shape = _ANY, at: Location = (), *, verbatim: bool = False) -> Any:
@@ -92,7 +92,7 @@ class TypedReader:
 
     def _read_value(self, node: Node, shape: Shape, at: Location, verbatim: bool) -> Any:
         if shape.allows(SecretStr) and (cause := self._find_lost_secret(node)):
-            self.warnings.append(Problem(at, *cause, node.line))
+            self.warnings.append(FieldProblem(at, *cause, node.line))
         if node.is_null:
             # A section whose lines are all commented out is empty.
             return (
@@ -102,17 +102,17 @@ class TypedReader:
         if overridden is not None and any(name in self.variables for name in overridden.variables):
             return node.text
         if not verbatim and (found := re.search("[\0\ud800-\udfff]", node.text)):
-            self.problems.append(Problem(at, *characters.describe_character(found[0])))
+            self.problems.append(FieldProblem(at, *characters.describe_character(found[0])))
             return node.text
         cause, unusable = _check_text(node, shape, verbatim)
         if cause is not None:
             cause = characters.hide_secret(cause) if shape.allows(SecretStr) else cause
-            self.warnings.append(Problem(at, *cause, node.line, unusable))
+            self.warnings.append(FieldProblem(at, *cause, node.line, unusable))
         try:
             return _read_scalar(node, shape)
         except PydanticCustomError as error:
             context = error.context or {}
-            self.problems.append(Problem(at, context["problem"], context["remedy"]))
+            self.problems.append(FieldProblem(at, context["problem"], context["remedy"]))
             return node.text
 
     def _find_lost_secret(self, node: Node) -> characters.Cause | None:
@@ -132,7 +132,7 @@ class TypedReader:
                 and not shape.keys
                 and (cause := key.plain and characters.find_typing_error(name))
             ):
-                self.warnings.append(Problem((*at, name), *cause, key.line))
+                self.warnings.append(FieldProblem((*at, name), *cause, key.line))
             result[name] = self.read(value, shape.below(name), (*at, name), verbatim=verbatim)
         return result
 
@@ -145,7 +145,9 @@ class TypedReader:
                 raise NodeError(key.line, problem, "write the value, or put the text in quotes")
             if key.text in own:
                 problem = f"is a duplicate key, first in line {own[key.text][0].line + 1}"
-                self.problems.append(Problem((*at, key.text), problem, "remove one of the two", key.line))
+                self.problems.append(
+                    FieldProblem((*at, key.text), problem, "remove one of the two", key.line)
+                )
             own[key.text] = key, value
         if "<<" in own and own["<<"][0].is_merge_key:
             for mapping in own.pop("<<")[1].merged():
@@ -155,7 +157,7 @@ class TypedReader:
     def _check_separators(self, node: Node, at: Location) -> None:
         for index, child in enumerate(node.children):
             if child.plain and (cause := characters.find_separator(child.text)):
-                self.warnings.append(Problem((*at, index), *cause, child.line))
+                self.warnings.append(FieldProblem((*at, index), *cause, child.line))
 
     def _check_unique(self, node: Node, items: list[Any], key: str, at: Location) -> None:
         first: dict[str, int] = {}
@@ -164,7 +166,9 @@ class TypedReader:
             if isinstance(name, str) and items[first.setdefault(name, index)] != item:
                 one, other = (find_node(node, (number, key))[1] + 1 for number in (first[name], index))
                 problem = f"is the {key} of two entries, in lines {one} and {other}, and the first is used"
-                self.warnings.append(Problem((*at, index, key), problem, "rename or remove one of the two"))
+                self.warnings.append(
+                    FieldProblem((*at, index, key), problem, "rename or remove one of the two")
+                )
 
 
 def _resolve_tag(node: Node) -> Node:

@@ -11,7 +11,7 @@ declare -A pids
 trap 'jobs -p | xargs --no-run-if-empty kill -KILL 2>/dev/null || true; wait 2>/dev/null' EXIT
 
 note() {
-    printf '%s\n' "$*" >>"$work/survey"
+    printf '%s\n' "$*" >>"$work/inventory"
 }
 
 # note_failure NAME [REASON]: the default reason is in its log.
@@ -66,7 +66,7 @@ take_over_backup() {
         systemctl kill --signal=SIGKILL "$unit" 2>/dev/null || true
         systemctl stop "$unit" 2>/dev/null || true
     done
-    cat "$open/admission" >"$work/survey"
+    cat "$open/admission" >"$work/inventory"
 }
 
 # kubeadm makes up the CAs: the machine has none of the cluster's.
@@ -113,14 +113,14 @@ read_objects() {
     mkdir "$work/pages"
     $ENTER etcdctl --command-timeout=10m get /registry/ --prefix --keys-only |
         awk -F/ 'NF > 3 { count[$3 ~ /\./ || $3 == "services" ? $3 "/" $4 : $3]++ }
-            END { for (prefix in count) print "keys", prefix, count[prefix] }' >>"$work/survey"
+            END { for (prefix in count) print "keys", prefix, count[prefix] }' >>"$work/inventory"
     say "listing the objects"
     list_all "$work/pages" < <(awk '{ print $1, ($2 ~ /\// ? "/apis/" : "/api/") $2 "/" $3 }' "$found/resources")
     {
         awk '{ print "served", $1, $2 }' "$found/discovered"
         awk '{ print "crd", $1, $3 }' "$found/crds"
         sed 's/^/aggregated /' "$found/aggregated"
-    } >>"$work/survey"
+    } >>"$work/inventory"
     while read -r name _; do
         [[ ! -e $work/pages/$name@failed ]] || note unreadable "$name" "$(<"$work/pages/$name@failed")"
     done <"$found/resources"
@@ -192,4 +192,4 @@ if run_kubeadm_phases; then
     try_kubelets
 fi
 [[ ! -d $settings/coredns ]] || ! await coredns 60 grep '^CoreDNS-' "$work/coredns.log" || note component coredns
-gzip <"$work/survey" | base64 --wrap=0 >"$work/survey.encoded"
+gzip <"$work/inventory" | base64 --wrap=0 >"$work/inventory.encoded"

@@ -44,7 +44,7 @@ class Scope:
         return cls(record, configs[-1], tuple(packages.values()), *rolls, all_pools)
 
     @classmethod
-    def of_way_back(cls, record: ClusterRecord, plan: ChangePlan) -> Self:
+    def of_rollback(cls, record: ClusterRecord, plan: ChangePlan) -> Self:
         final = record_after_plan(record, plan)
         return replace(cls.of(record, plan.stages), target=final.config, returns_to=DesiredSpecs.of(final))
 

@@ -111,10 +111,10 @@ class ScaleDown:
             return names, f"{', '.join(names)} {'were' if len(names) > 1 else 'was'} empty for {_DURATION}"
         reasons = []
         for node in candidates[:MAX_CANDIDATES]:
-            if not (obstacle := self._why_not_drainable(node)):
+            if not (blocker := self._why_not_drainable(node)):
                 usage = f"{node.name} was under-used for {_DURATION} ({self._utilization(node):.0%})"
                 return [node.name], f"{usage} and its pods fit elsewhere"
-            reasons.append(f"{node.name} is under-used, but {obstacle}")
+            reasons.append(f"{node.name} is under-used, but {blocker}")
         return [], reasons[0]
 
     def _why_not_drainable(self, node: NodeCapacity) -> str:

@@ -1,3 +1,0 @@
-#!/bin/bash
-# Prints a page of what rehearse-version found: a command's output is limited.
-echo "wdrip-survey $(cut -c"$WDRIP_COLUMNS" "$SANDBOX/rehearsal/$WDRIP_SIDE/survey.encoded")."

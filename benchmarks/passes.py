@@ -15,7 +15,7 @@ from temporalio.worker import Replayer, UnsandboxedWorkflowRunner
 
 from benchmarks.ratio import Ratio
 from tests.temporal_server import temporal_server
-from tests.workflows.test_state_size import a_day_of_failed_joins
+from tests.workflows.failed_joins import a_day_of_failed_joins
 from tests.world.history_size import (
     MAX_HISTORY_BYTES,
     MAX_HISTORY_EVENTS,

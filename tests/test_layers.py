@@ -1,4 +1,4 @@
-"""The one layer that import-linter cannot see: worker.py is a module, not a package."""
+"""The rules for imports that import-linter cannot check: those for worker.py and for the tests."""
 
 import ast
 import re
@@ -33,3 +33,9 @@ def test_nothing_imports_the_worker() -> None:
         path for path in files if re.search(r"\b(from|import)\b.*\bworker\b", path.read_text("utf-8"))
     ]
     assert [path for path in mentioning if "worker" in _imports(path)] == []
+
+
+def test_no_module_imports_from_a_test() -> None:
+    files = [path for folder in ("tests", "benchmarks") for path in (_ROOT / folder).rglob("*.py")]
+    pattern = re.compile(r"^\s*(from|import) tests[\w.]*(\.| import )test_", re.MULTILINE)
+    assert [path for path in files if pattern.search(path.read_text("utf-8"))] == []

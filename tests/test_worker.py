@@ -21,7 +21,7 @@ from temporalio.testing import WorkflowEnvironment
 from tests.forked import run_module
 from tests.ports import free_address
 from tests.temporal_server import find_temporal_binary, temporal_server
-from tests.wdrip.clients.test_temporal import config
+from tests.wdrip.clients.temporal_config import config
 from tests.worker_versions import until_started
 from tests.world.activities import SimulatedActivities
 from tests.world.cloud import MemoryCloud, answer

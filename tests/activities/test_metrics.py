@@ -1,35 +1,19 @@
 """wdrip's own metrics."""
 
 import dataclasses
-from collections.abc import Callable
 from datetime import timedelta
-from typing import Any
 
 import pytest
-from temporalio.runtime import MetricBuffer, MetricBufferDurationFormat, Runtime, TelemetryConfig
 from temporalio.testing import ActivityEnvironment
 
 from activities.reconcile.reconcile import Reconcile
 from activities.reconcile.tasks import PassTask
+from tests.activities.collected_metrics import collect_metrics
 from tests.world.cloud import MemoryCloud
 from wdrip.clients.alibaba import CloudCalls
 from wdrip.clients.errors import ThrottledError
 from wdrip.errors import RecordGoneError
 from wdrip.models.cluster.record import ClusterRecord
-
-LABELS = ("provider", "region", "outcome")
-
-
-def collect_metrics(work: Callable[[], Any]) -> list[tuple[str, float, list[Any]]]:
-    """Run `work` in an activity, and return name, value and labels of each metric that it reports."""
-    buffer = MetricBuffer(100, duration_format=MetricBufferDurationFormat.SECONDS)
-    environment = ActivityEnvironment()
-    environment.metric_meter = Runtime(telemetry=TelemetryConfig(metrics=buffer)).metric_meter
-    environment.run(work)
-    return [
-        (update.metric.name, update.value, [update.attributes.get(label) for label in LABELS])
-        for update in buffer.retrieve_updates()
-    ]
 
 
 def test_calls_that_the_cloud_refuses_are_counted_by_provider_and_region(cloud: MemoryCloud) -> None:

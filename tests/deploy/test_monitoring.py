@@ -17,7 +17,7 @@ from activities.reconcile.reconcile import reconcile
 from tests.deploy.prometheus import MONITORING, ROOT, fetch, install, run_prometheus
 from tests.ports import free_address
 from tests.temporal_server import temporal_server
-from tests.wdrip.clients.test_temporal import config
+from tests.wdrip.clients.temporal_config import config
 from tests.workflows.recovery.helpers import prepare, start
 from tests.world.stage import Stage
 from wdrip import names

@@ -7,7 +7,7 @@ from pathlib import Path
 import yaml
 
 from tests.activities.scripted import merge
-from tests.wdrip.models.test_resources import accepts, schema_of
+from tests.wdrip.models.schemas import accepts, schema_of
 from wdrip.clients.kubernetes.objects.custom_resources import master_set_state, node_pool_state
 from wdrip.models.api.resources import API_VERSION, master_set_crd, node_pool_crd
 from wdrip.package import NEWEST_VERSION

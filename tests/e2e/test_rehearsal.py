@@ -11,11 +11,11 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from starters.client.backup import request_rehearsal
 from starters.client.session import require_record
 from starters.view.change import format_report
+from tests.e2e.api_extensions import AGGREGATED, BLOCKING_WEBHOOK, CRD
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import machines
 from tests.e2e.live_cluster import LiveCluster
 from tests.e2e.stack import Stack
-from tests.e2e.test_sandbox import AGGREGATED, CRD
 from tests.world.examples import with_version
 from wdrip.clients.oss import Bucket
 from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest
@@ -27,19 +27,6 @@ NAME = "rehearsed"
 GATE = "SidecarContainers"
 """Removed in Kubernetes 1.37."""
 
-BLOCKING_WEBHOOK = """
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingWebhookConfiguration
-metadata: {name: blocking}
-webhooks:
-- name: blocking.example.com
-  failurePolicy: Fail
-  sideEffects: None
-  admissionReviewVersions: [v1]
-  clientConfig: {service: {namespace: shop, name: down}}
-  objectSelector: {matchLabels: {kubernetes.io/bootstrapping: rbac-defaults}}
-  rules: [{apiGroups: ["*"], apiVersions: ["*"], operations: [CREATE], resources: [clusterroles]}]
-"""
 
 _SETTINGS = """\
   encryptSecrets: true

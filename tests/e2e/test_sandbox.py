@@ -17,6 +17,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 
 from starters.client.sandbox import close_sandbox, request_dump
 from starters.client.session import require_record
+from tests.e2e.api_extensions import AGGREGATED, CRD
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import machines
 from tests.e2e.live_cluster import LiveCluster
@@ -36,31 +37,6 @@ PASSWORD = "only-in-the-secret"
 MANY = 510
 """More than one page."""
 
-# Stored as v1, while v2 is preferred, and its webhook never answers.
-CRD = """
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: widgets.example.com}
-spec:
-  group: example.com
-  scope: Namespaced
-  names: {plural: widgets, kind: Widget, shortNames: [wd]}
-  conversion:
-    strategy: Webhook
-    webhook: {conversionReviewVersions: [v1], clientConfig: {service: {namespace: shop, name: convert}}}
-  versions:
-  - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}
-  - {name: v2, served: true, storage: false, schema: {openAPIV3Schema: {type: object}}}
-"""
-
-AGGREGATED = """
-apiVersion: apiregistration.k8s.io/v1
-kind: APIService
-metadata: {name: v1.down.example.com}
-spec:
-  {group: down.example.com, version: v1, groupPriorityMinimum: 100, versionPriority: 100,
-   insecureSkipTLSVerify: true, service: {namespace: shop, name: down}}
-"""
 
 # Prints each process that runs on the backup's data in the machine's own network, and the sandbox's routes.
 # An installation asks the binaries for their flags and versions, before there is any data.

@@ -8,47 +8,24 @@ from typing import Any
 import pytest
 
 from starters import apply, cli, get, protect, upgrade
+from tests.starters.changes import MODERN, Output, cluster, publish
 from tests.starters.conftest import TOKEN, User
 from tests.starters.errors import assert_invalid, error_line
-from tests.starters.test_recover import Terminal, answer
+from tests.starters.recoveries import Terminal, answer
 from tests.wdrip.backup_entries import entry
 from tests.wdrip.planning.change.clusters import edit
 from tests.world.change_activities import NEW, OLD
-from tests.world.examples import NEW_IMAGE
-from wdrip import names
 from wdrip.models.backup.index import Quality
 from wdrip.models.change.findings import PreflightFinding
-from wdrip.models.change.template import Template
 from wdrip.models.reconcile.memory import Attempt
 from wdrip.planning.change.plan import plan_request, with_findings
 from wdrip.planning.recovery.versions import describe_target
 
-Output = pytest.CaptureFixture[str]
-
-MODERN = {
-    "iaas.image": NEW_IMAGE,
-    "kubernetes.version": OLD.versions.kubernetes,
-    "etcd.version": OLD.versions.etcd,
-    "runtime": {"name": "containerd", "version": OLD.versions.containerd},
-}
+__all__ = ["cluster"]
 
 
 def file(user: User, name: str, edits: dict[str, Any] | None = None) -> str:
     return user.cluster_file(name, lambda document: edit(document, MODERN | (edits or {})))
-
-
-def publish(user: User, name: str) -> None:
-    """Give the bucket, which commands read, the simulated world's record."""
-    user.bucket.put(names.cluster_key(name), user.world.index[name].model_dump_json().encode())
-
-
-@pytest.fixture
-def cluster(user: User, name: str) -> str:
-    """A cluster that runs `OLD`. The first request starts its workflow."""
-    record = user.add_cluster(name, lambda document: edit(document, MODERN))
-    user.world.index[name] = record.with_template(Template(config=record.config, software=OLD))
-    publish(user, name)
-    return name
 
 
 def test_only_a_yes_changes_the_cluster_and_its_printed_file_then_changes_nothing(

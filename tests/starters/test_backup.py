@@ -4,18 +4,17 @@ import asyncio
 import hashlib
 import json
 import re
-from collections.abc import Iterator
 from datetime import UTC, datetime
 
 import pytest
 from temporalio.client import Client
 
 from starters import backup, get
+from tests.starters.backups import NEWEST, OLDER, cluster, user, worker
+from tests.starters.completions import completed
 from tests.starters.conftest import User
 from tests.starters.errors import assert_invalid, error_line
-from tests.starters.test_cli import completed
-from tests.wdrip.backup_entries import UID, entry
-from tests.world.examples import example_config
+from tests.wdrip.backup_entries import entry
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.clients.oss import Bucket, BucketSettings
@@ -27,45 +26,13 @@ from wdrip.models.backup.index import (
     Verification,
     VerificationKind,
 )
-from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
+from wdrip.models.cluster.record import Phase
 from wdrip.store.backups import BackupStore
 from wdrip.store.second_copies import second_bucket
 
+__all__ = ["cluster", "user", "worker"]
+
 Output = pytest.CaptureFixture[str]
-
-NEWEST, OLDER = "20211002-1024", "20211002-1014"
-
-
-@pytest.fixture
-def user(user_without_worker: User) -> User:
-    return user_without_worker
-
-
-@pytest.fixture
-def worker(user: User) -> Iterator[None]:
-    with user.backend.worker(names.TASK_QUEUE, user.world):
-        yield
-
-
-@pytest.fixture
-def cluster(user: User, name: str) -> str:
-    """The name of a running cluster."""
-    versions = Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd 1.6.20")
-    long_ago = datetime(2021, 10, 1, tzinfo=UTC)
-    record = ClusterRecord(
-        name=name,
-        uid=UID,
-        provider="alibaba.local",
-        region="cn-hangzhou",
-        phase=Phase.RUNNING,
-        config=example_config(name),
-        asked=versions,
-        created=long_ago,
-        updated=long_ago,
-    )
-    user.bucket.put(names.cluster_key(name), record.model_dump_json(by_alias=True).encode())
-    user.world.index[name] = record
-    return name
 
 
 def store_backups(user: User, cluster: str, *entries: BackupEntry) -> None:

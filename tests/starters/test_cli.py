@@ -9,11 +9,11 @@ from pathlib import Path
 
 import click
 import pytest
-from click.testing import CliRunner
 
 from starters import cli, token, version
 from starters.runtime.commands import COMMANDS
-from starters.runtime.run import HELP_OPTIONS, run
+from starters.runtime.run import run
+from tests.starters.completions import completed
 from tests.starters.errors import error_line
 from tests.starters.terminal import in_terminal
 from wdrip import __version__
@@ -220,18 +220,6 @@ def test_tokens_have_kubernetes_form_and_differ(capsys: pytest.CaptureFixture[st
 def test_completion_script_names_the_command(shell: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["completion", shell]) == 0
     assert "_WDRIP_COMPLETE" in capsys.readouterr().out
-
-
-def completed(*arguments: str) -> list[str]:
-    """What bash offers for the last of these words."""
-    environment = {
-        "_WDRIP_COMPLETE": "bash_complete",
-        "COMP_WORDS": " ".join(["wdrip", *arguments]),
-        "COMP_CWORD": str(len(arguments)),
-    }
-    done = CliRunner().invoke(cli.command, prog_name="wdrip", env=environment, help_option_names=HELP_OPTIONS)
-    assert done.exit_code == 0, done.exception
-    return [item.removeprefix("plain,") for item in done.stdout.split()]
 
 
 def test_completion_offers_commands() -> None:

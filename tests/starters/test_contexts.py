@@ -16,7 +16,7 @@ from starters import approve, backup, create, delete, get, migrate, recover, sca
 from starters.client import backup as backup_workflow
 from tests.starters.conftest import User
 from tests.starters.errors import assert_invalid, error_line
-from tests.starters.test_recover import Terminal
+from tests.starters.recoveries import Terminal
 from tests.wdrip.backup_entries import entry
 from tests.world.world import Fault
 from wdrip import names

@@ -10,8 +10,8 @@ from rich.tree import Tree
 from starters import backup
 from starters.client.status_models import ClusterHealth
 from starters.view.sandboxes import add_sandboxes
-from tests.starters.test_backup import NEWEST, cluster, user, worker  # noqa: F401 - fixtures
-from tests.starters.test_status import NOW, facts, status_of
+from tests.starters.backups import NEWEST, cluster, user, worker  # noqa: F401 - fixtures
+from tests.starters.statuses import NOW, facts, status_of
 from wdrip.models.sandbox.drill import FullDrillResult, FullDrills, ObjectCounts
 from wdrip.models.sandbox.machine import MACHINE_LIFETIME, Purpose, SandboxMachine
 

@@ -17,9 +17,9 @@ from cryptography import x509
 from starters import cli, get
 from starters.runtime.commands import COMMANDS
 from starters.view.documents import camel_case_keys
+from tests.starters.completions import completed
 from tests.starters.conftest import TOKEN, User
 from tests.starters.errors import assert_invalid, error_line
-from tests.starters.test_cli import completed
 from tests.world.examples import example_config
 from wdrip import names
 from wdrip.models.cluster.record import ClusterRecord, Endpoints, Phase, Versions

@@ -15,7 +15,7 @@ from starters.runtime.run import print_error
 from starters.view.tables import table
 from tests.starters.conftest import User
 from tests.starters.errors import assert_invalid, error_line
-from tests.starters.test_status import record
+from tests.starters.statuses import record
 from wdrip import names
 from wdrip.models.base.log_reference import append_log_reference, log_id
 

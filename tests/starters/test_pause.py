@@ -9,7 +9,7 @@ from starters import get, maintenance, pause, recover, resume, scale, status, wa
 from starters.cli import main
 from starters.runtime.terminal import wrap_for_terminal
 from tests.starters.errors import assert_invalid, error_line
-from tests.starters.test_recover import NEWEST, Terminal
+from tests.starters.recoveries import NEWEST, Terminal
 from tests.wdrip.backup_entries import entry
 from wdrip import names
 from wdrip.models.backup.index import Quality

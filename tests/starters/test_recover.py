@@ -11,6 +11,7 @@ from starters import approve, recover
 from starters.view.offers import describe_plan, describe_sizes
 from tests.starters.conftest import User
 from tests.starters.errors import assert_invalid, error_line
+from tests.starters.recoveries import NEWEST, OLDER, Output, answer, cluster, restored
 from tests.wdrip.backup_entries import entry
 from tests.world.world import Fault
 from wdrip.models.backup.index import Quality
@@ -18,34 +19,7 @@ from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.recovery.plan import RECOVERED_FROM, RecoveryPlan, Size, Sizes, SizesChoice
 from wdrip.models.recovery.stages import list_stages
 
-Output = pytest.CaptureFixture[str]
-
-NEWEST, OLDER = "20211002-1024", "20211002-1014"
-
-
-class Terminal(io.StringIO):
-    """Standard input that claims to be a terminal."""
-
-    def isatty(self) -> bool:
-        return True
-
-
-@pytest.fixture
-def cluster(user: User, name: str, capsys: Output) -> str:
-    """The name of a cluster that runs and has two good backups."""
-    user.start_cluster(name)
-    user.world.store = [entry(date, Quality.SOUND, name=name) for date in (NEWEST, OLDER)]
-    capsys.readouterr()
-    return name
-
-
-def answer(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
-    monkeypatch.setattr("sys.stdin", Terminal(text))
-
-
-def restored(user: User, cluster: str) -> list[str]:
-    """The notes that say which backups were restored."""
-    return [note for note in user.world.index[cluster].notes if note.startswith(RECOVERED_FROM)]
+__all__ = ["cluster"]
 
 
 # --- refused --------------------------------------------------------------------------------------

@@ -8,7 +8,7 @@ from starters import approve, recover
 from starters.client.cluster import query_offer, request_approve
 from starters.client.session import load_config
 from tests.starters.errors import assert_invalid, error_line
-from tests.starters.test_recover import NEWEST, OLDER, answer, cluster, restored
+from tests.starters.recoveries import NEWEST, OLDER, answer, cluster, restored
 from tests.wdrip.backup_entries import entry
 from tests.world import recovery_activities as recovering
 from wdrip.clients.temporal.connection import connect

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 import pytest
 
 from starters import rollout
-from tests.starters.test_rollout import (
+from tests.starters.deployments import (
     NEW,
     OLD,
     clusters_on,

@@ -20,7 +20,7 @@ from starters.client import backup as backup_client
 from starters.client import temporal, updates
 from tests.starters.conftest import make_user
 from tests.starters.errors import assert_invalid, error_line
-from tests.starters.test_status import cluster  # noqa: F401
+from tests.starters.statuses import cluster  # noqa: F401
 from tests.world.world import Fault
 from wdrip import names
 from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest

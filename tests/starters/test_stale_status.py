@@ -11,7 +11,7 @@ from starters.client.health import Facts, build_status
 from starters.client.management import ManagementState
 from starters.client.status_models import ClusterHealth
 from starters.view.status import status_table, tree
-from tests.starters.test_status import MANAGED, cluster, facts, member, rendered  # noqa: F401
+from tests.starters.statuses import MANAGED, cluster, facts, member, rendered  # noqa: F401
 from wdrip import names
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import Phase

@@ -3,8 +3,8 @@
 import pytest
 
 from starters import upgrade
+from tests.starters.changes import Output, cluster
 from tests.starters.conftest import User
-from tests.starters.test_apply import Output, cluster
 from tests.wdrip.backup_entries import entry
 from tests.wdrip.planning.change.upgrades import versions_of
 from tests.world.change_activities import OLD

@@ -9,7 +9,8 @@ from temporalio.client import WorkflowFailureError, WorkflowHandle
 from temporalio.exceptions import ApplicationError, ChildWorkflowError
 
 from starters.local.stack import cluster_list_url
-from tests.workflows.test_memory import attributes
+from tests.workflows.backups import back_up, request, scheduled
+from tests.workflows.visibility import attributes
 from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
 from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
@@ -17,11 +18,9 @@ from tests.world.world import Fault
 from wdrip import names
 from wdrip.failures import INVALID_INPUT, PERMANENT
 from wdrip.models.backup.health import BackupDue, BackupHealth
-from wdrip.models.backup.index import BackupEntry, Quality
-from wdrip.models.backup.requests import BackupRequest, VerifyRequest, VerifyResult
-from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.backup.index import Quality
+from wdrip.models.backup.requests import VerifyRequest, VerifyResult
 from workflows.backup.verify import VerifyBackup
-from workflows.backup.workflow import Backup, ScheduledBackup
 
 DATE = "20211002-1014"
 
@@ -29,24 +28,6 @@ DATE = "20211002-1014"
 def unmanaged(stage: Stage) -> None:
     """Put a cluster into the world without its workflow, which a backup does not need."""
     add_running_cluster(stage.world, example_config(stage.name))
-
-
-def request(stage: Stage) -> BackupRequest:
-    record = stage.world.index.get(stage.name)
-    ref = record.ref() if record else ClusterRef(uid="of-no-cluster", provider="alibaba.test")
-    return BackupRequest(cluster=stage.name, reason="by hand", **dict(ref))
-
-
-async def back_up(stage: Stage) -> BackupEntry:
-    return await stage.client.execute_workflow(
-        Backup.run, request(stage), id=names.backup_workflow_id(stage.name), task_queue=stage.name
-    )
-
-
-async def scheduled(stage: Stage) -> str:
-    return await stage.client.execute_workflow(
-        ScheduledBackup.run, request(stage), id=f"{stage.name}/scheduled", task_queue=stage.name
-    )
 
 
 async def test_backup_is_taken_and_retention_is_applied(stage: Stage) -> None:

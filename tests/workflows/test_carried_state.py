@@ -1,52 +1,21 @@
 """The state of a cluster's workflow stays readable by the version before the one that wrote it."""
 
 import json
-from collections.abc import Mapping
-from datetime import UTC, datetime
-from typing import Any
 
 import pytest
-from pydantic import BaseModel, ValidationError
+from pydantic import ValidationError
 from temporalio.contrib.pydantic import pydantic_data_converter
 
-from activities.reconcile.tasks import ObservationSummary
 from activities.tasks import SizesTask
-from tests.wdrip.models.test_text import record
-from tests.wdrip.planning.recovery.test_approval import PLAN
-from wdrip.models.backup.health import BackupHealth
+from tests.wdrip.planning.recovery.plans import PLAN
+from tests.workflows.states import NOW, attempt, newer, state
 from wdrip.models.backup.requests import BackupRequest
 from wdrip.models.base.stored import read_stored
-from wdrip.models.cluster.operation import Operation
-from wdrip.models.cluster.progress import Progress, Step
-from wdrip.models.cluster.record import Phase
-from wdrip.models.cluster.requests import ScaleRequest
-from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome
-from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.models.reconcile.members import EtcdMember
+from wdrip.models.reconcile.memory import KnownMachine, Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.models.recovery.plan import Offer, RecoverRequest
 from workflows.cluster.state import ClusterState
-
-NOW = datetime(2026, 11, 28, tzinfo=UTC)
-
-
-def attempt(subject: str) -> Attempt:
-    return Attempt(subject=subject, step=StepKind.DRAIN, started=NOW, finished=NOW, outcome=Outcome.FAILED)
-
-
-def state() -> ClusterState:
-    """Return a state with attempts, an observation, a request, backup health and an operation."""
-    found = ClusterState(cluster="c1", record=record([]), bucket="b")
-    found.progress = Progress(phase=Phase.RUNNING, steps=[Step(name="a", title="A")])
-    reconcile = found.reconcile
-    reconcile.attempts = [attempt(f"i-{number}") for number in range(12)]
-    reconcile.looked = ObservationSummary(at=NOW, api=Health.HEALTHY, quorum=True, replicas=3)
-    reconcile.scale = ScaleRequest(uid="u", provider="p", target=3)
-    reconcile.backups = BackupHealth(ok=True, reason="BackupRecent", message="")
-    reconcile.operations = [
-        Operation(what="scale", subject="c1", why="", started=NOW, finished=NOW, outcome=Outcome.DONE)
-    ]
-    return found
 
 
 def stored_memory() -> StoredMemory:
@@ -59,24 +28,6 @@ def stored_memory() -> StoredMemory:
         machines={"i-1": KnownMachine(created=NOW, seen=NOW)},
     )
     return StoredMemory(cluster_uid="u", version=7, at=NOW, memory=memory)
-
-
-def newer(model: object) -> Any:
-    """Return the JSON that a version would write in which every model has one more field."""
-    if isinstance(model, BaseModel):
-        fields = {
-            name: newer(getattr(model, name))
-            for name, field in type(model).model_fields.items()
-            # No version writes these as null, and some reject it.
-            if not (field.exclude_if and getattr(model, name) is None)
-        }
-        aliases = {name: field.alias or name for name, field in type(model).model_fields.items()}
-        return {**{aliases[name]: value for name, value in fields.items()}, "of_a_newer_version": {"a": [1]}}
-    if isinstance(model, Mapping):
-        return {key: newer(value) for key, value in model.items()}
-    if isinstance(model, list | tuple):
-        return [newer(item) for item in model]
-    return model
 
 
 def read(document: object) -> ClusterState:

@@ -6,18 +6,17 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.receivers import TOKEN, Hook, receiver, running_hook
+from tests.receivers import TOKEN, Hook, running_hook
+from tests.workflows.backups import back_up, scheduled
+from tests.workflows.receivers import notify
 from tests.workflows.recovery.helpers import NEWEST, failure_of, lose_masters, running
-from tests.workflows.test_backup import back_up, scheduled
 from tests.world.fast import connect
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.clients.notifications import send
-from wdrip.clients.notifications.send import NotificationSettings
 from wdrip.log_format import JsonFormatter
 from wdrip.models.cluster.operation import OperationReport
 from wdrip.models.cluster.record import Phase
-from wdrip.models.config.notifications import Notifications
 from workflows.cluster.workflow import Cluster
 
 
@@ -25,11 +24,6 @@ from workflows.cluster.workflow import Cluster
 def hook() -> Iterator[Hook]:
     with running_hook() as running_one:
         yield running_one
-
-
-def notify(stage: Stage, hook: Hook, **fields) -> None:
-    section = Notifications(receivers=[receiver(hook.url, **fields)])
-    stage.world.notifications = NotificationSettings(section, "http://ui.test")
 
 
 def history(stage: Stage) -> list[str]:

@@ -2,8 +2,7 @@
 
 import asyncio
 
-from temporalio.common import SearchAttributeKey
-
+from tests.workflows.visibility import attributes, current_details
 from tests.world.stage import POLL_SECONDS, Stage
 from tests.world.world import Fault
 from wdrip import names
@@ -43,18 +42,6 @@ def test_a_step_on_many_machines_names_a_few_of_them() -> None:
     machines = tuple(f"i-{number}" for number in range(30))
     put = Act(step=StepKind.SET_BACKENDS, target=Target(instance_ids=machines), reason="a test")
     assert describe_step(put, None, "a").title.endswith(": i-0, i-1, i-2, i-3, i-4 and 25 more")
-
-
-async def attributes(stage: Stage) -> dict[str, str | None]:
-    """The workflow's search attributes."""
-    found = (await stage.handle.describe()).typed_search_attributes
-    return {name: found.get(SearchAttributeKey.for_keyword(name)) for name in names.SEARCH_ATTRIBUTES}
-
-
-async def current_details(stage: Stage) -> str:
-    """What the Web UI shows as the workflow's current details."""
-    metadata = await stage.handle.query("__temporal_workflow_metadata")
-    return str(metadata.current_details)
 
 
 async def test_the_record_query_answers_what_the_index_holds_without_the_workers(stage: Stage) -> None:

@@ -3,7 +3,7 @@
 import pytest
 from temporalio.client import WorkflowUpdateFailedError
 
-from tests.workflows.test_reconcile import assert_is_reconciled
+from tests.workflows.reconciled import assert_is_reconciled
 from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
 from tests.world.stage import Stage

@@ -9,6 +9,7 @@ import pytest
 from temporalio.client import WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 
+from tests.workflows.reconciled import assert_is_reconciled
 from tests.workflows.recovery.helpers import start, until_condition, until_waiting_for
 from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
@@ -43,12 +44,6 @@ BACKUPS = 12
 BACKUPS_A_DAY = 24 * 6
 MAX_BACKUPS_A_DAY = 24 * 60
 """By the shortest interval that a policy may have."""
-
-
-async def assert_is_reconciled(stage: Stage) -> None:
-    """Fail unless the workflow acts on a change. A new worker takes only one step."""
-    stage.world.cluster.apply_pool("new", 1)
-    await stage.until_seen("reconciled", lambda: len(stage.world.cluster.workers("new")) == 1)
 
 
 async def test_masters_go_from_one_to_three_to_five_and_back_and_every_step_is_recorded(stage: Stage) -> None:

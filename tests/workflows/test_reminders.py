@@ -5,9 +5,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from tests.receivers import running_hook
-from tests.wdrip.models.events.test_alerts import DOWN
+from tests.wdrip.models.events.problems import DOWN
+from tests.workflows.receivers import notify
 from tests.workflows.recovery.helpers import OLDER, lose_masters, prepare, running, start
-from tests.workflows.test_events import notify
 from tests.world.stage import Stage
 from wdrip.models.cluster.requests import DeleteRequest
 from workflows.cluster.workflow import Cluster

@@ -1,112 +1,30 @@
 """The workflow's state and history stay small in a large cluster."""
 
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 import pytest
 from google.protobuf.json_format import MessageToDict
 from pydantic import BaseModel
 from temporalio.contrib.pydantic import pydantic_data_converter
 
-from activities.create.validation import MAX_CONFIG_CHARACTERS
 from activities.reconcile.tasks import ObservationSummary, Pass, PassTask
-from activities.tasks import SizesTask, StepResult, StepTask
-from tests.wdrip.models.test_text import record
+from activities.tasks import StepResult, StepTask
+from tests.wdrip.models.records import record
+from tests.workflows.failed_joins import JOINS, NOW, a_day_of_failed_joins
 from tests.world.stage import Stage
 from tests.world.world import Fault
 from wdrip.models.base.text import MAX_TEXT_LENGTH
-from wdrip.models.cluster.operation import MAX_OPERATIONS, Operation, Operations
-from wdrip.models.cluster.progress import Progress, Step
-from wdrip.models.cluster.record import ClusterRecord, MachineRecord, Phase
-from wdrip.models.config.component_arguments import Component
+from wdrip.models.cluster.operation import MAX_OPERATIONS, Operations
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import MASTERS, Attempt, Outcome
+from wdrip.models.reconcile.memory import MASTERS, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from workflows.cluster.state import MAX_ATTEMPTS, MAX_STATE_BYTES, ClusterState
+from workflows.cluster.state import MAX_STATE_BYTES, ClusterState
 
-JOINS = 10
-EVERY = timedelta(minutes=1)
-"""As often as a pool that fails is tried at the most."""
-NODES = 1000
 FAR_BELOW = 1024 * 1024
 """Half of what Temporal takes in one payload."""
 MAX_PASS_BYTES = 250_000
 """Bytes of its input: it gets the latest attempts for the memory, and those that become Events."""
-
-NOW = datetime(2026, 1, 2, tzinfo=UTC)
-
-
-def large_record() -> ClusterRecord:
-    """Of a cluster of a thousand machines, with the largest configuration."""
-    machines = [
-        MachineRecord(
-            instance_id=f"i-bp12a2wcmbrd4383{number:04}",
-            private_ip=f"192.168.{number // 250}.{number % 250}",
-            zone_id="cn-hangzhou-k",
-            role="worker",
-        )
-        for number in range(NODES)
-    ]
-    small = record([])
-    room = MAX_CONFIG_CHARACTERS - len(small.config.model_dump_json()) - len('"profiling":""')
-    arguments = Component.model_validate({"extraArgs": {"profiling": "x" * room}})
-    kubernetes = small.config.kubernetes.model_copy(update={"api_server": arguments})
-    config = small.config.model_copy(update={"kubernetes": kubernetes})
-    return small.model_copy(update={"config": config, "machines": machines})
-
-
-def a_day_of_failed_joins(log: str) -> ClusterState:
-    """The state after drains that failed, and a day in which ten machines failed to join in every round, each
-    with this log."""
-    record = large_record()
-    state = ClusterState(cluster="c1", record=record, progress=Progress(phase=Phase.RUNNING))
-    state.unwritten = SizesTask(cluster=record.key, in_place=True, masters=3)
-    now = NOW
-    drains = [
-        Attempt(
-            subject=f"i-bp12a2wcmbrd4383cb{number:02}",
-            group=f"pool/{'p' * 63}",
-            step=StepKind.SHRINK_POOL,
-            started=now,
-            finished=now,
-            outcome=Outcome.FAILED,
-            detail=log,
-            blocked_by=f"{'n' * 63}/{'b' * 253}",
-        )
-        for number in range(MAX_ATTEMPTS)
-    ]
-    state.reconcile.remember_attempts(drains, now)
-    for _ in range(timedelta(days=1) // EVERY):
-        attempts = tuple(
-            Attempt(
-                subject=f"i-bp12a2wcmbrd4383ca{number:02}",
-                group="pool/default-nodepool",
-                step=StepKind.GROW_POOLS,
-                started=now,
-                finished=now,
-                outcome=Outcome.FAILED,
-                detail=log,
-            )
-            for number in range(JOINS)
-        )
-        state.reconcile.remember_attempts(attempts, now)
-        said = "; ".join(attempt.detail for attempt in attempts)
-        state.reconcile.remember(
-            Operation(
-                what="GrowPools",
-                subject=", ".join(attempt.subject for attempt in attempts),
-                why=said,
-                started=now,
-                finished=now,
-                outcome=Outcome.FAILED,
-                detail=said,
-            )
-        )
-        steps = [*state.progress.steps, Step(name=str(now), title=log)][-6:]
-        state.progress.steps = steps
-        steps[-1].detail = state.progress.waiting_for = state.progress.failure = said
-        now += EVERY
-    return state
 
 
 async def size(given: BaseModel) -> int:

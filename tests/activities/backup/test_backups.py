@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterator, Mapping
 from contextvars import copy_context
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from activities.backup.backups import Backups
 from activities.support import clock
+from tests.activities.backup.backed_up import cloud, harness, record
 from tests.activities.backup.harness import (
     ALL_OBJECTS,
     CIPHERTEXT,
@@ -21,9 +21,7 @@ from tests.activities.backup.harness import (
     WITHOUT_QUORUM,
     BackupMachines,
     Harness,
-    backed_up_cloud,
     commands,
-    running,
     store_members,
 )
 from tests.activities.conftest import Run
@@ -42,20 +40,7 @@ from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.store.backups import BackupStore
 
-
-@pytest.fixture
-def cloud(tmp_path: Path) -> ScriptedCloud:
-    return backed_up_cloud(tmp_path)
-
-
-@pytest.fixture
-def record(cloud: ScriptedCloud, record: ClusterRecord) -> ClusterRecord:
-    return running(cloud, record)
-
-
-@pytest.fixture
-def harness(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> Harness:
-    return Harness(cloud, run, record)
+__all__ = ["cloud", "harness", "record"]
 
 
 @pytest.mark.parametrize("field", ["uid", "provider", "region", "bucket"])

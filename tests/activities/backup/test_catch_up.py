@@ -8,8 +8,8 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.backup.schedules import BackupSchedules, find_attempt
 from activities.support import clock
-from tests.activities.backup.test_health import add_entry, check, fail_a_backup
-from tests.activities.backup.test_schedules import recovery_of, schedule
+from tests.activities.backup.health_checks import add_entry, check, fail_a_backup
+from tests.activities.backup.schedules import recovery_of, schedule
 from tests.world.cloud import MemoryCloud
 from wdrip import names
 from wdrip.models.backup.health import BackupDue

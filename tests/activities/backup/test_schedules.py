@@ -15,15 +15,13 @@ from temporalio.service import RPCError
 from temporalio.testing import ActivityEnvironment
 
 from activities.backup.schedules import BackupSchedules, find_schedule, is_current, is_paused_by_recovery
-from activities.tasks import RecoverTask
+from tests.activities.backup.schedules import recovery_of, schedule
 from tests.activities.indexed import add_to_index
 from tests.temporal_server import temporal_server
-from tests.wdrip.backup_entries import entry
 from tests.world.cloud import MemoryCloud
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.models.recovery.plan import RecoveryPlan
 
 
 async def test_schedule_is_created_updated_and_deleted(cloud: MemoryCloud, record: ClusterRecord) -> None:
@@ -36,24 +34,6 @@ async def test_schedule_is_created_updated_and_deleted(cloud: MemoryCloud, recor
         await _check_other_provider_is_untouched(server.client, cloud, record)
         await _check_later_cluster_is_untouched(server.client, cloud, record)
         await _check_deletion(server.client, cloud, record)
-
-
-def recovery_of(record: ClusterRecord) -> RecoverTask:
-    plan = RecoveryPlan(
-        target=record.name,
-        source=record.name,
-        backup=entry("20211002-1014"),
-        loss="nothing",
-        wanted_masters=1,
-        steps=(),
-    )
-    return RecoverTask(cluster=record.key, plan=plan, attempt_id="attempt")
-
-
-async def schedule(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:
-    """Schedule the backups of this cluster."""
-    schedules = BackupSchedules(cloud.clients())
-    await ActivityEnvironment(client=client).run(schedules.schedule_backups, add_to_index(cloud, record))
 
 
 async def _check_creation(client: Client, cloud: MemoryCloud, record: ClusterRecord) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.activities.backup.test_backups import cloud, harness, record
+from tests.activities.backup.backed_up import cloud, harness, record
 from tests.activities.recovery.recoveries import secrets_of
 from wdrip import names
 from wdrip.errors import TemporaryError

@@ -4,7 +4,7 @@ from dataclasses import replace
 from functools import partial
 
 from activities.reconcile.status import StatusTask, digest, write_status
-from tests.activities.observation.test_cluster import cloud, observe_once, record
+from tests.activities.observation.observed_cluster import cloud, observe_once, record
 from wdrip.models.change.change import Change, ChangeStage, StageKind
 from wdrip.models.cluster.changes import begin_change, finish_stage
 from wdrip.models.reconcile.decision import Settled

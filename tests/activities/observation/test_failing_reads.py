@@ -7,7 +7,8 @@ import pytest
 
 from activities.observation import workload
 from activities.observation.join_check import find_join_problems
-from tests.activities.observation.test_idle import MASTERS, cloud, observe_once, record  # noqa: F401 - fixtures
+from tests.activities.observation.failing_reads import fail
+from tests.activities.observation.idle_cluster import MASTERS, cloud, observe_once, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedApi, node_item, pod_item, pool_item
 from wdrip.clients.errors import EtcdCheckError, ForbiddenError, ThrottledError, UnreadableError
 from wdrip.clients.kubernetes.api import REACH_SECONDS
@@ -46,20 +47,6 @@ FIELDS = {
     ApiRead.LEADERS: "leaders",
 }
 ERRORS = [TemporaryError("500"), ThrottledError("429"), ForbiddenError("403"), UnreadableError("junk")]
-
-
-def fail(api, method, error, times=None):
-    """Makes a method raise, always or so many times; returns the list of its calls."""
-    original, calls = getattr(api, method), []
-
-    def call(*args, **more):
-        calls.append(args)
-        if times is None or len(calls) <= times:
-            raise error
-        return original(*args, **more)
-
-    setattr(api, method, call)
-    return calls
 
 
 @pytest.mark.parametrize(("read", "error"), list(zip(ApiRead, itertools.cycle(ERRORS))))

@@ -8,8 +8,8 @@ import pytest
 from activities.reconcile.access import CloudAccess
 from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.tasks import PassTask, StepWatchTask
-from tests.activities.observation.test_idle import cloud, record, renew  # noqa: F401 - fixtures
-from tests.activities.reconcile.test_pass import WatchEndedError, stop_after
+from tests.activities.observation.idle_cluster import cloud, record, renew  # noqa: F401 - fixtures
+from tests.activities.reconcile.watches import WatchEndedError, stop_after
 from tests.activities.scripted import node_item, pod_item, pool_item
 from tests.activities.step_helpers import tags
 from wdrip import names

@@ -1,6 +1,5 @@
 """What a pass decides, reports and stores, on the simulated world."""
 
-from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -8,7 +7,8 @@ import pytest
 from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.tasks import Forget, LastStep, Pass, PassTask, StepWatchTask
 from activities.store.memory import LoadedMemory
-from tests.activities.test_metrics import collect_metrics
+from tests.activities.collected_metrics import collect_metrics
+from tests.activities.reconcile.watches import WatchEndedError, stop_after
 from tests.world.access import SimulatedAccess
 from tests.world.world import World
 from wdrip import names
@@ -362,22 +362,6 @@ def test_failing_bucket_or_status_access_does_not_block_the_decision(
 
 
 # --- during a step --------------------------------------------------------------------------------
-
-
-class WatchEndedError(Exception):
-    """Ends a watch in a test."""
-
-
-def stop_after(count: int) -> Callable[[float], None]:
-    left = count
-
-    def wait(_: float) -> None:
-        nonlocal left
-        if left == 0:
-            raise WatchEndedError
-        left -= 1
-
-    return wait
 
 
 def watch_task(record: ClusterRecord) -> StepWatchTask:

@@ -9,8 +9,8 @@ from activities.healing.crds import _recreate_objects
 from activities.reconcile.access import CloudAccess
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import PassTask
-from tests.activities.observation.test_failing_reads import fail
-from tests.activities.observation.test_idle import cloud, record  # noqa: F401 - fixtures
+from tests.activities.observation.failing_reads import fail
+from tests.activities.observation.idle_cluster import cloud, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedApi, node_item, pool_item
 from wdrip.clients.errors import ConflictError, ForbiddenError
 from wdrip.errors import PermanentError, TemporaryError

@@ -8,7 +8,7 @@ import pytest
 
 from activities.reconcile.status import StatusTask, write_status
 from tests.activities.conftest import Run
-from tests.activities.observation.test_cluster import cloud, observe_once, record  # noqa: F401 - fixtures
+from tests.activities.observation.observed_cluster import cloud, observe_once, record  # noqa: F401 - fixtures
 from tests.activities.scripted import ScriptedCloud, budget_item, node_item, pod_item
 from tests.activities.step_helpers import tags
 from wdrip import names

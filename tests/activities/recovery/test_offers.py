@@ -1,14 +1,12 @@
 """Which backup a recovery offers, and why it is rejected before anything is changed."""
 
 import json
-from typing import Any
 
 import pytest
 
 from activities.backup.backups import Backups
-from activities.recovery.offers import RecoveryOffers
-from activities.tasks import OfferTask
 from tests.activities.indexed import add_to_index
+from tests.activities.recovery.offers import make_offer
 from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER, Recovery
 from tests.activities.scripted import pool_item
 from wdrip import names
@@ -17,21 +15,12 @@ from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.record import Phase
 from wdrip.models.keys import KeyIndex
-from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, Size, Stage
+from wdrip.models.recovery.plan import Size, Stage
 from wdrip.security.encryption import load_key
 from wdrip.store.backups import BackupStore
 from wdrip.store.keys.index import update_index
 
 GIB = 1024**3
-
-
-def make_offer(recovery: Recovery, source: str = "", **more: Any) -> RecoveryPlan:
-    request = RecoverRequest(source=source, date=more.pop("date", None))
-    task = OfferTask(
-        cluster=add_to_index(recovery.cloud, recovery.record), request=request, wanted_masters=3, **more
-    )
-    plan: RecoveryPlan = recovery.run(RecoveryOffers(recovery.cloud.clients()).offer_recovery, task)
-    return plan
 
 
 def test_newest_good_backup_is_offered_with_what_would_be_lost(recovery: Recovery) -> None:

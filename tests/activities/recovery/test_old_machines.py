@@ -8,8 +8,8 @@ from activities.recovery.old_machines import OldMachines
 from activities.store.records import read_record
 from activities.tasks import RecoverTask, RetireTask
 from tests.activities.indexed import add_to_index
+from tests.activities.recovery.offers import UNHEALTHY_REPORT
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
-from tests.activities.recovery.test_preflight import UNHEALTHY_REPORT
 from tests.activities.step_helpers import REPORT
 from wdrip import names
 from wdrip.clients.oss import ObjectContent

@@ -5,13 +5,12 @@ from typing import Any
 import pytest
 
 from activities.recovery.old_machines import RecoveryPreflight
+from tests.activities.recovery.offers import UNHEALTHY_REPORT
 from tests.activities.recovery.recoveries import ATTEMPT, Recovery
 from tests.activities.step_helpers import REPORT
 from wdrip import names
 from wdrip.clients.errors import ThrottledError
 from wdrip.errors import QuorumBackError, TemporaryError
-
-UNHEALTHY_REPORT = REPORT.replace('"health": true', '"health": false')
 
 
 @pytest.fixture(autouse=True)

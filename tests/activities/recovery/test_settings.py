@@ -4,7 +4,6 @@ import base64
 import io
 import tarfile
 from collections.abc import Mapping
-from typing import Any
 
 import pytest
 import yaml
@@ -14,38 +13,17 @@ from activities.recovery.identity import RecoveryIdentity
 from activities.runtime.stage_activity import read_stage
 from activities.tasks import RecoverTask
 from starters.view.offers import describe_plan
-from tests.activities.indexed import add_to_index
-from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, Recovery, secrets_of
-from tests.activities.recovery.test_offers import make_offer
+from tests.activities.recovery.backups import STAGED, back_up, task_of, with_kubernetes
+from tests.activities.recovery.offers import make_offer
+from tests.activities.recovery.recoveries import OLD, Recovery, secrets_of
 from wdrip import names
 from wdrip.errors import PermanentError
-from wdrip.models.cluster.record import ClusterRecord, MachineRecord
-from wdrip.models.config.cluster import Kubernetes
-from wdrip.models.recovery.plan import RecoveryPlan
+from wdrip.models.cluster.record import MachineRecord
 from wdrip.nodes.kubeadm import init_config
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import master_archive
 
-STAGED = names.staged_secrets_key("c1", ATTEMPT)
 MACHINE = MachineRecord(instance_id="i-1", private_ip="192.168.0.7", zone_id="z", role=names.ROLE_MASTER)
-
-
-def with_kubernetes(record: ClusterRecord, **settings: Any) -> ClusterRecord:
-    kubernetes = Kubernetes.model_validate({"version": record.config.kubernetes.version, **settings})
-    return record.model_copy(update={"config": record.config.model_copy(update={"kubernetes": kubernetes})})
-
-
-def back_up(recovery: Recovery, source: ClusterRecord, *, encrypted: bool = False) -> SecretsBundle:
-    recovery.back_up(of=source)
-    bundle = secrets_of(source.name).for_encryption(encrypted)
-    sealed = recovery.sealed(bundle, names.secrets_key(source.name))
-    recovery.objects[names.backup_secrets_key(source.name, NEWEST)] = sealed
-    return bundle
-
-
-def task_of(recovery: Recovery, plan: RecoveryPlan) -> RecoverTask:
-    task = RecoverTask(cluster=add_to_index(recovery.cloud, recovery.record), plan=plan, attempt_id=ATTEMPT)
-    return RecoverTask.model_validate_json(task.model_dump_json())
 
 
 def api_server_of(recovery: Recovery, task: RecoverTask) -> Mapping[str, str]:

@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.activities.recovery.offers import make_offer
 from tests.activities.recovery.recoveries import OLD
-from tests.activities.recovery.test_offers import make_offer
 from wdrip import names
 from wdrip.clients.errors import ForbiddenError, ThrottledError
 from wdrip.errors import TemporaryError, UnreachableError

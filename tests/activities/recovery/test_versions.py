@@ -6,9 +6,9 @@ from activities.change.actions.write_config import desired_kubelet_configuration
 from activities.recovery.identity import RecoveryIdentity
 from activities.runtime.stage_activity import read_stage
 from starters.view.offers import describe_plan
+from tests.activities.recovery.backups import STAGED, back_up, task_of
+from tests.activities.recovery.offers import make_offer
 from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER, Recovery
-from tests.activities.recovery.test_offers import make_offer
-from tests.activities.recovery.test_settings import STAGED, back_up, task_of
 from tests.wdrip.planning.change.clusters import NOW, V35, V36, V37, apply, cluster
 from tests.wdrip.planning.change.upgrades import (
     AFTER,

@@ -8,7 +8,7 @@ from starters.client.status_models import ClusterHealth
 from starters.view.follow import Documents, is_over
 from starters.view.progress import changed_lines, step_rows
 from starters.view.status import format_tree
-from tests.starters.test_status import NOW, facts, machine, observed, record, status_of
+from tests.starters.statuses import NOW, facts, machine, observed, record, status_of
 from tests.wdrip.planning.change.clusters import V37, cluster
 from wdrip.models.api.conditions import Reason
 from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind

@@ -9,8 +9,8 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from starters.client.cluster import query_offer, query_progress, request_approve, request_withdraw
 from tests.temporal_server import temporal_server
-from tests.wdrip.clients.test_temporal import config
-from tests.workflows.test_carried_state import NOW, newer, state
+from tests.wdrip.clients.temporal_config import config
+from tests.workflows.states import NOW, newer, state
 from wdrip import names
 from wdrip.clients.temporal.connection import connect, connect_service
 from wdrip.clients.temporal.workflow_service import query_workflow

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.temporal_server import temporal_server
-from tests.wdrip.clients.test_temporal import config
+from tests.wdrip.clients.temporal_config import config
 from wdrip.clients.temporal.connection import (
     connect_service,
     installation,

@@ -9,17 +9,15 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from temporalio.service import TLSConfig
 
+from tests.wdrip.clients.temporal_config import config
 from wdrip.clients.temporal.connection import connect, connect_settings
 from wdrip.errors import InvalidInput
-from wdrip.models.config.provider import WdripConfig
 
-_PROVIDER = {"name": "alibaba", "value": {"bucketName": "wdrip-index", "region": "cn-hangzhou"}}
 _TOML = """
 [profile.default]
 address = "from-default:7233"
@@ -39,17 +37,6 @@ def toml(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     path.parent.mkdir(parents=True)
     path.write_text(_TOML, encoding="utf-8")
     return path
-
-
-def config(folder: Path, section: dict[str, object] | None = None, **environment: str) -> WdripConfig:
-    document = {
-        "contexts": [{"name": "c", "context": {"provider-key": "p"}}],
-        "providers": [{"name": "p", "provider": _PROVIDER}],
-        **({"temporal": section} if section is not None else {}),
-    }
-    path = folder / "config"
-    path.write_text(yaml.safe_dump(document), encoding="utf-8")
-    return WdripConfig.load({"WDRIP_CONFIG": str(path), **environment})
 
 
 # --- who names the server -------------------------------------------------------------------------

@@ -9,7 +9,7 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.wdrip.models.test_resources import accepts, schema_of
+from tests.wdrip.models.schemas import accepts, schema_of
 from tests.world.examples import NODE_POOL
 from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import ConditionType, Reason

@@ -1,6 +1,6 @@
 """Texts that last are short, whoever writes them and however they come into a model."""
 
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
@@ -8,13 +8,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import BaseModel
 
-from tests.world.examples import example_config
+from tests.wdrip.models.records import NOW, record
 from wdrip.models.api.node_pool import Condition
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.text import MAX_FAILURE_BYTES, MAX_TEXT_LENGTH, truncate
 from wdrip.models.cluster.operation import Operation
 from wdrip.models.cluster.progress import Progress, Step
-from wdrip.models.cluster.record import MAX_NOTES, ClusterRecord, Phase, Versions
+from wdrip.models.cluster.record import MAX_NOTES, ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
@@ -23,7 +23,6 @@ from wdrip.models.reconcile.memory import MAX_ATTEMPTS, RETENTION, Attempt, Memo
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.symptoms import refresh_memory
 
-NOW = datetime(2026, 1, 2, tzinfo=UTC)
 LOG = "begins " + "x" * 16_000 + " log: wdrip/logs/c1/uid/20260102-000000-join-worker-ab12.log"
 
 
@@ -57,22 +56,6 @@ def attempt(detail: str = "", finished: datetime = NOW, subject: str = "i-1") ->
         finished=finished,
         outcome=Outcome.FAILED,
         detail=detail,
-    )
-
-
-def record(notes: list[str]) -> ClusterRecord:
-    versions = Versions(kubernetes="1.20.2", etcd="3.4.23", runtime="containerd 1.6.20")
-    return ClusterRecord(
-        name="c1",
-        uid="u1",
-        provider="alibaba.test",
-        region="cn-hangzhou",
-        phase=Phase.RUNNING,
-        config=example_config("c1"),
-        asked=versions,
-        created=NOW,
-        updated=NOW,
-        notes=notes,
     )
 
 

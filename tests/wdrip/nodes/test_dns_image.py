@@ -3,8 +3,8 @@
 import pytest
 import yaml
 
+from tests.wdrip.nodes.kubeadm_arguments import GIVEN
 from tests.wdrip.nodes.sandbox import Sandbox
-from tests.wdrip.nodes.test_kubeadm import GIVEN
 from wdrip.nodes.kubeadm import init_config
 from wdrip.nodes.operations import init_control_plane
 from wdrip.nodes.repair_operations import repair_joins

@@ -1,28 +1,14 @@
 """The image of an optional add-on reaches containerd, and stays there."""
 
-import hashlib
-import tarfile
-from pathlib import Path
-
+from tests.wdrip.nodes.addon_package import IMAGE, package
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.operations import install_addon
 
-IMAGE = "wdrip.local/a:v1"
 CTR = """#!/bin/bash
 [[ $4 != import ]] || cat >/run/imported
 echo "$*" >>/run/calls
 """
-
-
-def package(folder: Path) -> tuple[str, str]:
-    """URL and digest of a package whose image is a text."""
-    (folder / "images").mkdir()
-    (folder / "images/a.tar").write_text("the image")
-    path = folder / "a.tar.gz"
-    with tarfile.open(path, "w:gz") as archive:
-        archive.add(folder / "images", "images")
-    return f"file://{path}", hashlib.sha256(path.read_bytes()).hexdigest()
 
 
 def test_the_image_is_imported_and_never_removed_to_save_space(sandbox: Sandbox) -> None:

@@ -7,20 +7,19 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.wdrip.nodes.kubeadm_arguments import GIVEN, NODE
 from tests.wdrip.nodes.kubeadm_fields import (
     cluster_configuration,
     init_configuration,
     join_configuration,
     refused,
 )
-from tests.world.examples import example_config
 from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import Taint
 from wdrip.models.config.cluster import Kubernetes
 from wdrip.nodes.kubeadm import (
     JoinInput,
     KubeadmInput,
-    NodeIdentity,
     api_version,
     init_config,
     join_config,
@@ -28,25 +27,6 @@ from wdrip.nodes.kubeadm import (
 )
 from wdrip.nodes.secret_files import DISCOVERY_FILE
 
-NODE = NodeIdentity(
-    name="192.168.0.77.i-bp12a2wcmbrd4383cai3",
-    ip="192.168.0.77",
-    provider_id="cn-hangzhou.i-bp12a2wcmbrd4383cai3",
-)
-GIVEN = KubeadmInput(
-    cluster_name="kubernetes-id-001",
-    kubernetes_version="v1.20.2",
-    endpoint_name="apiserver.kubernetes-id-001.wdrip",
-    sans=("192.168.0.1", "192.168.0.200", "127.47.0.1", "192.168.0.77"),
-    pod_cidr="172.16.0.0/16",
-    service_cidr="172.19.0.0/20",
-    dns_domain="cluster.domain",
-    node_mask=25,
-    proxy_mode="ipvs",
-    image_repository="registry-vpc.cn-hangzhou.aliyuncs.com/acs",
-    node=NODE,
-    kubernetes=example_config("kubernetes-id-001").kubernetes,
-)
 JOINING = JoinInput(
     kubernetes_version="v1.20.2",
     node=NODE,

@@ -5,8 +5,9 @@ import hashlib
 import pytest
 
 from localcloud.images import default_cache
-from tests.e2e.test_sandbox import CRD
+from tests.e2e.api_extensions import CRD
 from tests.wdrip.backup_entries import entry
+from tests.wdrip.nodes.opened_backup import FILL, KUBECTL
 from tests.wdrip.nodes.put_server import put_server
 from tests.world.examples import example_config
 from wdrip.nodes import sandbox_operations as operations
@@ -15,22 +16,6 @@ from wdrip.store.dumps import DumpReader
 
 pytestmark = [pytest.mark.machines, pytest.mark.long]
 
-_FILL = """
-set -e
-cd {folder}
-PATH=/var/lib/wdrip/sandbox/{package}/bin:$PATH
-ip link set lo up
-etcd >/dev/null 2>&1 &
-trap 'kill $!' EXIT
-etcdctl --command-timeout=30s put /registry/secrets/default/damaged junk
-etcdctl snapshot save snapshot.db
-mkdir -p /etc/wdrip
-echo key >/etc/wdrip/backup.key
-"""
-_KUBECTL = (
-    "nsenter --net=/run/netns/wdrip-sandbox /var/lib/wdrip/sandbox/{package}/bin/kubectl "
-    "--cache-dir /run/cache --kubeconfig /var/lib/wdrip/sandbox/open/kubeconfig"
-)
 _GADGETS = CRD.replace("widget", "gadget").replace("Widget", "Gadget").replace("[wd]", "[]")
 _STORED_AS_V2 = _GADGETS.replace("storage: false", "storage: true").replace(
     "storage: true", "storage: false", 1
@@ -48,13 +33,13 @@ def test_a_damaged_object_makes_only_its_own_resource_unreadable(sandbox, tmp_pa
     succeed(
         operations.install_sandbox(built.archive.as_uri(), package, version, built.manifest.versions.etcd)
     )
-    (tmp_path / "fill").write_text(_FILL.format(folder=tmp_path, package=package))
+    (tmp_path / "fill").write_text(FILL.format(folder=tmp_path, package=package))
     assert sandbox.run(f"unshare --net bash {tmp_path}/fill").code == 0
     snapshot = (tmp_path / "snapshot.db").read_bytes()
     backup = entry("20211002-1024", sha256=hashlib.sha256(snapshot).hexdigest(), size=len(snapshot))
     arguments = operations.sandbox_arguments(example_config("c1"), "192.168.0.9")
     succeed(operations.open_backup(backup, (tmp_path / "snapshot.db").as_uri(), package, arguments))
-    kubectl = _KUBECTL.format(package=package)
+    kubectl = KUBECTL.format(package=package)
     (tmp_path / "crd").write_text(f"{CRD}---{_GADGETS}")
     (tmp_path / "widget").write_text("apiVersion: example.com/v1\nkind: Widget\nmetadata: {name: kept}\n")
     gadgets = (f"apiVersion: example.com/v1\nkind: Gadget\nmetadata: {{name: g{n}}}\n" for n in range(9))

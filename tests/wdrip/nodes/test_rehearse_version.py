@@ -8,10 +8,9 @@ import pytest
 from activities.change.api_inventory import parse_inventory
 from activities.create.first_master import kubeadm_input
 from localcloud.images import default_cache
-from tests.e2e.test_rehearsal import BLOCKING_WEBHOOK
-from tests.e2e.test_sandbox import AGGREGATED, CRD
+from tests.e2e.api_extensions import AGGREGATED, BLOCKING_WEBHOOK, CRD
 from tests.wdrip.backup_entries import entry
-from tests.wdrip.nodes.test_open_backup import _FILL, _KUBECTL
+from tests.wdrip.nodes.opened_backup import FILL, KUBECTL
 from tests.world.examples import CONFIG, with_version
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
@@ -72,7 +71,7 @@ def test_every_kind_of_finding_is_made_in_one_run(sandbox, tmp_path):
     built = build_package(default_cache(), NEWEST_VERSION, print)
     package, url = built.sha256, built.archive.as_uri()
     succeed(sandbox_operations.install_sandbox(url, package, NEWEST_VERSION, rehearsal=True))
-    (tmp_path / "fill").write_text(_FILL.format(folder=tmp_path, package=package))
+    (tmp_path / "fill").write_text(FILL.format(folder=tmp_path, package=package))
     assert sandbox.run(f"unshare --net bash {tmp_path}/fill").code == 0
     systemctl = sandbox.path("/usr/local/sbin/systemctl")
     systemctl.write_text(systemctl.read_text().replace("\n", f"\n{_KILL}\n", 1))
@@ -81,7 +80,7 @@ def test_every_kind_of_finding_is_made_in_one_run(sandbox, tmp_path):
     arguments = sandbox_operations.sandbox_arguments(configure(), IP)
     succeed(sandbox_operations.open_backup(backup, (tmp_path / "snapshot.db").as_uri(), package, arguments))
     (tmp_path / "objects").write_text("---".join([CRD, AGGREGATED, BLOCKING_WEBHOOK, OBJECTS]))
-    kubectl = _KUBECTL.format(package=package)
+    kubectl = KUBECTL.format(package=package)
     created = sandbox.run(f"{kubectl} create --validate=false -f {tmp_path}/objects")
     assert created.code == 0, created.output
 

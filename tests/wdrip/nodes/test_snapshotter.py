@@ -2,9 +2,9 @@
 
 import pytest
 
+from tests.wdrip.nodes.addon_package import IMAGE, package
+from tests.wdrip.nodes.installed_package import OLD, TODAY, install
 from tests.wdrip.nodes.sandbox import Sandbox
-from tests.wdrip.nodes.test_install_addon import IMAGE, package
-from tests.wdrip.nodes.test_install_package import OLD, TODAY, install
 from wdrip.nodes import operations
 
 _CTR = """#!/bin/bash

@@ -14,7 +14,7 @@ from tests.workflows.change.helpers import (
     until_ended,
 )
 from tests.workflows.recovery.helpers import forget_worker, until_condition, until_logged
-from tests.workflows.test_memory import current_details
+from tests.workflows.visibility import current_details
 from tests.world.change_activities import NEW, OLD
 from tests.world.fast import connect
 from tests.world.stage import Stage

@@ -6,7 +6,7 @@ import pytest
 from temporalio.client import WorkflowFailureError
 
 from starters.client.backup import read_last_rehearsal, read_rehearsals
-from tests.workflows.sandbox.test_full_drill import RESTORE, assert_nothing_left
+from tests.workflows.sandbox.drills import RESTORE, assert_nothing_left
 from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
 from tests.world.stage import Stage

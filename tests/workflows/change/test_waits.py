@@ -6,7 +6,7 @@ import pytest
 
 from tests.workflows.change.helpers import ARGUMENT, apply, config_of, record_of, running, until_ended
 from tests.workflows.recovery.helpers import prepare, start, until_condition, until_waiting_for
-from tests.workflows.test_memory import current_details
+from tests.workflows.visibility import current_details
 from tests.world.access import SimulatedAccess
 from tests.world.change_activities import NEW
 from tests.world.stage import Stage

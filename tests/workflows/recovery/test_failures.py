@@ -13,7 +13,7 @@ from tests.workflows.recovery.helpers import (
     until_logged,
     until_recovery_ends,
 )
-from tests.workflows.recovery.test_stages import AFTER_THE_SWITCH, snapshot
+from tests.workflows.recovery.snapshots import AFTER_THE_SWITCH, snapshot
 from tests.world.machines import ZONES
 from tests.world.stage import Stage
 from tests.world.world import Fault

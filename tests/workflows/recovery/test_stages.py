@@ -3,7 +3,6 @@
 test_failures.py shows what the cluster's workflow makes of each kind of result.
 """
 
-from copy import deepcopy
 from datetime import timedelta
 
 import pytest
@@ -12,8 +11,9 @@ from temporalio.api.common.v1 import WorkflowExecution
 from temporalio.api.workflowservice.v1 import UpdateActivityOptionsRequest
 
 from tests.workflows.recovery.helpers import OTHER, failure_of, lose_masters, prepare, start_stages
+from tests.workflows.recovery.snapshots import AFTER_THE_SWITCH, snapshot
 from tests.world.stage import Stage
-from tests.world.world import Fault, World
+from tests.world.world import Fault
 from wdrip.failures import QUORUM_BACK, RECOVER_FAILED
 
 BEFORE_THE_SWITCH = (
@@ -29,22 +29,6 @@ BEFORE_THE_SWITCH = (
     "adopt_identity",
     "switch_endpoint",
 )
-AFTER_THE_SWITCH = ("bind_addons", "renew_workers", "await_workers", "resume_backups")
-
-
-def snapshot(world: World) -> dict[str, object]:
-    """Return everything that a rollback must leave as it was."""
-    return deepcopy(
-        {
-            "machines": world.machines,
-            "hosts": {key: (host.record, host.status) for key, host in world.cluster.hosts.items()},
-            "secrets": world.secrets,
-            "identity": world.identity,
-            "backends": world.cluster.backends,
-            "schedules": world.schedules,
-            "broken rules": world.cluster.broken_rules,
-        }
-    )
 
 
 @pytest.mark.parametrize(

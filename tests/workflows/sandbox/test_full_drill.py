@@ -3,6 +3,7 @@
 import pytest
 from temporalio.client import WorkflowFailureError
 
+from tests.workflows.sandbox.drills import RESTORE, assert_nothing_left
 from tests.world.examples import example_config
 from tests.world.existing import add_running_cluster
 from tests.world.sandbox_activities import COUNTS, NEWEST
@@ -16,17 +17,11 @@ from wdrip.models.sandbox.drill import FullDrillRequest, FullDrillResult
 from workflows.backup.workflow import ScheduledBackup
 from workflows.sandbox.drill import STAGES, FullDrill
 
-RESTORE = f"drill {plan.Stage.RESTORE_ETCD}"
-
 
 async def start(stage: Stage, uid: str = "uid"):
     request = FullDrillRequest(cluster=stage.name, uid=uid, provider="alibaba.test", reason="by hand")
     workflow_id = names.full_drill_workflow_id(stage.name)
     return await stage.client.start_workflow(FullDrill.run, request, id=workflow_id, task_queue=stage.name)
-
-
-def assert_nothing_left(stage: Stage) -> None:
-    assert (stage.world.sandboxes.machines, stage.world.sandboxes.bucket) == (set(), set())
 
 
 def test_it_has_every_stage_before_the_switch_that_leaves_the_cluster_alone() -> None:

@@ -19,7 +19,7 @@ from tests.world.adversarial.changes import (
 )
 from tests.world.adversarial.history import POOL, Event
 from tests.world.adversarial.loop import Mishap
-from tests.world.adversarial.test_histories import AFTER, MACHINES, SEEDS, SOURCES, USERS, WHICH, WORKERS
+from tests.world.adversarial.settings import AFTER, MACHINES, SEEDS, SOURCES, USERS, WHICH, WORKERS
 from wdrip.models.api.conditions import Reason
 from wdrip.models.change.change import ChangePhase
 from wdrip.models.reconcile.step_kind import StepKind

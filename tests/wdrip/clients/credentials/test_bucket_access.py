@@ -5,7 +5,7 @@ import requests
 
 from tests.localcloud.running import STRANGER
 from tests.wdrip.clients.credentials.conftest import BUCKET, DOMAIN, INTERNAL, POLICY
-from tests.wdrip.clients.credentials.test_policy import without
+from tests.wdrip.clients.credentials.policies import without
 from wdrip.clients.errors import ForbiddenError
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError

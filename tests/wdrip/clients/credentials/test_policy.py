@@ -1,7 +1,6 @@
 """The least policy has what wdrip calls and no more, and the local cloud enforces it."""
 
 import ast
-import copy
 from pathlib import Path
 
 import pytest
@@ -11,6 +10,7 @@ from localcloud.core.policies import Permission, find_denial
 from localcloud.ros.permissions import needed_permissions
 from tests.localcloud.running import wait_until
 from tests.wdrip.clients.credentials.conftest import BUCKET, POLICY
+from tests.wdrip.clients.credentials.policies import without
 from tests.world.examples import example_config
 from wdrip.clients.account import AccountClient
 from wdrip.clients.credentials.policy import least_policy
@@ -81,13 +81,6 @@ def stack_permissions() -> list[Permission]:
         )
         for needed in needed_permissions(f"ALIYUN::{kind}", operation, role if kind == "RAM::Role" else {})
     ]
-
-
-def without(action: str):
-    policy = copy.deepcopy(POLICY)
-    for statement in policy["Statement"]:
-        statement["Action"] = [other for other in statement["Action"] if other != action]
-    return policy
 
 
 def test_the_policy_allows_every_call_of_the_clients():

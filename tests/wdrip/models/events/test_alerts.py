@@ -1,24 +1,17 @@
 """When a problem becomes an event, and how the queues of events are bounded."""
 
-from datetime import timedelta
-
 from tests.receivers import T0, event
+from tests.wdrip.models.events.problems import DOWN, LOST, at
 from wdrip.models.base.event_kind import EventKind as Kind
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.events.alerts import Alerts, Problem
 from wdrip.models.events.event import PREEMPTED
 from wdrip.models.events.stream import MAX_UNSENT_BYTES, MAX_UNSTORED_BYTES, Delivery, EventStream, Published
 
-DOWN = Problem(kind=Kind.UNHEALTHY, reason="ApiUnreachable", message="the API server is down")
-LOST = Problem(kind=Kind.UNHEALTHY, reason="QuorumLost", message="no quorum", urgent=True)
 APPROVAL = Problem(kind=Kind.APPROVAL_NEEDED, reason="QuorumLost", message="no quorum", urgent=True)
 MISSED = Problem(kind=Kind.BACKUPS_FAILING, reason="BackupMissed", message="1 missed")
 BAD = Problem(kind=Kind.BACKUPS_FAILING, reason="BackupBad", message="it is bad", urgent=True)
 KEY = ClusterKey(name="c1", uid="u1", provider="p")
-
-
-def at(minutes: float):
-    return T0 + timedelta(minutes=minutes)
 
 
 def names(events) -> list[str]:

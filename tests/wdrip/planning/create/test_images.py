@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.wdrip.planning.facts.test_system_events import plan
+from tests.wdrip.planning.facts.system_events import plan
 from tests.wdrip.planning.healing_helpers import pool_of
 from tests.world.examples import NEW_IMAGE, example_config
 from wdrip.errors import InvalidInput

@@ -1,36 +1,15 @@
 """Who gets which events when, and what the messages say."""
 
 import shlex
-from datetime import timedelta
 
 import pytest
 
 from starters.runtime.commands import COMMANDS
-from tests.receivers import T0, event, receiver
+from tests.receivers import T0, event
+from tests.wdrip.planning.events.streams import LINK, deliver, stream_of
 from wdrip.models.base.event_kind import EventKind as Kind
-from wdrip.models.cluster.record import ClusterKey
-from wdrip.models.events.stream import Delivery, EventStream, Published
-from wdrip.planning.events.delivery import plan_message
+from wdrip.models.events.stream import Delivery, EventStream
 from wdrip.planning.events.messages import MAX_TEXT_BYTES, compose, describe_event
-
-KEY = ClusterKey(name="prod", uid="u1", provider="p")
-LINK = "http://ui.test/namespaces/default/workflows/prod"
-
-
-def deliver(stream: EventStream, seconds: float, *, works: bool = True, **fields):
-    """Return the events that one receiver is sent at that time."""
-    now, task = T0 + timedelta(seconds=seconds), stream.make_task(KEY, None)
-    planned = plan_message(receiver(**fields), task, now)
-    after = planned.succeeded(now) if works or not planned.events else planned.failed(now)
-    stream.confirm(task, Published(deliveries={"webhook": after}))
-    return planned.events
-
-
-def stream_of(*events) -> EventStream:
-    stream = EventStream()
-    for item in events:
-        stream.add(item)
-    return stream
 
 
 def text_of(*events, language="en", **options) -> str:

@@ -6,8 +6,8 @@ from datetime import timedelta
 import pytest
 
 from tests.receivers import T0, event
-from tests.wdrip.models.events.test_alerts import DOWN, LOST, at
-from tests.wdrip.planning.events.test_messages import LINK, deliver, stream_of
+from tests.wdrip.models.events.problems import DOWN, LOST, at
+from tests.wdrip.planning.events.streams import LINK, deliver, stream_of
 from wdrip.clients.notifications.formats import FORMATS
 from wdrip.models.base.event_kind import EventKind as Kind
 from wdrip.models.events.alerts import Alerts, Problem

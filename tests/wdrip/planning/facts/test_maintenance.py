@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo, available_timezones
 import pytest
 
 from tests.wdrip.models.files.samples import warnings_of
-from tests.wdrip.planning.masters.test_certificates import certificates_expiring_in
+from tests.wdrip.planning.masters.certificates import certificates_expiring_in
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
 from wdrip.errors import InvalidInput

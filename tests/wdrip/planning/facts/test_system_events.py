@@ -4,6 +4,7 @@ from datetime import timedelta
 
 import pytest
 
+from tests.wdrip.planning.facts.system_events import plan
 from tests.wdrip.planning.healing_helpers import assert_converges, pool_of
 from tests.world.planes import config, plane
 from tests.world.planned import RECORD, PlannedCluster
@@ -18,7 +19,6 @@ from wdrip.planning.facts.system_events import cloud_blockers, must_read_events
 from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.healing.outage import plan_control_plane
 from wdrip.planning.masters.status import masters_status
-from wdrip.planning.reconcile.decide import decide
 
 
 def announce(cluster, *hosts, hours=24, kind="SystemMaintenance.Reboot", status="Scheduled", error=""):
@@ -26,12 +26,6 @@ def announce(cluster, *hosts, hours=24, kind="SystemMaintenance.Reboot", status=
     events = [SystemEvent(instance_id=host.id, type=kind, status=status, not_before=when) for host in hosts]
     found = SystemEvents(read=cluster.now(), events=events, error=error)
     cluster.memory = cluster.memory.model_copy(update={"system_events": found})
-
-
-def plan(cluster, settings=None):
-    observed = cluster.observed(RECORD, cluster.memory)
-    cluster.memory = refresh_memory(cluster.memory, observed.observation)
-    return decide(observed, cluster.memory, settings or config())
 
 
 def settle(cluster, settings=None):

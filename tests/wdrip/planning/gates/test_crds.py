@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.wdrip.planning.pods_and_nodes import NOW
-from tests.wdrip.planning.pools.test_scale import DEFINED, a_pool, machine, seen
+from tests.wdrip.planning.pools.observations import DEFINED, a_pool, machine, seen
 from tests.world.planes import plane
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects

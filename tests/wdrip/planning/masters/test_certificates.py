@@ -1,9 +1,8 @@
 """Certificates are renewed before they expire, one master at a time, and at once when they have expired."""
 
-from datetime import timedelta
-
 import pytest
 
+from tests.wdrip.planning.masters.certificates import DAY, HOUR, certificates_expiring_in
 from tests.world.planes import config
 from tests.world.planned import PlannedCluster
 from wdrip.models.observation.cluster import Observed
@@ -13,22 +12,6 @@ from wdrip.models.reconcile.memory import Attempt, CertificateEnd, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.masters.certificates import certificates_to_read, describe_expiry, expires_soon
 from wdrip.planning.reconcile.decide import decide
-
-HOUR, DAY = timedelta(hours=1), timedelta(days=1)
-
-
-def certificates_expiring_in(cluster: PlannedCluster, *days: float) -> dict[str, CertificateEnd]:
-    """Certificates that expire in so many days, read an hour ago, by the masters' instance ids."""
-    ends = zip(cluster.masters(), days, strict=True)
-    return {
-        master.id: CertificateEnd(
-            file="/etc/kubernetes/pki/apiserver.crt",
-            ends=cluster.now() + left * DAY,
-            written=cluster.now() + (left - 365) * DAY,
-            read=cluster.now() - HOUR,
-        )
-        for master, left in ends
-    }
 
 
 def decide_with_expiry(cluster: PlannedCluster, *days: float, api: Health | None = None) -> object:

@@ -8,12 +8,21 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.wdrip.planning.pods_and_nodes import NOW, ago
+from tests.wdrip.planning.pools.observations import (
+    ZONES,
+    H,
+    J,
+    K,
+    a_pool,
+    attempt,
+    grow_failed,
+    machine,
+    ready,
+    removed,
+    seen,
+)
 from tests.world.planes import plane
-from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.observation.cluster import (
-    ClusterObservation,
-    CrdState,
     MachineState,
     NodePoolState,
     NodeState,
@@ -21,86 +30,13 @@ from wdrip.models.observation.cluster import (
 from wdrip.models.observation.workload import NodeLoad, PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, Settled, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome, pool_group
+from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.backoff import why_unavailable, why_zonal_launch_failed, why_zone_is_unavailable
 from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.scale import plan_pool, plan_pools
 from wdrip.planning.pools.shrink import MAX_REMOVALS, confirm_removals
-
-DEFINED = (
-    CrdState(name=MASTER_SET_CRD, uid="1"),
-    CrdState(name=NODE_POOL_CRD, uid="2"),
-)
-
-K, H, J = "cn-hangzhou-k", "cn-hangzhou-h", "cn-hangzhou-j"
-ZONES = (K, H, J)
-
-
-def machine(number: int, pool: str = "a", zone: str = K, minutes: float = 60) -> MachineState:
-    """Started some minutes ago."""
-    return MachineState(
-        instance_id=f"i-{number}",
-        private_ip=f"192.168.0.{number}",
-        zone_id=zone,
-        role="worker",
-        node_pool=pool,
-        status="Running",
-        created=ago(minutes=minutes),
-    )
-
-
-def ready(machine: MachineState, health: Health = Health.HEALTHY, **more: Any) -> NodeState:
-    return NodeState(name=machine.node_name, ready=health, created=machine.created, **more)
-
-
-def a_pool(desired: int, name: str = "a", deleting: bool = False, **spec: Any) -> NodePoolState:
-    infra = {"desiredCapacity": desired, **spec.pop("infra", {})}
-    return NodePoolState(
-        name=name,
-        generation=2,
-        desired=desired,
-        deleting=deleting,
-        spec=NodePoolSpec.read({"infra": infra, **spec}),
-    )
-
-
-def seen(
-    pools: list[NodePoolState],
-    machines: list[MachineState],
-    nodes: list[NodeState] | None = None,
-    **more: Any,
-) -> ClusterObservation:
-    """By default every machine has a Ready Node."""
-    return ClusterObservation(
-        **{
-            "at": NOW,
-            "api": Health.HEALTHY,
-            "machines": tuple(machines),
-            "nodes": tuple(nodes if nodes is not None else map(ready, machines)),
-            "node_pools": tuple(pools),
-            "crds": DEFINED,
-            **more,
-        }
-    )
-
-
-def attempt(subject: str, step: StepKind, outcome: Outcome, minutes: float, **more: Any) -> Attempt:
-    """One that ended some minutes ago, a minute after its start."""
-    return Attempt(
-        subject=subject,
-        group=pool_group("a"),
-        step=step,
-        started=ago(minutes=minutes + 1),
-        finished=ago(minutes=minutes),
-        outcome=outcome,
-        **more,
-    )
-
-
-def grow_failed(subject: str, minutes: float, **more: Any) -> Attempt:
-    return attempt(subject, StepKind.GROW_POOLS, Outcome.FAILED, minutes, **more)
 
 
 def plan(
@@ -122,12 +58,6 @@ def launched(decision: Decision) -> list[str]:
     assert isinstance(decision, Act), decision
     assert decision.step is StepKind.GROW_POOLS
     return [launch.zone_id for launch in decision.target.launches]
-
-
-def removed(decision: Decision) -> list[str]:
-    assert isinstance(decision, Act), decision
-    assert decision.step is StepKind.SHRINK_POOL
-    return list(decision.target.instance_ids)
 
 
 def expect_wait(decision: Decision) -> Wait:

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from tests.wdrip.planning.pods_and_nodes import NOW, ago
-from tests.wdrip.planning.pools.test_scale import ZONES, a_pool, attempt, grow_failed, machine, ready, seen
+from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, grow_failed, machine, ready, seen
 from tests.world.planes import plane
 from wdrip.models.api.node_pool import Condition, NodePoolStatus, PoolPhase
 from wdrip.models.observation.cluster import MachineState, NodePoolState

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from tests.wdrip.planning.pods_and_nodes import NOW, ago
-from tests.wdrip.planning.pools.test_scale import ZONES, a_pool, attempt, machine, ready, removed, seen
+from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, machine, ready, removed, seen
 from tests.world.planes import plane
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.observation.workload import PoolObservation

@@ -4,25 +4,16 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from tests.wdrip.backup_entries import CLUSTER, entry
+from tests.wdrip.planning.recovery.plans import PLAN
 from wdrip.errors import InvalidInput
 from wdrip.models.base.parsing import read_document
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.reconcile.decision import QuorumLost, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.recovery.approval import AutoApproval, decide_auto_approval, describe_quorum_return
 
 SINCE = datetime(2021, 10, 2, 10, 0, tzinfo=UTC)
 LOST = QuorumLost(reason="2 of 3 etcd members are permanently gone", evidence=("a: released", "b: released"))
-PLAN = RecoveryPlan(
-    target=CLUSTER,
-    source=CLUSTER,
-    backup=entry("20211002-0950"),
-    loss="every change after 09:50",
-    wanted_masters=3,
-    steps=(),
-)
 OFF = QuorumLossPolicy()
 TEN_MINUTES = QuorumLossPolicy(act_after_seconds=600)
 

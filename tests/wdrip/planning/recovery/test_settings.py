@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.activities.recovery.test_settings import with_kubernetes
-from tests.wdrip.planning.worker_versions.test_features import cluster
+from tests.activities.recovery.backups import with_kubernetes
+from tests.wdrip.planning.worker_versions.clusters import cluster
 from wdrip.nodes.api_server import api_server_arguments, api_server_files
 from wdrip.planning.recovery.settings import list_differences, merge_settings
 

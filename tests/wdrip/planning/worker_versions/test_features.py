@@ -1,38 +1,15 @@
 """Which features prevent a cluster from moving to another version."""
 
 from dataclasses import replace
-from datetime import UTC, datetime
 
 import pytest
 
-from tests.world.examples import example_config
-from wdrip.models.api.stored_objects import StoredObject, StoredObjects
-from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
+from tests.wdrip.planning.worker_versions.clusters import FIXED, NOW, cluster
+from wdrip.models.cluster.record import Phase
 from wdrip.models.cluster.settings import Settings
 from wdrip.models.keys import KeyIndex
 from wdrip.models.reconcile.pause import Pause
-from wdrip.planning.worker_versions.features import SUPPORTED, StoredCluster, find_blocker
-
-NOW = datetime(2026, 1, 1, tzinfo=UTC)
-FIXED = {"infra": {"desiredCapacity": 0}}
-
-
-def cluster(spec=FIXED, phase=Phase.RUNNING, **objects):
-    record = ClusterRecord(
-        name="c1",
-        uid="u",
-        provider="p",
-        region="r",
-        phase=phase,
-        config=example_config("c1"),
-        asked=Versions(kubernetes="1", etcd="1", runtime="1"),
-        created=NOW,
-        updated=NOW,
-    )
-    pools, masters = (StoredObject(name="p", spec=spec),), StoredObject(name="m", spec={})
-    return StoredCluster(
-        record, StoredObjects(cluster_uid="u", seen=NOW, master_set=masters, node_pools=pools, **objects)
-    )
+from wdrip.planning.worker_versions.features import SUPPORTED, find_blocker
 
 
 def test_cluster_that_is_held_still_does_not_go_to_a_version_that_would_ignore_that():

@@ -15,7 +15,7 @@ from tests.world.adversarial.neighbours import history as neighbours
 from tests.world.adversarial.neighbours.history import SharedStage, autoscaled
 from tests.world.adversarial.neighbours.refusals import CILIUM, UNINITIALIZED, Failure, Refuser, Write
 from tests.world.adversarial.rules import RuleBroken
-from tests.world.adversarial.test_histories import SEEDS
+from tests.world.adversarial.settings import SEEDS
 from wdrip.models.reconcile.step_kind import StepKind
 
 HISTORIES = 6

@@ -17,7 +17,7 @@ from tests.world.adversarial.neighbours.history import ListFails
 from tests.world.adversarial.neighbours.pods import Need, Storage, Workload
 from tests.world.adversarial.neighbours.refusals import Failure
 from tests.world.adversarial.rules import RuleBroken
-from tests.world.adversarial.test_histories import SEEDS
+from tests.world.adversarial.settings import SEEDS
 from tests.world.adversarial.workloads import history as users
 from tests.world.adversarial.workloads.history import WorkloadStage
 from wdrip.models.reconcile.step_kind import StepKind

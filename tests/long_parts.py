@@ -80,7 +80,7 @@ PARTS = {
     "previous-minor": Part(
         "the previous minor version", 15, _e2e("previous_minor"), (OLDEST_VERSION, "1.36.8")
     ),
-    "upgrade": Part("1.36 to 1.37, and the way back", 40, _e2e("upgrade"), (*_BOTH, "1.36.8")),
+    "upgrade": Part("1.36 to 1.37, and its rollback", 40, _e2e("upgrade"), (*_BOTH, "1.36.8")),
     "workloads": Part(
         "local volumes in an upgrade, pods that cannot move", 20, _e2e("workloads"), (*_BOTH, "1.36.8")
     ),

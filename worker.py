@@ -54,22 +54,19 @@ from activities.objects.plan import RestorePlans
 from activities.objects.search import ObjectSearches
 from activities.pools.steps import PoolSteps
 from activities.reconcile.reconcile import Reconcile
-from activities.recovery.addons import RecoveryAddons
 from activities.recovery.endpoint import RecoveryEndpoint
 from activities.recovery.identity import RecoveryIdentity
 from activities.recovery.masters import RecoveryMasters
+from activities.recovery.objects import RecoveryAddons, RecoverySizes
 from activities.recovery.offers import RecoveryOffers
 from activities.recovery.old_machines import OldMachines, RecoveryPreflight
-from activities.recovery.sizes import RecoverySizes
 from activities.recovery.workers import RecoveryWorkers
 from activities.runtime.interceptor import ActivityInterceptor
 from activities.sandbox.backups import SandboxBackups
 from activities.sandbox.drills import FullDrillStages
-from activities.sandbox.dumps import SandboxDumps
+from activities.sandbox.dumps import SandboxDumps, SandboxRequests
 from activities.sandbox.machines import SandboxMachines
-from activities.sandbox.requests import SandboxRequests
-from activities.store.index import Index
-from activities.store.owners import Owners
+from activities.store.index import Index, Owners
 from activities.support.clients import Clients, ConfiguredClients
 from activities.watch.watch import Watch
 from wdrip import __version__, names

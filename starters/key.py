@@ -183,8 +183,8 @@ def verify(file: str) -> int:
     from wdrip.models.config.provider import permission_warnings
     from wdrip.models.keys import KeyState
     from wdrip.security.key_file import MAX_FILE_BYTES, parse_keys, read_keys
+    from wdrip.store.keys.encrypted_objects import verify_keys
     from wdrip.store.keys.master_key import require_active_key, resolve_key_index
-    from wdrip.store.keys.verification import verify_keys
     from wdrip.store.second_copies import second_bucket
 
     _, provider, bucket = _open_bucket()

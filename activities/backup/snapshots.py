@@ -19,7 +19,7 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes import backup_operations as operations
-from wdrip.planning.backup.source import choose_backup_member, choose_surviving_member
+from wdrip.planning.backup.schedule import choose_backup_member, choose_surviving_member
 from wdrip.planning.backup.versions import can_read, list_old_members, record_of_master
 from wdrip.planning.etcd.quorum import has_quorum
 

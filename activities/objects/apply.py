@@ -27,9 +27,9 @@ from wdrip.models.objects.reports import (
 )
 from wdrip.models.objects.steps import RestoreStep
 from wdrip.models.objects.tasks import ApplyTask, ReadinessTask
+from wdrip.planning.objects.content import truncate_before_values
 from wdrip.planning.objects.kinds import STATEFUL_SETS, Key, rank
 from wdrip.planning.objects.rules.rollouts import describe_missing_claim
-from wdrip.planning.objects.writes import without_quotes
 from wdrip.store.backups import BackupStore
 
 _PARALLEL_WRITES = 8
@@ -107,7 +107,9 @@ class Restores(ActivityGroup):
                     lists.write_part(final, part, results)
                 counts.update(result.outcome for result in results)
                 refused = (result for result in results if result.outcome is Outcome.REFUSED)
-                refusals += [f"{result.full_name}: {without_quotes(result.message)}" for result in refused]
+                refusals += [
+                    f"{result.full_name}: {truncate_before_values(result.message)}" for result in refused
+                ]
                 del refusals[MAX_SAMPLES:]
         return AppliedPlan(
             counts={outcome: counts[outcome] for outcome in Outcome},

@@ -19,8 +19,8 @@ from wdrip.planning.objects import kinds
 from wdrip.planning.objects.plan import terminating_error
 from wdrip.planning.objects.search import (
     choose_dates,
-    describe_lack,
-    describe_namespace_lack,
+    describe_missing_namespace,
+    describe_missing_objects,
     list_missing_resources,
     scan_objects,
 )
@@ -100,7 +100,7 @@ class ObjectSearches(ActivityGroup):
             if task.namespace_only:
                 found = dump.objects([kinds.NAMESPACES])
                 namespaces = {item["metadata"]["name"]: kinds.is_terminating(item) for _, item in found}
-                return Inspection(lack=describe_namespace_lack(request.namespace, namespaces))
+                return Inspection(lack=describe_missing_namespace(request.namespace, namespaces))
             try:
                 selection = resolve_selection(request, dump.resources)
             except UnknownKindError as error:
@@ -119,4 +119,4 @@ class ObjectSearches(ActivityGroup):
             )
         if not request.namespace and selection.resources == {kinds.NAMESPACES}:
             notes.append("only the Namespace itself is selected; for the objects in it, use --namespace")
-        return Inspection(lack=describe_lack(selection, scan, dump.unreadable), notes=tuple(notes))
+        return Inspection(lack=describe_missing_objects(selection, scan, dump.unreadable), notes=tuple(notes))

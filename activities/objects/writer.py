@@ -17,14 +17,13 @@ from wdrip.models.objects.reports import Action, ListedObject, Outcome, Restored
 from wdrip.models.objects.steps import FIELD_MANAGER, Binding, RestoreStep
 from wdrip.models.observation.refusal import find_refusal
 from wdrip.planning.objects import kinds
-from wdrip.planning.objects.cleaning import clean
 from wdrip.planning.objects.comparison import digest
+from wdrip.planning.objects.content import build_replacement, clean, hide_values, plan_owner_patch
 from wdrip.planning.objects.kinds import Json
 from wdrip.planning.objects.plan import TERMINATING
 from wdrip.planning.objects.rules.cluster import is_plain_default_account
 from wdrip.planning.objects.services import describe_given_up, find_rejected, give_up
 from wdrip.planning.objects.volumes import Volume, describe_unavailable, reserve
-from wdrip.planning.objects.writes import build_replacement, hide_values, plan_links
 
 SETTLE_SECONDS = 10.0
 """How long controllers and the other API servers get to notice a new namespace or CRD."""
@@ -204,7 +203,7 @@ class ObjectWriter:
         if live is None:
             return ["it was deleted again since"]
         owners = [self._api.read(owner.path) if owner.path else None for owner in step.owners]
-        patch, notes = plan_links(step, live, owners)
+        patch, notes = plan_owner_patch(step, live, owners)
         if patch:
             self._api.merge(step.path, patch)
         return notes

@@ -31,6 +31,12 @@ _MAX_TAGS = 20
 """ECS's limit for one machine."""
 
 
+class RecoveryPreflight(ActivityGroup):
+    @stage_activity("look_again")
+    def confirm_quorum_lost(self, task: StageCall) -> None:
+        _require_quorum_lost(self._clients, task.record)
+
+
 class OldMachines(ActivityGroup):
     @stage_activity("set_old_aside")
     def stop_old_machines(self, task: StageCall) -> tuple[str, ...]:
@@ -52,7 +58,7 @@ class OldMachines(ActivityGroup):
         ids = [machine.instance_id for machine in old]
         # The previous stage checked this too, but the Temporal worker may have been down since.
         if task.plan.only_while_lost and not any(_is_retired_by(machine, task.attempt_id) for machine in old):
-            require_quorum_lost(self._clients, record)
+            _require_quorum_lost(self._clients, record)
         if not ids:
             return ()
         roles = {one.instance_id: one.tags.get(names.TAG_ROLE, "") for one in old if not _is_full_worker(one)}
@@ -145,6 +151,15 @@ def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
     return [machine for machine in _list_other_machines(ecs, task) if was_master(machine)]
 
 
+def _require_quorum_lost(clients: Clients, record: ClusterRecord) -> None:
+    """Raise QuorumBackError if etcd has its quorum again, TemporaryError if ECS cannot list the machines."""
+    ecs = clients.ecs(record.provider)
+    members = read_members(ecs, machines_in_service(ecs, record))
+    api = observe_api(clients, record).health
+    if evidence := describe_quorum_return(api, members):
+        raise QuorumBackError(f"{evidence}, and nothing was changed yet: the recovery ends")
+
+
 def _is_newer_than_backup(api: ClusterApi, machine: RetiredMachine) -> bool:
     """True if its Node is missing although the cluster has volumes that may be local. The recovery preserves
     the Nodes of such a cluster, so nothing shows what this machine has."""
@@ -177,18 +192,3 @@ def _list_other_machines(ecs: EcsClient, task: StageCall) -> list[Instance]:
 def _is_replaced(instance: Instance) -> bool:
     """True for a master, or a machine left by an earlier recovery: a recovery in place replaces those."""
     return instance.tags.get(names.TAG_ROLE) in (names.ROLE_MASTER, names.ROLE_COMING, names.ROLE_RETIRED)
-
-
-class RecoveryPreflight(ActivityGroup):
-    @stage_activity("look_again")
-    def confirm_quorum_lost(self, task: StageCall) -> None:
-        require_quorum_lost(self._clients, task.record)
-
-
-def require_quorum_lost(clients: Clients, record: ClusterRecord) -> None:
-    """Raise QuorumBackError if etcd has its quorum again, TemporaryError if ECS cannot list the machines."""
-    ecs = clients.ecs(record.provider)
-    members = read_members(ecs, machines_in_service(ecs, record))
-    api = observe_api(clients, record).health
-    if evidence := describe_quorum_return(api, members):
-        raise QuorumBackError(f"{evidence}, and nothing was changed yet: the recovery ends")

@@ -1,4 +1,4 @@
-"""Opens a backup on a sandbox's machine, and dumps its objects. They never pass through a payload."""
+"""Opens a backup in a sandbox, and dumps its objects to the bucket. They never pass through Temporal."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -19,15 +19,30 @@ from activities.support.parallel import run_both
 from activities.tasks import NodeTask
 from wdrip import names
 from wdrip.clients.errors import NotFoundError
+from wdrip.clients.temporal import sandbox
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Verification, VerificationKind
-from wdrip.models.sandbox.dump import ObjectDump
+from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
 from wdrip.nodes import sandbox_operations as operations
 from wdrip.nodes.backup_operations import parse_ciphertext_facts, parse_uploaded_parts
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.planning.sandbox.backups import bad_backup_error
 from wdrip.security.machine_files import sandbox_archive
 from wdrip.store.backups import BackupStore
+
+
+class SandboxRequests(ActivityGroup):
+    """They run on their workflow's own task queue, which is where a new sandbox is started."""
+
+    @activity.defn
+    async def request_dump(self, request: DumpRequest) -> ObjectDump:
+        """Return a dump from the open sandbox or a new one. Raises InvalidInput or PermanentError."""
+        return await sandbox.request_dump(activity.client(), request, activity.info().task_queue)
+
+    @activity.defn
+    async def close_sandbox(self, cluster: str) -> None:
+        """Close the cluster's sandbox, if one is open, and wait until its machine is gone."""
+        await sandbox.close_sandbox(activity.client(), cluster)
 
 
 class SandboxDumps(ActivityGroup):

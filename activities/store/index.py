@@ -1,4 +1,4 @@
-"""The bucket's index: one entry for each cluster, by which it can be found if everything else is lost."""
+"""Registers each cluster and its owner in the bucket, where they can be found if everything else is lost."""
 
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -7,15 +7,17 @@ from pydantic import ValidationError
 from temporalio import activity
 
 from activities.store.logs import remove_logs
-from activities.store.records import DOCUMENTS, require_owner
+from activities.store.records import DOCUMENTS, read_record, require_owner
 from activities.support.clients import Clients
+from activities.tasks import OwnershipTask
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.errors import InvalidInput, PermanentError, TakenOverError, WdripError
+from wdrip.errors import InvalidInput, PermanentError, TakenOverError, TemporaryError, WdripError
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.base.stored import Stored, read_stored
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.planning.ownership import choose_epoch
 from wdrip.store.owners import find_owner, write_owner
 
 
@@ -60,7 +62,58 @@ class Index:
         from a newer version whose data would be lost, and TakenOverError if another workflow owns the
         cluster.
         """
-        store_record(self._clients.bucket(record.provider), record)
+        _store_record(self._clients.bucket(record.provider), record)
+
+
+class Owners:
+    """If two workflows claim a cluster at the same time, the bucket's conditional write lets one succeed."""
+
+    def __init__(self, clients: Clients) -> None:
+        self._clients = clients
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def take_cluster(self, task: OwnershipTask) -> ClusterRecord:
+        """Make the workflow the owner. Return the record with the new epoch, without the worker nodes.
+
+        The previous owner is rejected at its next step. Raises InvalidInput if another installation manages
+        the cluster and `take_over` is not set.
+        """
+        any_epoch = task.cluster.model_copy(update={"epoch": 0, "as_of": None})
+        # Writing a stale copy back would lose the changes made since.
+        record = read_record(self._clients, any_epoch, fresh=True)
+        bucket, now = self._clients.bucket(record.provider), datetime.now(UTC)
+        owner, installation = find_owner(bucket, record.uid), self._clients.installation()
+        epoch = choose_epoch(
+            record.name,
+            record.epoch,
+            owner,
+            run=task.run,
+            installation=installation,
+            take_over=task.take_over,
+        )
+        if owner is None or owner.epoch != epoch:
+            new_owner = Owner.of(installation, epoch=epoch, run=task.run, since=now)
+            if not write_owner(bucket, record.uid, new_owner):
+                raise TemporaryError(f"another workflow is taking over {record.name} right now")
+        if record.epoch != epoch:
+            record = record.model_copy(update={"epoch": epoch, "updated": now})
+            _store_record(bucket, record)
+        return record.without_workers
+
+    @activity.defn(name="name_owner", no_thread_cancel_exception=True)
+    def record_owner(self, task: OwnershipTask) -> None:
+        """Record the owner of a cluster from a version that recorded none. Otherwise any installation could
+        adopt it without `--take-over`."""
+        record = read_record(self._clients, task.cluster)
+        bucket = self._clients.bucket(record.provider)
+        if find_owner(bucket, record.uid) is None:
+            owner = Owner.of(
+                self._clients.installation(),
+                epoch=record.epoch,
+                run=task.run,
+                since=datetime.now(UTC),
+            )
+            write_owner(bucket, record.uid, owner)
 
 
 def is_own_entry(bucket: Bucket, record: ClusterRecord) -> bool:
@@ -70,7 +123,7 @@ def is_own_entry(bucket: Bucket, record: ClusterRecord) -> bool:
     return identity is not None and identity.uid == record.uid and identity.epoch <= record.epoch
 
 
-def store_record(bucket: Bucket, record: ClusterRecord) -> None:
+def _store_record(bucket: Bucket, record: ClusterRecord) -> None:
     """See `Index.save_record`."""
     key = names.cluster_key(record.name)
     if (content := require_own_entry(bucket, record)) is not None:

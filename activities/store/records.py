@@ -1,16 +1,113 @@
-"""Reads a cluster's record and opens a backup's bucket, for activities that get only the cluster's key."""
+"""Reads a cluster's record through a cache, so that reconcile passes continue while the bucket is down."""
 
+from collections import OrderedDict
+from dataclasses import dataclass, replace
 from functools import partial
+from logging import getLogger
+from threading import Lock
 
-from activities.store.documents import Documents
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.errors import PermanentError, RecordGoneError, TakenOverError, TemporaryError
+from wdrip.errors import PermanentError, RecordGoneError, TakenOverError, TemporaryError, WdripError
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.store.second_copies import select_source_bucket
+
+MAX_DOCUMENTS = 8000
+"""The size of the cache, which evicts the least recently used. Each cluster has four documents."""
+
+_log = getLogger(__name__)
+
+
+@dataclass(frozen=True)
+class Document:
+    """A document as this worker knows it."""
+
+    etag: str
+    """The ETag of the object that was last read or written; empty if there was none."""
+    content: bytes | None
+    """None if the document does not exist."""
+    stored: bool = True
+    """False if writing this content to the bucket failed. Each read then tries the write again."""
+    fresh: bool = True
+    """False if the bucket could not be read, so that this is the cached copy."""
+
+
+class Documents:
+    """Reads and writes documents through the cache.
+
+    An unchanged document is not downloaded again. While the bucket is unreachable or rejects requests, reads
+    return the last content that this worker read or wrote.
+    """
+
+    def __init__(self) -> None:
+        self._cache: OrderedDict[tuple[str, str], Document] = OrderedDict()
+        self._lock = Lock()
+
+    def read(self, bucket: Bucket, key: str) -> Document:
+        """Return the document. Without a cached copy, raises TemporaryError if the bucket is unreachable, and
+        PermanentError if it rejects the request."""
+        cache_key = (bucket.name, key)
+        cached = self._get(cache_key)
+        try:
+            current = bucket.read(key, cached.etag if cached else "")
+        except WdripError as error:
+            if cached is None:
+                raise
+            _log.warning(
+                "oss://%s/%s could not be read; using the last known content: %s", bucket.name, key, error
+            )
+            return replace(cached, fresh=False)
+        if cached is not None and current.etag == cached.etag:
+            return self._retry_write(bucket, key, cached)
+        return self._put(cache_key, Document(current.etag, current.content))
+
+    def is_stored(self, bucket: Bucket, key: str) -> bool:
+        """True unless this worker's last write of the document is still pending."""
+        cached = self._get((bucket.name, key))
+        return cached is None or cached.stored
+
+    def write(self, bucket: Bucket, key: str, content: bytes, *, cache_on_failure: bool = True) -> None:
+        """Write the document. Raises TemporaryError if the bucket is unreachable.
+
+        With `cache_on_failure`, this worker reads the new content even then, until another writes the
+        document.
+        """
+        cache_key = (bucket.name, key)
+        cached = self._get(cache_key)
+        if cache_on_failure:
+            self._put(cache_key, Document(cached.etag if cached else "", content, stored=False))
+        etag = bucket.put(key, content)
+        self._put(cache_key, Document(etag, content))
+
+    def _retry_write(self, bucket: Bucket, key: str, cached: Document) -> Document:
+        """Retry a failed write of the cached copy. Call it only if the bucket's object has not changed."""
+        if cached.stored or cached.content is None:
+            return cached
+        try:
+            etag = bucket.put(key, cached.content)
+        except WdripError as error:
+            _log.warning("oss://%s/%s is still not written: %s", bucket.name, key, error)
+            return cached
+        return self._put((bucket.name, key), Document(etag, cached.content))
+
+    def _get(self, cache_key: tuple[str, str]) -> Document | None:
+        with self._lock:
+            cached = self._cache.get(cache_key)
+            if cached is not None:
+                self._cache.move_to_end(cache_key)
+            return cached
+
+    def _put(self, cache_key: tuple[str, str], cached: Document) -> Document:
+        with self._lock:
+            self._cache[cache_key] = cached
+            self._cache.move_to_end(cache_key)
+            while len(self._cache) > MAX_DOCUMENTS:
+                self._cache.popitem(last=False)
+        return cached
+
 
 DOCUMENTS = Documents()
 """This worker's cache, shared by all activities."""

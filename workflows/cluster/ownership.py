@@ -7,7 +7,7 @@ from temporalio.exceptions import FailureError
 
 with workflow.unsafe.imports_passed_through():
     from activities.backup.schedules import BackupSchedules
-    from activities.store.owners import Owners
+    from activities.store.index import Owners
     from activities.tasks import OwnershipTask, SizesTask
     from wdrip.models.cluster.record import ClusterRecord, Phase
     from wdrip.models.cluster.requests import Accepted, AdoptRequest

@@ -41,8 +41,7 @@ from workflows.common.details import show_text
 from workflows.common.events import record_operation
 from workflows.common.failures import describe_failure, failure_type, invalid_request, reject_if
 from workflows.common.run_activity import run_activity, run_check, wait_for_completion
-from workflows.objects.search import CHECK_DEADLINE, READ_DEADLINE, ObjectsRun
-from workflows.sandbox.requests import close_sandbox
+from workflows.objects.search import CHECK_DEADLINE, READ_DEADLINE, ObjectsRun, close_sandbox
 
 APPROVAL_DEADLINE = timedelta(minutes=30)
 

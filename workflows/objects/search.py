@@ -1,7 +1,7 @@
 """What the workflows of this folder share: the search for a backup, and the query `state`."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import timedelta
 
 from temporalio import workflow
@@ -10,6 +10,7 @@ from temporalio.exceptions import ActivityError, FailureError
 
 with workflow.unsafe.imports_passed_through():
     from activities.objects.search import ObjectSearches
+    from activities.sandbox.dumps import SandboxRequests
     from wdrip import names
     from wdrip.failures import INVALID_INPUT
     from wdrip.models.cluster.matching import find_missing_field
@@ -17,15 +18,16 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.objects.requests import DiffRequest, FindRequest
     from wdrip.models.objects.tasks import Inspection, InspectTask
     from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
+    from wdrip.models.sandbox.machine import MACHINE_LIFETIME
     from wdrip.names import Queue
 from workflows.common.details import show_text
 from workflows.common.failures import describe_failure, invalid_request, reject_if, unwrap
 from workflows.common.run_activity import run_activity, run_check
-from workflows.sandbox.requests import close_sandbox, request_dump
 
 CHECK_DEADLINE = timedelta(minutes=5)
 READ_DEADLINE = timedelta(minutes=30)
 """For reading all objects of a backup and of the cluster."""
+_CLOSE_DEADLINE = timedelta(minutes=15)
 
 _CLUSTER = SearchAttributeKey.for_keyword(names.SEARCH_CLUSTER)
 _OPERATION = SearchAttributeKey.for_keyword(names.SEARCH_OPERATION)
@@ -87,10 +89,16 @@ class ObjectsRun:
         raise invalid_request(lack.field, lack.problem, lack.remedy)
 
 
+async def close_sandbox(cluster: str) -> None:
+    """Close the cluster's sandbox now. A failure is ignored, because ECS releases the machine anyway."""
+    with suppress(FailureError):
+        await run_activity(SandboxRequests.close_sandbox, cluster, "Close the sandbox", _CLOSE_DEADLINE)
+
+
 async def _inspect(
     request: FindRequest, wanted: DumpRequest, namespace_only: bool
 ) -> tuple[ObjectDump, Inspection]:
-    dump = await request_dump(wanted)
+    dump = await _request_dump(wanted)
     task = InspectTask(
         request=request, dump=dump, cluster_resources=wanted.cluster_resources, namespace_only=namespace_only
     )
@@ -108,3 +116,10 @@ async def _inspect(
 def _is_bad_backup(error: ActivityError) -> bool:
     cause = unwrap(error)
     return cause.type == INVALID_INPUT and " is bad: " in cause.message
+
+
+async def _request_dump(request: DumpRequest) -> ObjectDump:
+    """Return a dump of a backup's objects. Raises ActivityError; the sandbox's machine is gone then."""
+    backup = f"backup {request.date}" if request.date else "the newest good backup"
+    summary = f"Read {backup} of {request.source or request.cluster} in a sandbox"
+    return await run_activity(SandboxRequests.request_dump, request, summary, MACHINE_LIFETIME)

@@ -16,12 +16,11 @@ with workflow.unsafe.imports_passed_through():
     from activities.backup.backups import Backups
     from activities.backup.schedules import BackupSchedules
     from activities.create.addons import Addons
-    from activities.recovery.addons import RecoveryAddons
     from activities.recovery.endpoint import RecoveryEndpoint
     from activities.recovery.identity import RecoveryIdentity
     from activities.recovery.masters import RecoveryMasters
+    from activities.recovery.objects import RecoveryAddons, RecoverySizes
     from activities.recovery.old_machines import OldMachines, RecoveryPreflight
-    from activities.recovery.sizes import RecoverySizes
     from activities.recovery.workers import RecoveryWorkers
     from activities.tasks import AddonsTask, BackupTask, RecoverTask
     from wdrip.failures import PERMANENT

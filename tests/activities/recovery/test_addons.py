@@ -4,7 +4,7 @@ import copy
 
 import pytest
 
-from activities.recovery.addons import RecoveryAddons
+from activities.recovery.objects import RecoveryAddons
 from activities.tasks import RecoverTask
 from tests.activities.recovery.recoveries import Recovery
 from tests.activities.scripted import ScriptedApi, node_item

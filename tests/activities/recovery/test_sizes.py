@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from activities.recovery.sizes import RecoverySizes
+from activities.recovery.objects import RecoverySizes
 from activities.tasks import SizesTask
 from tests.activities.indexed import add_to_index as indexed
 from tests.activities.recovery.recoveries import Recovery

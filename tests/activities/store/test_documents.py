@@ -4,9 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from activities.store.documents import Document, Documents
 from activities.store.memory import read_memory
-from activities.store.records import read_record
+from activities.store.records import Document, Documents, read_record
 from tests.world.cloud import MemoryBucket, MemoryCloud
 from wdrip import names
 from wdrip.clients.oss import ObjectContent
@@ -116,7 +115,7 @@ def test_another_workers_write_replaces_a_failed_write(bucket: FlakyBucket) -> N
 
 
 def test_cache_evicts_the_oldest_document(bucket: FlakyBucket, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("activities.store.documents.MAX_DOCUMENTS", 2)
+    monkeypatch.setattr("activities.store.records.MAX_DOCUMENTS", 2)
     documents = Documents()
     for number in range(5):
         documents.write(bucket, f"{number}", b"x")

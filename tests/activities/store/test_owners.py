@@ -4,8 +4,7 @@ import pytest
 
 from activities.backup.backups import Backups
 from activities.delete.teardown import BucketObjects, CloudResources
-from activities.store.index import Index
-from activities.store.owners import Owners
+from activities.store.index import Index, Owners
 from activities.store.records import read_record
 from activities.tasks import OwnershipTask
 from tests.activities.conftest import Run

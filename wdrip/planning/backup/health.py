@@ -109,6 +109,17 @@ def uncopied_since(index: BackupIndex) -> datetime | None:
     return entry.taken_at if len(waiting) < len(wanted) else copy.due_since
 
 
+def describe_public_access(bucket: str, acl: str) -> str:
+    """Return a warning with its fix if the bucket is public; empty if it is private."""
+    if acl == "private":
+        return ""
+    access = "read and change" if acl == "public-read-write" else "read"
+    return (
+        f"anyone on the internet may {access} bucket {bucket} (ACL {acl}), and with it the Secrets in "
+        f"backups: `ossutil set-acl oss://{bucket} private -b`"
+    )
+
+
 def _describe_overdue_copy(index: BackupIndex, policy: BackupPolicy, now: datetime) -> str:
     since = uncopied_since(index)
     if policy.copy_to is None or since is None or now - since <= _max_age(policy, now):
@@ -152,14 +163,3 @@ def _age_after_two_missed_backups(policy: BackupPolicy, now: datetime) -> timede
     last = cron.last_before(now - _GRACE)
     before = cron.last_before(last - timedelta(minutes=1)) if last is not None else None
     return now - before if before is not None else timedelta.max
-
-
-def describe_public_access(bucket: str, acl: str) -> str:
-    """Return a warning with its fix if the bucket is public; empty if it is private."""
-    if acl == "private":
-        return ""
-    access = "read and change" if acl == "public-read-write" else "read"
-    return (
-        f"anyone on the internet may {access} bucket {bucket} (ACL {acl}), and with it the Secrets in "
-        f"backups: `ossutil set-acl oss://{bucket} private -b`"
-    )

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator
 from wdrip.models.objects.reports import Change, ChangedObject
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
-from wdrip.planning.objects.cleaning import clean, without_last_applied
-from wdrip.planning.objects.exclusions import NEVER, NODES, describe_maker
+from wdrip.planning.objects.content import clean, without_last_applied
 from wdrip.planning.objects.kinds import Json, Key
 from wdrip.planning.objects.rules.state import is_lease
+from wdrip.planning.objects.selection import NEVER, NODES, describe_controller
 from wdrip.planning.objects.services import give_up, list_allocations
 
 _DIGEST_BYTES = 8
@@ -73,7 +73,7 @@ class Comparison:
 
     def _fingerprint(self, item: Json) -> Fingerprint | None:
         """Return None for an object whose changes are noise."""
-        is_noise = is_lease(item) or describe_maker(self._resource.name, item)
+        is_noise = is_lease(item) or describe_controller(self._resource.name, item)
         return None if is_noise else self._digest_fields(item)
 
     def _digest_fields(self, item: Json) -> Fingerprint:

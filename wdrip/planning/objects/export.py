@@ -5,13 +5,12 @@ from collections.abc import Iterator, Sequence
 from wdrip.models.objects.reports import Action
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
-from wdrip.planning.objects.cleaning import clean, without_last_applied
-from wdrip.planning.objects.exclusions import describe_maker
+from wdrip.planning.objects.content import clean, without_last_applied
 from wdrip.planning.objects.kinds import Json, Ref, group_by_rank
 from wdrip.planning.objects.rules.base import Context, Draft
 from wdrip.planning.objects.rules.table import rule_for
 from wdrip.planning.objects.search import BackupScan, ReadObjects, describe_omission, scan_objects
-from wdrip.planning.objects.selection import Selection
+from wdrip.planning.objects.selection import Selection, describe_controller
 from wdrip.planning.objects.volumes import Volume
 
 
@@ -36,13 +35,13 @@ def plan_export(
             else:
                 draft.content = without_last_applied(clean(resource.name, item))
                 rule = rule_for(resource.name)
-                draft.warnings += filter(None, [rule.describe_repetition(item, scan.backup)])
+                draft.warnings += filter(None, [rule.describe_rerun_risk(item, scan.backup)])
                 rule.export(draft, context)
             yield resource, draft
 
 
 def _describe_omission(selection: Selection, scan: BackupScan, resource: str, item: Json) -> str:
-    if describe_maker(resource, item):
+    if describe_controller(resource, item):
         return "a controller makes it"
     if scan.namespaces.get(kinds.key_of(item)[0]):
         return "its namespace was being deleted at the backup"

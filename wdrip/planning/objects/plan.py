@@ -11,15 +11,14 @@ from wdrip.models.objects.requests import RestoreRequest
 from wdrip.models.objects.steps import FIELD_MANAGER, Owner, RestoreStep
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
-from wdrip.planning.objects.cleaning import clean, move
 from wdrip.planning.objects.comparison import digest
-from wdrip.planning.objects.exclusions import describe_exclusion, describe_maker
+from wdrip.planning.objects.content import clean, move
 from wdrip.planning.objects.kinds import Json, Key, Ref
 from wdrip.planning.objects.rules.base import Context, Draft, LiveCluster
 from wdrip.planning.objects.rules.cluster import is_plain_default_account
 from wdrip.planning.objects.rules.table import rule_for
 from wdrip.planning.objects.search import BackupScan
-from wdrip.planning.objects.selection import Selection
+from wdrip.planning.objects.selection import Selection, describe_controller, describe_exclusion
 from wdrip.planning.objects.services import (
     is_balancer,
 )
@@ -136,7 +135,7 @@ class Planner:
         key = self.target_key(resource, item)
         if live and not live.terminating and not self._selection.includes(resource, item):
             return None
-        maker = describe_maker(resource.name, item)
+        maker = describe_controller(resource.name, item)
         if maker and (live or not self._is_needed(resource, item)):
             return _omit(resource, key, Action.SKIP, maker, routine=True)
         if reason := self._describe_exclusion(resource, item, live):
@@ -222,9 +221,9 @@ class Planner:
 
     def _apply_rule(self, draft: Draft, live: LiveObject | None) -> None:
         rule = rule_for(draft.resource)
-        harm = "" if live else rule.describe_repetition(draft.item, self._scan.backup)
+        harm = "" if live else rule.describe_rerun_risk(draft.item, self._scan.backup)
         if self._context.is_copy and draft.key[0]:
-            harm = harm or rule.describe_rivalry(draft.item)
+            harm = harm or rule.describe_copy_conflict(draft.item)
         if harm and draft.resource not in self._selection.resources:
             draft.omission = Action.SKIP, f"{harm}; name it to restore it"
             return

@@ -9,12 +9,11 @@ from wdrip.models.backup.index import BackupEntry
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
-from wdrip.planning.objects.exclusions import describe_exclusion, describe_maker
 from wdrip.planning.objects.kinds import Json, Key, Ref
 from wdrip.planning.objects.rules.base import BackupFacts
 from wdrip.planning.objects.rules.state import find_release
 from wdrip.planning.objects.rules.table import REMEMBERED, rule_for
-from wdrip.planning.objects.selection import Selection
+from wdrip.planning.objects.selection import Selection, describe_controller, describe_exclusion
 
 ReadObjects = Callable[[Collection[str]], Iterable[tuple[ApiResource, Json]]]
 """Returns a backup's objects of these resources."""
@@ -91,9 +90,9 @@ def scan_objects(selection: Selection, served: Sequence[ApiResource], read: Read
 def describe_omission(selection: Selection, backup: BackupFacts, resource: str, item: Json) -> str:
     """Return why a selected object is not created in any cluster; empty if it can be."""
     return (
-        describe_maker(resource, item)
+        describe_controller(resource, item)
         or describe_exclusion(resource, item, is_named=selection.is_named(resource, item))
-        or ("" if resource in selection.resources else rule_for(resource).describe_repetition(item, backup))
+        or ("" if resource in selection.resources else rule_for(resource).describe_rerun_risk(item, backup))
     )
 
 
@@ -104,9 +103,9 @@ def _gather_facts(served: Sequence[ApiResource], read: ReadObjects) -> BackupFac
     return backup
 
 
-def describe_lack(selection: Selection, scan: BackupScan, unreadable: Mapping[str, str]) -> str:
+def describe_missing_objects(selection: Selection, scan: BackupScan, unreadable: Mapping[str, str]) -> str:
     """Return why a backup does not have the selected objects; empty if it has them."""
-    if problem := describe_namespace_lack(selection.namespace, scan.namespaces):
+    if problem := describe_missing_namespace(selection.namespace, scan.namespaces):
         return problem
     if lost := sorted(selection.resources & unreadable.keys()):
         return f"{lost[0]} cannot be read: {unreadable[lost[0]]}"
@@ -121,7 +120,7 @@ def describe_lack(selection: Selection, scan: BackupScan, unreadable: Mapping[st
     return "nothing is selected" + (f" that can be restored ({scan.excluded})" if is_explained else "")
 
 
-def describe_namespace_lack(namespace: str, namespaces: Mapping[str, bool]) -> str:
+def describe_missing_namespace(namespace: str, namespaces: Mapping[str, bool]) -> str:
     """namespaces: as in `BackupScan`."""
     if namespace and namespace not in namespaces:
         return f"there is no namespace {namespace}"

@@ -12,7 +12,7 @@ RETRY_AFTER = timedelta(hours=6)
 """The pause after a drill that did not pass, unless the policy's is shorter. Each drill buys a machine."""
 
 
-def list_usable_backups(index: BackupIndex, uid: str) -> list[BackupEntry]:
+def _list_usable_backups(index: BackupIndex, uid: str) -> list[BackupEntry]:
     """Return the good backups of the cluster with this uid, newest first; with no uid, of any cluster."""
     return [entry for entry in (index.of_cluster(uid) if uid else index).entries if entry.good]
 
@@ -23,7 +23,7 @@ def choose_backup(index: BackupIndex, name: str, uid: str, date: str) -> BackupE
     uid: of the cluster that has the name now; empty if it is deleted. A date can select the backup of an
     earlier cluster of that name.
     """
-    usable = list_usable_backups(index, uid)
+    usable = _list_usable_backups(index, uid)
     if not date:
         if not usable:
             raise InvalidInput("name", f"{name} has no good backup", f"see `wdrip get -r backup {name}`")
@@ -43,7 +43,7 @@ def choose_backup(index: BackupIndex, name: str, uid: str, date: str) -> BackupE
 
 def bad_backup_error(index: BackupIndex, bad: BackupEntry, reason: str) -> InvalidInput:
     """Return the error for a bad backup. It names the next older good one, or else the newest."""
-    others = [entry for entry in list_usable_backups(index, bad.cluster_uid) if entry.date != bad.date]
+    others = [entry for entry in _list_usable_backups(index, bad.cluster_uid) if entry.date != bad.date]
     offered = next((entry for entry in others if entry.date < bad.date), next(iter(others), None))
     remedy = (
         f"the next good one is {offered.date}: --backup {offered.date}"

@@ -12,10 +12,8 @@ from wdrip.models.config.provider import Provider
 from wdrip.models.keys import KeyIndex, KeyState
 from wdrip.security.encryption import generate_key_file, load_key, read_key_id
 from wdrip.security.key_file import FIELD, LOSS, MasterKey, is_missing, missing_file_error
-from wdrip.store.keys.encrypted_objects import backup_secrets, cluster_secrets
+from wdrip.store.keys.encrypted_objects import PARALLEL_READS, backup_secrets, cluster_secrets
 from wdrip.store.keys.index import read_index, update_index
-
-PARALLEL_READS = 8
 
 _log = getLogger(__name__)
 

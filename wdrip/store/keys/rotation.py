@@ -30,6 +30,7 @@ from wdrip.security.key_file import FIELD, MasterKey, lock_key_file, replace_fil
 from wdrip.store.backups import BackupStore
 from wdrip.store.keys.encrypted_objects import (
     EncryptedObject,
+    OpenBucket,
     backup_secrets,
     cluster_names,
     cluster_secrets,
@@ -38,7 +39,6 @@ from wdrip.store.keys.encrypted_objects import (
 from wdrip.store.keys.index import update_index
 from wdrip.store.keys.master_key import require_active_key, resolve_key_index
 from wdrip.store.keys.secrets_lock import LEASE, Lock, LockedError, rotation_lock
-from wdrip.store.keys.verification import OpenBucket
 
 PAUSE_SECONDS = 1.0
 

@@ -6,7 +6,7 @@ import pytest
 
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.planning.backup.source import choose_backup_member, choose_surviving_member
+from wdrip.planning.backup.schedule import choose_backup_member, choose_surviving_member
 
 
 def member(name: str, **changes: object) -> EtcdMember:

@@ -8,7 +8,7 @@ from tests.world.planes import plane
 from tests.world.planned import PlannedCluster
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.members import DataHash, Health
-from wdrip.planning.backup.source import choose_backup_member
+from wdrip.planning.backup.schedule import choose_backup_member
 from wdrip.planning.etcd.consistency import (
     COMPARE_EVERY,
     describe_data_difference,

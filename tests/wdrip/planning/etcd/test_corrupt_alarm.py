@@ -8,7 +8,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.observation.cluster import ClusterObservation, Observed
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.planning.backup.source import choose_surviving_member
+from wdrip.planning.backup.schedule import choose_surviving_member
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.reconcile.decide import decide
 

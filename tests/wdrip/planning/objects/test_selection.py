@@ -5,7 +5,7 @@ import pytest
 from tests.objects.items import RESOURCES, TERMINATING, item
 from wdrip.errors import InvalidInput
 from wdrip.models.objects.requests import FindRequest
-from wdrip.planning.objects.search import describe_lack, scan_objects
+from wdrip.planning.objects.search import describe_missing_objects, scan_objects
 from wdrip.planning.objects.selection import parse_selector, resolve_selection
 from wdrip.planning.workloads.scheduling import selects
 
@@ -72,4 +72,4 @@ def test_what_a_backup_lacks(backup, resources, lack):
     selection = resolve_selection(FindRequest(cluster="c", namespace="shop", resources=resources), SERVED)
     pairs = [(RESOURCES[found["kind"]], found) for found in backup]
     scan = scan_objects(selection, SERVED, lambda only: [pair for pair in pairs if pair[0].name in only])
-    assert describe_lack(selection, scan, {"carts.example.com": "no webhook"}) == lack
+    assert describe_missing_objects(selection, scan, {"carts.example.com": "no webhook"}) == lack

@@ -4,8 +4,8 @@ import pytest
 
 from tests.objects.items import TERMINATING, annotated, item, owned_by
 from tests.objects.plans import JOB, SHOP, export, plan
+from wdrip.planning.objects.content import truncate_before_values
 from wdrip.planning.objects.rules.rollouts import describe_missing_claim
-from wdrip.planning.objects.writes import without_quotes
 
 FINALIZER = {"finalizers": ["example.com/clean-up"]}
 BALANCER = {"annotations": {"service.beta.kubernetes.io/alibaba-cloud-loadbalancer-id": "lb-1"}}
@@ -148,4 +148,4 @@ def test_a_stateful_set_waits_only_for_its_own_claims():
     ],
 )
 def test_a_reason_ends_where_the_server_may_quote_the_object(reason, quote):
-    assert without_quotes(reason + quote) == reason + (" …" if quote else "")
+    assert truncate_before_values(reason + quote) == reason + (" …" if quote else "")

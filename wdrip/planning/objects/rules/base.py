@@ -125,7 +125,7 @@ class Rule:
     def clean(self, content: Json) -> None:
         """Remove what the cluster generated. Comparisons ignore it too."""
 
-    def describe_maker(self, item: Json) -> str:
+    def describe_controller(self, item: Json) -> str:
         """Return who makes the object again, so that it is not restored."""
         return ""
 
@@ -133,11 +133,11 @@ class Rule:
         """Return why the object is not restored, although nothing makes it again."""
         return ""
 
-    def describe_repetition(self, item: Json, backup: BackupFacts) -> str:
+    def describe_rerun_risk(self, item: Json, backup: BackupFacts) -> str:
         """Return what would happen a second time if the object were created. It then has to be named."""
         return ""
 
-    def describe_rivalry(self, item: Json) -> str:
+    def describe_copy_conflict(self, item: Json) -> str:
         """Return how a copy would interfere with its original. It then has to be named."""
         return ""
 

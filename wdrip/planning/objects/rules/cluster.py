@@ -37,7 +37,7 @@ class ServiceAccount(Rule):
         if remaining := [found for found in secrets if not found.get("name", "").startswith(token)]:
             content["secrets"] = remaining
 
-    def describe_maker(self, item: Json) -> str:
+    def describe_controller(self, item: Json) -> str:
         return "Kubernetes" if is_plain_default_account(kinds.ACCOUNTS, item) else ""
 
     def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
@@ -47,7 +47,7 @@ class ServiceAccount(Rule):
         warn_of_lost_bindings(draft, draft.key[1], context)
 
     def can_be_added(self, item: Json, context: Context) -> bool:
-        return not self.describe_maker(item)
+        return not self.describe_controller(item)
 
     def keep(self, replacement: Json, live: Json) -> Json:
         return pick(live, "secrets") | replacement

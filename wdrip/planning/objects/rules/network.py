@@ -29,7 +29,7 @@ class Service(Rule):
     def clean(self, content: Json) -> None:
         kinds.drop_metadata(content, "labels", _BALANCER_LABELS)
 
-    def describe_rivalry(self, item: Json) -> str:
+    def describe_copy_conflict(self, item: Json) -> str:
         spec, keys = item["spec"], kinds.annotations_of(item)
         if spec.get("externalIPs") or spec.get("loadBalancerIP") or any(map(_BALANCER_ID.fullmatch, keys)):
             return "it would compete for the original's load balancer or external IP"
@@ -66,7 +66,7 @@ class Service(Rule):
 class Route(Rule):
     """An object that claims a host name. Its controller computes the status again."""
 
-    def describe_rivalry(self, item: Json) -> str:
+    def describe_copy_conflict(self, item: Json) -> str:
         return "it would compete for the original's requests"
 
 

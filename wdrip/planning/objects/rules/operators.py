@@ -26,7 +26,7 @@ class Definition(Rule):
 class CustomResource(Rule):
     """The status may be the only record of what an operator has done, such as initializing a database."""
 
-    def describe_repetition(self, item: Json, backup: BackupFacts) -> str:
+    def describe_rerun_risk(self, item: Json, backup: BackupFacts) -> str:
         status, uid = nested(item, "status"), item["metadata"]["uid"]
         if any(isinstance(time, str) and time for time in pick(status, *_END_TIMES).values()):
             return _RUNS_AGAIN
@@ -40,7 +40,7 @@ class CustomResource(Rule):
             return "its operator may restore old data over the present data"
         return ""
 
-    def describe_rivalry(self, item: Json) -> str:
+    def describe_copy_conflict(self, item: Json) -> str:
         fields = (*kinds.annotations_of(item), *nested(item, "spec"))
         if item["metadata"].get("finalizers") and any(map(_EXTERNAL_NAME.fullmatch, fields)):
             return "deleting the copy could delete the original's external resource"
@@ -78,11 +78,11 @@ class CustomResource(Rule):
 class Issuance(Rule):
     """One of cert-manager's steps towards a certificate. An old one can block the next renewal."""
 
-    def describe_maker(self, item: Json) -> str:
+    def describe_controller(self, item: Json) -> str:
         is_managed = kinds.owners_of(item) or "cert-manager.io/certificate-name" in kinds.annotations_of(item)
         return "cert-manager" if is_managed else ""
 
-    def describe_repetition(self, item: Json, backup: BackupFacts) -> str:
+    def describe_rerun_risk(self, item: Json, backup: BackupFacts) -> str:
         return _RUNS_AGAIN if nested(item, "status").get("certificate") else ""
 
 

@@ -64,7 +64,7 @@ class Pod(Workload):
     def clean(self, content: Json) -> None:
         content["spec"] = _clean_pod_spec(content["spec"])
 
-    def describe_maker(self, item: Json) -> str:
+    def describe_controller(self, item: Json) -> str:
         return "Kubernetes" if "kubernetes.io/config.mirror" in kinds.annotations_of(item) else ""
 
     def describe_exclusion(self, item: Json, *, is_named: bool) -> str:
@@ -93,14 +93,14 @@ class Job(Workload):
         template = spec["template"] | {"metadata": metadata | {"labels": labels}}
         content["spec"] = without(spec, ("selector",)) | {"template": template}
 
-    def describe_maker(self, item: Json) -> str:
+    def describe_controller(self, item: Json) -> str:
         owner = kinds.controller_of(item)
         return f"CronJob {owner['name']}" if owner.get("kind") == "CronJob" else ""
 
     def describe_exclusion(self, item: Json, *, is_named: bool) -> str:
         return _FINISHED if kinds.true_conditions(item) & _JOB_ENDS else ""
 
-    def describe_rivalry(self, item: Json) -> str:
+    def describe_copy_conflict(self, item: Json) -> str:
         return "" if item["spec"].get("suspend") else _RUNS_TWICE
 
     def create(self, draft: Draft, context: Context) -> None:
@@ -118,7 +118,7 @@ class Job(Workload):
 class CronJob(Workload):
     pod_spec = ("spec", "jobTemplate", *Workload.pod_spec)
 
-    def describe_rivalry(self, item: Json) -> str:
+    def describe_copy_conflict(self, item: Json) -> str:
         return "" if item["spec"].get("suspend") else _RUNS_TWICE
 
     def expect(self, item: Json, backup: BackupFacts) -> Expectation | None:

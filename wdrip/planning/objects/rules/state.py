@@ -34,7 +34,7 @@ class Secret(Rule):
             if data := without(content.pop("data", None), _TOKEN_DATA):
                 content["data"] = data
 
-    def describe_maker(self, item: Json) -> str:
+    def describe_controller(self, item: Json) -> str:
         return "cert-manager" if "cert-manager.io/next-private-key" in labels_of(item) else ""
 
     def describe_exclusion(self, item: Json, *, is_named: bool) -> str:
@@ -46,7 +46,7 @@ class Secret(Rule):
             return "Kubernetes generated this token; name it to restore it"
         return ""
 
-    def describe_rivalry(self, item: Json) -> str:
+    def describe_copy_conflict(self, item: Json) -> str:
         return _UNINSTALL if item.get("type") == "helm.sh/release.v1" else ""
 
     def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
@@ -94,10 +94,10 @@ class _Lockable(Rule):
 
 
 class ConfigMap(_Lockable):
-    def describe_maker(self, item: Json) -> str:
+    def describe_controller(self, item: Json) -> str:
         return "Kubernetes" if item["metadata"]["name"] == "kube-root-ca.crt" else ""
 
-    def describe_rivalry(self, item: Json) -> str:
+    def describe_copy_conflict(self, item: Json) -> str:
         return _UNINSTALL if find_release(item) else ""
 
     def create(self, draft: Draft, context: Context) -> None:
@@ -112,7 +112,7 @@ class ConfigMap(_Lockable):
 class Endpoints(_Lockable):
     """Endpoints have no owner. Users and programs write those of a Service without a selector."""
 
-    def describe_maker(self, item: Json) -> str:
+    def describe_controller(self, item: Json) -> str:
         is_generated = (
             not (item.get("subsets") or _has_state(item))
             or "endpoints.kubernetes.io/managed-by" in labels_of(item)
@@ -120,7 +120,7 @@ class Endpoints(_Lockable):
         )
         return "Kubernetes" if is_generated and not _is_lock(item) else ""
 
-    def describe_rivalry(self, item: Json) -> str:
+    def describe_copy_conflict(self, item: Json) -> str:
         return _ORIGINAL_PODS if _names_pods(item) else ""
 
     def create(self, draft: Draft, context: Context) -> None:
@@ -130,7 +130,7 @@ class Endpoints(_Lockable):
 
 
 class EndpointSlice(Endpoints):
-    def describe_maker(self, item: Json) -> str:
+    def describe_controller(self, item: Json) -> str:
         return ""
 
 

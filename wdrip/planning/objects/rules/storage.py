@@ -79,7 +79,7 @@ class PersistentVolume(Rule):
 
 
 class VolumeSnapshot(Rule):
-    def describe_repetition(self, item: Json, backup: BackupFacts) -> str:
+    def describe_rerun_risk(self, item: Json, backup: BackupFacts) -> str:
         is_of_claim = item["spec"]["source"].get("persistentVolumeClaimName")
         return "it would become a snapshot of the present data" if is_of_claim else ""
 

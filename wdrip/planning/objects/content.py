@@ -1,0 +1,161 @@
+"""Prepares an object's content for a restore to write, and keeps that content out of messages."""
+
+import base64
+import json
+import re
+from collections.abc import Sequence
+
+from wdrip.models.objects.steps import FIELD_MANAGER, Owner, RestoreStep
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.kinds import Json, pick, without
+from wdrip.planning.objects.rules.state import LEADER
+from wdrip.planning.objects.rules.table import rule_for
+
+_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+
+_GENERATED_ANNOTATIONS = frozenset(
+    {
+        LEADER,
+        "deployment.kubernetes.io/revision",
+        "deprecated.daemonset.template.generation",
+        "autoscaling.alpha.kubernetes.io/conditions",
+        "autoscaling.alpha.kubernetes.io/current-metrics",
+        "batch.kubernetes.io/job-tracking",
+        # With this one, a new claim would count as having lost its volume.
+        "pv.kubernetes.io/bind-completed",
+        "pv.kubernetes.io/bound-by-controller",
+        "volume.kubernetes.io/selected-node",
+        "volume.kubernetes.io/storage-provisioner",
+        "volume.beta.kubernetes.io/storage-provisioner",
+    }
+)
+
+_GENERATED_FINALIZERS = frozenset(
+    {
+        "kubernetes.io/pvc-protection",
+        "kubernetes.io/pv-protection",
+        "service.kubernetes.io/load-balancer-cleanup",
+        "service.k8s.alibaba/resources",
+        "service.k8s.alibaba/nlb",
+        "batch.kubernetes.io/job-tracking",
+        "foregroundDeletion",
+        "orphan",
+    }
+)
+
+_MIN_SECRET_LENGTH = 4
+"""A shorter value would also hide ordinary words."""
+
+_QUOTE_FOLLOWS = re.compile(
+    r"(Invalid|Unsupported|Duplicate) value|: Not found|denied (the )?request|cannot be handled"
+    r"|Internal error occurred(: failed calling webhook \"[^\"]*\")?|(?=[{\n])"
+)
+"""Validation prints the value of a field, such as a pod template with its environment, or a diff on further
+lines. Webhooks, policies and decoders print what they like."""
+
+
+def clean(resource: str, item: Json) -> Json:
+    """Return the object without status, owners and whatever else the cluster generated.
+
+    The result shares unchanged parts with `item`.
+    """
+    old = item["metadata"]
+    metadata = {
+        "name": old["name"],
+        "namespace": old.get("namespace"),
+        "labels": old.get("labels"),
+        "annotations": without(kinds.annotations_of(item), _GENERATED_ANNOTATIONS),
+        "finalizers": [name for name in old.get("finalizers") or () if name not in _GENERATED_FINALIZERS],
+    }
+    head = {"apiVersion": item["apiVersion"], "kind": item["kind"], "metadata": metadata}
+    cleaned = head | without(item, (*head, "status"))
+    rule_for(resource).clean(cleaned)
+    return cleaned | {"metadata": {name: value for name, value in metadata.items() if value}}
+
+
+def without_last_applied(item: Json) -> Json:
+    annotations = without(kinds.annotations_of(item), (_LAST_APPLIED,))
+    metadata = without(item["metadata"], ("annotations",))
+    return item | {"metadata": metadata | ({"annotations": annotations} if annotations else {})}
+
+
+def move(resource: str, item: Json, old: str, new: str) -> Json:
+    """Return a cleaned object of namespace `old` as it must be in `new`."""
+    metadata = item["metadata"]
+    if resource == kinds.NAMESPACES:
+        return item | {"metadata": metadata | {"name": new}}
+    if metadata.get("namespace") != old:
+        return item
+    moved = item | {"metadata": metadata | {"namespace": new}}
+    if resource == kinds.ROLE_BINDINGS and item.get("subjects"):
+        moved["subjects"] = [_move_subject(subject, old, new) for subject in item["subjects"]]
+    return moved
+
+
+def _move_subject(subject: Json, old: str, new: str) -> Json:
+    if subject.get("namespace") == old:
+        return subject | {"namespace": new}
+    name = re.sub(rf"^(system:serviceaccounts?:){old}(?=:|$)", rf"\g<1>{new}", subject["name"])
+    return subject | {"name": name}
+
+
+def build_replacement(resource: str, content: Json, live: Json) -> Json:
+    """Return a cleaned object with what the cluster has added to the existing one, or does not let change."""
+    current = live["metadata"]
+    generated = {
+        key: value for key, value in kinds.annotations_of(live).items() if key in _GENERATED_ANNOTATIONS
+    }
+    metadata = {name: value for name, value in content["metadata"].items() if name != "finalizers"}
+    metadata |= pick(current, "uid", "resourceVersion", "finalizers", "ownerReferences")
+    metadata["annotations"] = {**kinds.annotations_of(content), **generated}
+    return rule_for(resource).keep(content | pick(live, "status") | {"metadata": metadata}, live)
+
+
+def plan_owner_patch(
+    step: RestoreStep, live: Json, owners: Sequence[Json | None]
+) -> tuple[Json | None, list[str]]:
+    """Return the merge patch, if any, that gives a restored object its owners and field managers, and notes.
+
+    owners: those of the step as they are now. A reference to one that is missing or terminating is left out,
+    because the garbage collector would delete the object.
+    """
+    references, notes = list(kinds.owners_of(live)), []
+    for owner, found in zip(step.owners, owners, strict=True):
+        if found is None or kinds.is_terminating(found):
+            notes.append(f"without its owner {_describe_owner(owner)}, which is gone")
+        elif all(reference["uid"] != found["metadata"]["uid"] for reference in references):
+            references.append(owner.reference | {"uid": found["metadata"]["uid"]})
+    changes: Json = {"ownerReferences": references} if references != kinds.owners_of(live) else {}
+    # Until it has its owners, the restore's own entry must stay: the next restore looks for it.
+    if step.managed_fields and not notes:
+        changes["managedFields"] = [*step.managed_fields, *_list_later_managers(step, live)]
+    return {"metadata": changes | pick(live["metadata"], "resourceVersion")} if changes else None, notes
+
+
+def _list_later_managers(step: RestoreStep, live: Json) -> list[Json]:
+    """Return the entries of the controllers that write the object's status or scale."""
+    known = {FIELD_MANAGER, *(one.get("manager") for one in step.managed_fields if one.get("subresource"))}
+    entries = live["metadata"].get("managedFields") or ()
+    return [entry for entry in entries if entry.get("subresource") and entry.get("manager") not in known]
+
+
+def _describe_owner(owner: Owner) -> str:
+    return f"{owner.reference['kind']} {owner.reference['name']}"
+
+
+def hide_values(step: RestoreStep, message: str) -> str:
+    """Remove a Secret's values from what a server has said about it."""
+    data = step.content.get("data") if step.resource == kinds.SECRETS else None
+    encoded = [value for value in (data or {}).values() if value]
+    plain = [base64.b64decode(value).decode(errors="replace").strip() for value in encoded]
+    quoted = [json.dumps(value, ensure_ascii=False)[1:-1] for value in plain]
+    for value in sorted({*encoded, *plain, *quoted}, key=len, reverse=True):
+        if len(value) >= _MIN_SECRET_LENGTH:
+            message = message.replace(value, "(hidden)")
+    return message
+
+
+def truncate_before_values(message: str) -> str:
+    """Return the message up to where it may quote the object: the field, or who has refused it."""
+    found = _QUOTE_FOLLOWS.search(message)
+    return f"{message[: found.end()]} …" if found and message[found.end() :] else message

@@ -8,8 +8,7 @@ from activities.change.actions.control_plane import finish_control_plane
 from activities.change.actions.machines import configure_machines, load_images, update_cluster_stack
 from activities.change.actions.secrets import rewrite_secrets
 from activities.change.actions.write_config import write_config
-from activities.runtime.attempts import run_attempt
-from activities.runtime.step_activity import StepCall, step_activity
+from activities.runtime.step_activity import StepCall, run_attempt, step_activity
 from activities.support.clients import ActivityGroup, Clients
 from activities.tasks import StepResult
 from wdrip.errors import OutdatedError, PermanentError

@@ -6,8 +6,7 @@ from typing import Any
 
 from activities.api.session import cluster_api
 from activities.observation.workload import read_crds, was_deleted_with_earlier_crd
-from activities.runtime.attempts import attempt_activity
-from activities.runtime.step_activity import StepCall
+from activities.runtime.step_activity import StepCall, attempt_activity
 from activities.store.index import read_stored_objects
 from activities.support.clients import Clients
 from activities.support.waiting import Pending, wait_for

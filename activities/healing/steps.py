@@ -26,8 +26,14 @@ from activities.machine.node_labels import carry_over
 from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
 from activities.masters.drain import drain_working_master
 from activities.masters.held import hold_master, release
-from activities.runtime.attempts import attempt_activity, make_attempt, run_attempt, run_attempt_on
-from activities.runtime.step_activity import StepCall, step_activity
+from activities.runtime.step_activity import (
+    StepCall,
+    attempt_activity,
+    make_attempt,
+    run_attempt,
+    run_attempt_on,
+    step_activity,
+)
 from activities.store.memory import read_memory
 from activities.support.clients import Clients
 from activities.tasks import NodeTask, StepResult
@@ -37,9 +43,9 @@ from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy, NodePoolSpec
+from wdrip.models.base.refusal import find_refusal
 from wdrip.models.cluster.digests import tag_with_new_disk
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.nodes.operations import lacks_kubelet_certificate, renew_certificates, restart_services
 from wdrip.planning.pools.drain import DrainOutcome

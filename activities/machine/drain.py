@@ -15,8 +15,8 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
 from wdrip.errors import PermanentError, UnreachableError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy
+from wdrip.models.base.refusal import find_refusal
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.observation.workload import BudgetState, EvictedWorkloads, PodState, UnreadyWorkload
 from wdrip.planning.pools.drain import (
     DETACH_DEADLINE,

@@ -8,8 +8,7 @@ from activities.machine.etcd_members import MAX_PARALLEL_QUERIES, QUERY_SECONDS
 from activities.machine.lookup import find_machine, require_machine
 from activities.machine.run_command import DELIVERY_TIMEOUT, query_machine, run_operation
 from activities.observation.join_check import find_join_problems
-from activities.runtime.attempts import run_attempt_on
-from activities.runtime.step_activity import StepCall
+from activities.runtime.step_activity import StepCall, run_attempt_on
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from activities.tasks import StepResult

@@ -12,8 +12,7 @@ from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, machines_in_service, require_machine
 from activities.machine.run_command import query_machine, run_operation
 from activities.masters import check, repairs
-from activities.runtime.attempts import attempt_activity, run_attempt_on
-from activities.runtime.step_activity import StepCall, step_activity
+from activities.runtime.step_activity import StepCall, attempt_activity, run_attempt_on, step_activity
 from activities.support.clients import Clients
 from activities.support.load_balancer import update_backends
 from activities.support.parallel import run_both, run_parallel

@@ -13,9 +13,9 @@ from activities.objects.live import LiveObjects
 from activities.support.waiting import pause
 from wdrip.clients.kubernetes.any_objects import RejectedError
 from wdrip.errors import UnreachableError, WdripError
+from wdrip.models.base.refusal import find_refusal
 from wdrip.models.objects.reports import Action, ListedObject, Outcome, RestoredObject
 from wdrip.models.objects.steps import FIELD_MANAGER, Binding, RestoreStep
-from wdrip.models.observation.refusal import find_refusal
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.comparison import digest
 from wdrip.planning.objects.content import build_replacement, clean, hide_values, plan_owner_patch

@@ -11,8 +11,7 @@ from activities.machine.local_data import MachineHeldError, check_local_volumes,
 from activities.machine.lookup import delete_and_await, find_machine, machines_in_service
 from activities.machine.node_labels import carry_over, leave_load_balancers, rejoin_load_balancers, take_back
 from activities.observation.workload import read_api
-from activities.runtime.attempts import make_attempt
-from activities.runtime.step_activity import StepCall
+from activities.runtime.step_activity import StepCall, make_attempt
 from activities.store.memory import read_memory
 from activities.store.records import read_record
 from activities.support import clock

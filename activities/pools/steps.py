@@ -15,8 +15,13 @@ from activities.machine.node_labels import record_registration
 from activities.pools.batch import begin_batch, end_batch
 from activities.pools.launch import launch_machine
 from activities.pools.removal import ignore_refusal, keep_for_workloads, remove_machine
-from activities.runtime.attempts import make_attempt, run_attempt, run_attempt_on
-from activities.runtime.step_activity import StepCall, step_activity
+from activities.runtime.step_activity import (
+    StepCall,
+    make_attempt,
+    run_attempt,
+    run_attempt_on,
+    step_activity,
+)
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel

@@ -13,8 +13,7 @@ from logging import getLogger
 
 from temporalio import activity
 
-from activities.reconcile.access import Access, CloudAccess
-from activities.reconcile.context import PassContext, begin_pass
+from activities.reconcile.context import Access, CloudAccess, PassContext, begin_pass
 from activities.reconcile.metrics import record_etcd_metrics, record_observation, record_pass_delay
 from activities.reconcile.status import IncompleteStatusError, StatusTask, digest
 from activities.reconcile.tasks import ObservationSummary, Pass, PassTask, StepPreemption, StepWatchTask
@@ -27,11 +26,11 @@ from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.events.problems import list_actions_needed, list_problems, list_unknown
+from wdrip.planning.facts.blockers import may_have_been_slow, select_write_blockers, write_blockers
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.turns import why_drain_is_preempted
-from wdrip.planning.reconcile.blockers import may_have_been_slow, select_write_blockers, write_blockers
 from wdrip.planning.reconcile.decide import Plan, decide, why_preempted
 from wdrip.planning.recovery.approval import describe_quorum_return
 

@@ -1,10 +1,12 @@
-"""Writing what wdrip observes and does into the cluster's own objects."""
+"""Writing the status of MasterSet and NodePools, and Kubernetes Events."""
 
 import hashlib
+import re
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from datetime import datetime
 from functools import cached_property, partial
 
 from pydantic import BaseModel, ValidationError
@@ -12,7 +14,6 @@ from pydantic import BaseModel, ValidationError
 from activities.api.session import cluster_api
 from activities.machine.drain import write_evicted
 from activities.machine.node_labels import mark_outdated, rejoin_load_balancers, update_node
-from activities.reconcile.events import build_cluster_events, build_pod_events
 from activities.support.clients import Clients
 from wdrip.clients.errors import ConflictError, extract_refusal
 from wdrip.clients.kubernetes.api import MASTER_SETS, NODE_POOLS, ClusterApi
@@ -21,18 +22,24 @@ from wdrip.clients.kubernetes.transport import Json
 from wdrip.errors import PermanentError, TemporaryError, UnreachableError, WdripError
 from wdrip.models.api import resources
 from wdrip.models.api.conditions import Condition
-from wdrip.models.api.resources import MASTER_SET_NAME, POOL_FINALIZER, REVISION
+from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER, REVISION
 from wdrip.models.backup.health import BackupHealth
+from wdrip.models.base.refusal import find_refusal
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.events.event import Event
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.cluster import Observed
-from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Decision
-from wdrip.models.reconcile.memory import Attempt, Memory
+from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, pool_group
 from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.etcd.space import describe_database_size
+from wdrip.planning.facts.blockers import (
+    blocker_conditions,
+    observed_blockers,
+    select_write_blockers,
+    write_blockers,
+)
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import missing_labels
 from wdrip.planning.gates.machine_guards import guard_step
@@ -42,18 +49,18 @@ from wdrip.planning.pools.drain import BlockedPod, find_blocked_pods
 from wdrip.planning.pools.node_labels import find_left_excluded, find_rollout_marks, find_stale_nodes
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.status import pool_status, with_transition_times
-from wdrip.planning.reconcile.blockers import (
-    blocker_conditions,
-    observed_blockers,
-    select_write_blockers,
-    write_blockers,
-)
 
 MAX_SECONDS = 15
 """Only essential writes begin after this time: a webhook that hangs takes seconds for each."""
 
 _MAX_LABELLED_NODES = 50
 """Per pass; the others follow in the next one."""
+
+_MAX_MESSAGE_LENGTH = 1000
+"""The API server accepts 1024 characters."""
+
+_MAX_POD_NAME_LENGTH = 230
+"""As part of an Event's name, which may have 253 characters."""
 
 
 class IncompleteStatusError(TemporaryError):
@@ -290,3 +297,75 @@ def upgrade_crds(api: ClusterApi) -> None:
         revision = (current["metadata"].get("annotations") or {}).get(resources.REVISION_ANNOTATION, "")
         if not revision.isdecimal() or int(revision) < resources.REVISION:
             api.apply_crd(crd)
+
+
+def build_cluster_events(
+    attempts: Sequence[Attempt], events: Sequence[Event], uids: Mapping[tuple[str, str], str]
+) -> list[Json]:
+    """Return an Event for each subject of a step, and one on the MasterSet for each other event.
+
+    uids: of the existing objects, by kind and name. `kubectl describe` finds an object's Events by its uid.
+    """
+    return [
+        *(build_attempt_event(attempt, uids) for attempt in attempts),
+        *(_build_object_event(event, "", uids) for event in events),
+    ]
+
+
+def build_attempt_event(attempt: Attempt, uids: Mapping[tuple[str, str], str]) -> Json:
+    """Return an Event on the attempt's NodePool, or on the MasterSet."""
+    pool = attempt.group.removeprefix(pool_group("")) if attempt.group not in ("", MASTERS) else ""
+    return _build_object_event(Event.of_attempt(attempt), pool, uids)
+
+
+def _build_object_event(event: Event, pool: str, uids: Mapping[tuple[str, str], str]) -> Json:
+    """The name is unique to the event, so that it is written once."""
+    kind, name = ("NodePool", pool) if pool else ("MasterSet", MASTER_SET_NAME)
+    involved = {"apiVersion": API_VERSION, "kind": kind, "name": name}
+    if uid := uids.get((kind, name)):
+        involved["uid"] = uid
+    metadata = {"name": f"{name}.{_hash(event.model_dump_json())}", "namespace": "default"}
+    words = event.reason.split("-") if event.kind.is_operation else [event.kind.value]
+    reason = "".join(word[:1].upper() + word[1:] for word in words)
+    event_type = "Normal" if event.is_good else "Warning"
+    return _build_event(metadata, involved, reason, event.summary, event_type, event.at)
+
+
+def build_pod_events(scaling: Mapping[str, ScalingDecision], now: datetime) -> list[Json]:
+    """Return an Event on each pod that no pool can help. Named after its message, it is written once."""
+    reasons: dict[tuple[str, str, str], list[str]] = {}
+    for pool, decision in sorted(scaling.items()):
+        for pod in decision.unplaced:
+            reasons.setdefault((pod.namespace, pod.name, pod.uid), []).append(f"{pool}: {pod.message}")
+    events = []
+    for (namespace, name, uid), per_pool in reasons.items():
+        message = f"another machine would not help, in node pool {'; '.join(per_pool)}"
+        # The digits in the message change with every Node and every minute.
+        suffix = _hash(re.sub(r"\d", "", message) + uid)
+        metadata = {"name": f"{name[:_MAX_POD_NAME_LENGTH]}.{suffix}", "namespace": namespace}
+        involved = {"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": name, "uid": uid}
+        events.append(_build_event(metadata, involved, "NotTriggerScaleUp", message, "Normal", now))
+    return events
+
+
+def _build_event(
+    metadata: Json, involved: Json, reason: str, message: str, event_type: str, at: datetime
+) -> Json:
+    timestamp = at.strftime("%Y-%m-%dT%H:%M:%SZ")
+    return {
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": metadata,
+        "involvedObject": involved,
+        "reason": reason,
+        "message": message[:_MAX_MESSAGE_LENGTH],
+        "type": event_type,
+        "source": {"component": "wdrip"},
+        "firstTimestamp": timestamp,
+        "lastTimestamp": timestamp,
+        "count": 1,
+    }
+
+
+def _hash(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:16]

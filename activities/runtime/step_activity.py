@@ -1,18 +1,23 @@
-"""The decorator that turns a step's method into an activity, which reads the cluster's record first."""
+"""Turns a step's method into an activity, and builds the `Attempt`s that the step returns."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
 from typing import Protocol, TypeVar
 
 from temporalio import activity
 
 from activities.store.records import read_record
+from activities.support import clock
 from activities.support.clients import Clients
 from activities.tasks import StepResult, StepTask
-from wdrip.errors import OutdatedError, StalledError
+from wdrip.clients.errors import QuotaExceededError, extract_refusal
+from wdrip.errors import OutdatedError, PermanentError, StalledError, WdripError
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act
+from wdrip.models.reconcile.memory import Attempt, Outcome
 
 
 @dataclass(frozen=True)
@@ -67,3 +72,74 @@ def _require_recent_decision() -> None:
     if info.attempt > 1:
         raise StalledError(f"no try succeeded in {age.total_seconds():.0f} s; the worker's log says why")
     raise OutdatedError(f"the cluster was observed {age} ago; it is observed again first")
+
+
+def run_attempt(task: StepCall, work: Callable[[], str | None]) -> StepResult:
+    """Call `work` and return the attempt. What `work` returns becomes the attempt's detail.
+
+    A PermanentError becomes a failed attempt. So does the error of an unreachable webhook, because all other
+    work would wait while Temporal retried it. Any other error is raised.
+    """
+    return StepResult(attempts=(run_attempt_on(task, task.act.target.subject, work),))
+
+
+def run_attempt_on(task: StepCall, subject: str, work: Callable[[], str | None]) -> Attempt:
+    """Like `run_attempt`, for one of the step's subjects."""
+    try:
+        detail = work() or ""
+    except WdripError as error:
+        if not isinstance(error, PermanentError) and extract_refusal(error) is None:
+            raise
+        over_quota = isinstance(error, QuotaExceededError)
+        return make_attempt(task, Outcome.FAILED, str(error), subject=subject, over_quota=over_quota)
+    return make_attempt(task, Outcome.DONE, detail, subject=subject)
+
+
+def make_attempt(
+    task: StepCall,
+    outcome: Outcome,
+    detail: str = "",
+    *,
+    subject: str | None = None,
+    group: str | None = None,
+    blocked_by: str = "",
+    not_deletable: bool = False,
+    over_quota: bool = False,
+    only_in: str = "",
+    rollout: bool = False,
+    replaces: str = "",
+    vacated_zone: str = "",
+) -> Attempt:
+    """Return an attempt that ends now. Its subject and group default to the step's."""
+    return Attempt(
+        subject=task.act.target.subject if subject is None else subject,
+        group=task.act.group if group is None else group,
+        step=task.act.step,
+        # The first scheduling time is the same for all subjects and all retries.
+        started=activity.info().scheduled_time,
+        finished=clock.now(),
+        outcome=outcome,
+        detail=detail,
+        cause=Cause.from_error(detail) if detail else None,
+        blocked_by=blocked_by,
+        not_deletable=not_deletable,
+        over_quota=over_quota,
+        only_in=only_in,
+        rollout=rollout,
+        replaces=replaces,
+        vacated_zone=vacated_zone,
+    )
+
+
+def attempt_activity(
+    name: str,
+) -> Callable[[Callable[[Owner, StepCall], str | None]], Callable[[Owner, StepTask], StepResult]]:
+    """Like `step_activity`, but the method's result or error is returned as an attempt, see `run_attempt`."""
+
+    def decorate(method: Callable[[Owner, StepCall], str | None]) -> Callable[[Owner, StepTask], StepResult]:
+        def run(self: Owner, task: StepCall) -> StepResult:
+            return run_attempt(task, partial(method, self, task))
+
+        return step_activity(name)(run)
+
+    return decorate

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from activities.reconcile.access import Access
+from activities.reconcile.context import Access
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import Pass, PassTask
 from starters import backup, scale, watch

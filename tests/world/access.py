@@ -13,7 +13,7 @@ from wdrip.models.reconcile.stored_memory import StoredMemory
 
 
 class SimulatedAccess:
-    """See `activities.reconcile.access.Access`."""
+    """See `activities.reconcile.context.Access`."""
 
     def __init__(self, world: World) -> None:
         self._world = world

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, UnreachableError, WdripError
-from wdrip.models.observation.refusal import Refusal, find_refusal
+from wdrip.models.base.refusal import Refusal, find_refusal
 
 THROTTLE_SECONDS = 15.0
 """Delay after throttling if the server requests none. Limits are per minute, so four attempts cover one."""

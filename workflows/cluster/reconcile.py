@@ -17,12 +17,12 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.failures import RECORD_GONE, TAKEN_OVER
     from wdrip.models.api.conditions import Reason
     from wdrip.models.base.event_kind import EventKind
+    from wdrip.models.base.refusal import find_refusal
     from wdrip.models.change.change import Change, StageKind
     from wdrip.models.events.alerts import Problem
-    from wdrip.models.observation.refusal import find_refusal
     from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
     from wdrip.models.reconcile.step_kind import StepKind
-from workflows.cluster import changes, health_checks, stages
+from workflows.cluster import changes, health_checks
 from workflows.cluster.managed import ManagedCluster, describe_requester
 from workflows.cluster.ownership import ensure_owner_recorded
 from workflows.cluster.pause import end_expired_pause
@@ -78,7 +78,7 @@ class Reconciler:
         if not sizes_failure:
             await self._write_requested_replicas()
         await health_checks.check_backups_during_change(cluster)
-        stages.ensure_rehearsal(cluster)
+        changes.ensure_rehearsal(cluster)
         change = cluster.record.change
         result, decision = await self._run_pass(sizes_failure, unsaved)
         decision = changes.enforce_deadline(cluster, decision)

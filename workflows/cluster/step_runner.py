@@ -18,7 +18,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.reconcile.decision import Act
     from wdrip.models.reconcile.memory import Attempt, Outcome, latest_attempts
     from wdrip.models.reconcile.step_kind import StepKind
-from workflows.cluster import changes, stages, steps
+from workflows.cluster import changes, steps
 from workflows.cluster.health_checks import on_new_backup
 from workflows.cluster.managed import ManagedCluster
 from workflows.cluster.state import RECONCILE
@@ -130,7 +130,7 @@ class StepRunner:
 
     async def _work(self, step: Act, info: steps.DecidedStep) -> StepResult:
         if step.step is StepKind.RUN_STAGE:
-            await stages.change_allow_list(self._cluster)
+            await changes.change_allow_list(self._cluster)
         return await steps.run_step(self._cluster.record, step, info)
 
     async def _attempt(self, step: Act, info: steps.DecidedStep, task: _StepTask) -> tuple[Attempt, ...]:

@@ -35,7 +35,7 @@ from temporalio import workflow
 from temporalio.workflow import ContinueAsNewVersioningBehavior
 
 from workflows.cluster import changes, health_checks, ownership, pause, validators
-from workflows.cluster.managed import ManagedCluster, describe_requester
+from workflows.cluster.managed import ManagedCluster, describe_requester, explain_cancellation
 from workflows.cluster.operations.base import LongOperation
 from workflows.cluster.operations.create import CreateOperation
 from workflows.cluster.operations.delete import DeleteOperation
@@ -43,7 +43,6 @@ from workflows.cluster.operations.recover import RecoverOperation
 from workflows.cluster.reconcile import Reconciler
 from workflows.cluster.recovery.offers import Offers
 from workflows.cluster.state import RECONCILE, RECOVER, ClusterState
-from workflows.cluster.visibility import explain_cancellation
 from workflows.common.run_activity import run_shielded
 
 

@@ -24,7 +24,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery.workers import RecoveryWorkers
     from activities.tasks import AddonsTask, BackupTask, RecoverTask
     from wdrip.failures import PERMANENT
-    from wdrip.models.observation.refusal import find_refusal
+    from wdrip.models.base.refusal import find_refusal
     from wdrip.models.recovery.plan import RecoveryPlan, Stage
     from wdrip.models.recovery.stages import TRAITS
 from workflows.common.failures import describe_failure, failure_type

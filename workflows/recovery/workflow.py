@@ -13,8 +13,8 @@ from temporalio.exceptions import ApplicationError, FailureError
 with workflow.unsafe.imports_passed_through():
     from activities.tasks import RecoverTask, RecoveryResult, UnfinishedStages
     from wdrip.failures import BACKUP_REFUSED, PERMANENT, QUORUM_BACK, RECOVER_FAILED, RECOVER_NOT_UNDONE
+    from wdrip.models.base import refusal
     from wdrip.models.cluster.progress import StepStatus
-    from wdrip.models.observation import refusal
     from wdrip.models.observation.addon import AddonHealth
     from wdrip.models.recovery.plan import Stage
     from wdrip.models.recovery.stages import TRAITS, missing_prerequisites

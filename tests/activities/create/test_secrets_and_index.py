@@ -6,7 +6,7 @@ import pytest
 
 from activities.create.secrets import Secrets
 from activities.delete.teardown import BucketObjects
-from activities.reconcile.access import CloudAccess
+from activities.reconcile.context import CloudAccess
 from activities.store.index import Index, read_stored_objects
 from activities.store.secrets import read_bundle
 from activities.tasks import SecretsTask

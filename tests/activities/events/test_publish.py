@@ -9,7 +9,7 @@ import pytest
 
 from activities.events import publish as publishing
 from activities.events.publish import Batches, publish
-from activities.reconcile.events import build_cluster_events
+from activities.reconcile.status import build_cluster_events
 from tests.receivers import TOKEN, event, receiver, running_hook
 from wdrip.clients.notifications.send import NotificationSettings
 from wdrip.models.base.event_kind import EventKind

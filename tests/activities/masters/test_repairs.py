@@ -11,8 +11,8 @@ from tests.activities.conftest import Run
 from tests.activities.scripted import ScriptedCloud, node_item, pod_item
 from tests.activities.step_helpers import cloud, masters, outcomes, record, task
 from wdrip.errors import TemporaryError
+from wdrip.models.base.refusal import find_refusal
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from activities.reconcile.access import CloudAccess
+from activities.reconcile.context import CloudAccess
 from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.tasks import PassTask, StepWatchTask
 from tests.activities.observation.idle_cluster import cloud, record, renew  # noqa: F401 - fixtures

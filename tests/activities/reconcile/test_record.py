@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from activities.reconcile.access import CloudAccess
+from activities.reconcile.context import CloudAccess
 from tests.activities.indexed import add_to_index
 from wdrip.errors import TemporaryError
 from wdrip.models.reconcile.pause import Pause

@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from activities.healing.crds import _recreate_objects
-from activities.reconcile.access import CloudAccess
+from activities.reconcile.context import CloudAccess
 from activities.reconcile.reconcile import reconcile
 from activities.reconcile.tasks import PassTask
 from tests.activities.observation.failing_reads import fail

@@ -19,7 +19,7 @@ from aiohttp import web
 from temporalio.testing import ActivityEnvironment
 
 from activities.tasks import Change, WatchTask
-from activities.watch import liveness, streams, watch
+from activities.watch import streams, watch
 from activities.watch.watch import API_DOWN, Watch
 from tests.activities.recovery.recoveries import secrets_of
 from tests.activities.scripted import pod_item
@@ -105,7 +105,7 @@ def watched(tmp_path: Path, record: ClusterRecord, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", ENOUGH_SECONDS)
     monkeypatch.setattr(watch, "SETTLE_SECONDS", 0.01)
     monkeypatch.setattr(streams, "PROBE_SECONDS", 0.1)
-    monkeypatch.setattr(liveness, "ROUND_SECONDS", 10 * ENOUGH_SECONDS)
+    monkeypatch.setattr(streams, "ROUND_SECONDS", 10 * ENOUGH_SECONDS)
     monkeypatch.setattr(streams, "FIRST_PAUSE_SECONDS", 0.02)
     monkeypatch.setattr(streams, "MAX_PAUSE_SECONDS", 0.2)
     cloud = MemoryCloud(tmp_path)
@@ -516,9 +516,9 @@ class ControlPlaneObjects:
     reads: int = 0
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
-        if request.path == liveness.API_SERVERS:
+        if request.path == streams.API_SERVERS:
             return web.json_response({"subsets": [{"addresses": [{"ip": ip} for ip in self.addresses]}]})
-        if not request.path.startswith(liveness.LEADERS):
+        if not request.path.startswith(streams.LEADERS):
             return await self.server.serve(request)
         self.reads += 1
         return web.json_response({"spec": {"renewTime": str(self.reads if self.renewing else 0)}})
@@ -530,7 +530,7 @@ class ControlPlaneObjects:
 async def test_lost_api_server_or_a_stalled_leader_starts_a_pass_and_so_does_its_return(
     cluster: WatchedCluster, monkeypatch: pytest.MonkeyPatch, field_name: str, broken: object
 ) -> None:
-    monkeypatch.setattr(liveness, "ROUND_SECONDS", 0.01)
+    monkeypatch.setattr(streams, "ROUND_SECONDS", 0.01)
     objects = ControlPlaneObjects(cluster.server)
     cluster.server.misbehave, worker = objects.answer, Watch(cluster.clients)
     before = (await cluster.wait(seconds=0, worker=worker)).seen

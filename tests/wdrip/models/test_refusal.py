@@ -2,8 +2,8 @@
 
 import pytest
 
+from wdrip.models.base.refusal import RefuserKind, describe_failure, find_refusal
 from wdrip.models.base.text import MAX_TEXT_LENGTH
-from wdrip.models.observation.refusal import RefuserKind, describe_failure, find_refusal
 
 DOWN = (
     'Internal error occurred: failed calling webhook "guard.example.com": failed to call webhook: '

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
-from wdrip.models.observation.refusal import find_refusal
+from wdrip.models.base.refusal import find_refusal
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.nodes.operations import join_control_plane, join_worker
 

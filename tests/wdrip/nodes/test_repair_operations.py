@@ -18,9 +18,9 @@ from activities.create.first_master import kubeadm_input
 from localcloud.images import default_cache
 from tests.wdrip.nodes.sandbox import Result, Sandbox
 from tests.world.examples import example_config
+from wdrip.models.base.refusal import find_refusal
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import LEADER_LEASES
-from wdrip.models.observation.refusal import find_refusal
 from wdrip.nodes import repair_operations as repairs
 from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.kubeadm import init_config

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from types import SimpleNamespace
 from typing import cast
 
-from activities.reconcile.access import CloudAccess
+from activities.reconcile.context import CloudAccess
 from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.status import StatusTask
 from activities.reconcile.tasks import LastStep, Pass, PassTask, StepWatchTask

@@ -1,3 +1,3 @@
-from wdrip.models.observation.refusal import *
+from wdrip.models.base.refusal import *
 
 explain = describe_failure

@@ -1,6 +1,6 @@
-"""Puts events into words: one message for one event, or a summary of many."""
+"""Builds the text of a notification in each language. Details that wdrip has observed stay in English."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -9,7 +9,6 @@ from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import truncate_bytes
 from wdrip.models.config.notifications import Language
 from wdrip.models.events.event import Event
-from wdrip.planning.events.texts import LABELS, choose_wording
 
 MAX_TEXT_BYTES = 1900
 """WeCom accepts 2,048 bytes, the least of all services."""
@@ -18,6 +17,8 @@ _MAX_DETAIL_BYTES = 900
 _MAX_NAME_BYTES = 100
 _LAST_LINE_BYTES = 150
 _UNAFFECTED_BY_PAUSE = (EventKind.BACKUPS_FAILING, EventKind.TEST, EventKind.OPERATION_DONE)
+
+Translated = Mapping[Language, str]
 
 
 @dataclass(frozen=True)
@@ -130,3 +131,180 @@ def _one_line(text: str, limit: int) -> str:
 
 def _format_time(time: datetime) -> str:
     return f"{time.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def _both(en: str, zh: str) -> Translated:
+    return {"en": en, "zh": zh}
+
+
+@dataclass(frozen=True)
+class Wording:
+    """Templates, in which `cluster` and the event's `reason`, `subject`, `by` and `until` are filled in."""
+
+    title: Translated
+    next: Translated
+    """What wdrip does next."""
+    command: str
+
+
+LABELS = {
+    "what": _both("What happened: ", "情况："),
+    "since": _both("Since: ", "开始时间："),
+    "next": _both("Next: ", "接下来："),
+    "command": _both("Run: ", "请执行："),
+    "link": _both("Web UI: ", "Web UI："),
+    "reminder": _both("reminder: ", "再次提醒："),
+    "also": _both("Also:", "其他事件："),
+    "more": _both("(and {count} more)", "（另有 {count} 条）"),
+    "rest": _both("{count} more are not shown: {command}", "还有 {count} 条未列出：{command}"),
+    "paused": _both(
+        "The cluster is paused until {until}: wdrip begins no step and no recovery by itself.",
+        "集群已暂停至 {until}：在此之前 wdrip 不会自行开始任何步骤或恢复。",
+    ),
+}
+
+_STATUS = "wdrip status {cluster}"
+_OPERATIONS = "wdrip get operations {cluster} --since 1d"
+_APPROVE = "wdrip approve {cluster}"
+_BACKUPS = "wdrip get backups {cluster}"
+_CERTIFICATES = "wdrip get certificates {cluster}"
+_WATCHING = _both("wdrip continues to watch the cluster.", "wdrip 继续监控该集群。")
+_FAILED = _both("{reason} failed", "{reason} 失败")
+_DONE = _both("{reason} is done", "{reason} 已完成")
+_NEEDS_APPROVAL = _both("a recovery needs your approval", "集群恢复需要您批准")
+_UNHEALTHY = _both("the cluster is unhealthy", "集群不健康")
+
+_BEGUN = {
+    EventKind.OPERATION_DONE: Wording(_DONE, _WATCHING, _OPERATIONS),
+    EventKind.OPERATION_FAILED: Wording(
+        _FAILED,
+        _both(
+            "wdrip repeats its own steps or tries another remedy. It does not repeat what a user requested.",
+            "wdrip 会重试自己发起的步骤或改用其他办法；用户发起的操作不会自动重试。",
+        ),
+        _OPERATIONS,
+    ),
+    EventKind.APPROVAL_NEEDED: Wording(
+        _NEEDS_APPROVAL,
+        _both(
+            "The cluster stays down until you approve. wdrip reminds you every 30 minutes.",
+            "在您批准之前，集群将一直不可用。wdrip 每 30 分钟提醒一次。",
+        ),
+        _APPROVE,
+    ),
+    EventKind.UNHEALTHY: Wording(
+        _UNHEALTHY,
+        _both(
+            "wdrip heals what it safely can, and tells you when the cluster is well again.",
+            "wdrip 会在安全的前提下尝试修复，并在集群恢复正常后通知您。",
+        ),
+        _STATUS,
+    ),
+    EventKind.BACKUPS_FAILING: Wording(
+        _both("backups are missing or bad", "备份缺失或异常"),
+        _both(
+            "wdrip tries again on schedule. A recovery would lose everything since the last good backup.",
+            "wdrip 会按计划再次备份。如果此时恢复集群，最近一次可用备份之后的数据将会丢失。",
+        ),
+        _BACKUPS,
+    ),
+    EventKind.CIRCUIT_BREAKER: Wording(
+        _both("a circuit breaker has stopped healing", "已触发熔断，自动修复暂停"),
+        _both(
+            "wdrip does not replace these machines for now. Look for a cause that they share.",
+            "wdrip 暂不替换这些机器。请排查它们共同的故障原因。",
+        ),
+        _STATUS,
+    ),
+    EventKind.CERTIFICATES_EXPIRING: Wording(
+        _both("certificates expire soon", "证书即将过期"),
+        _both(
+            "wdrip renews the masters' certificates 30 days before they expire. It cannot renew a CA.",
+            "wdrip 会在过期前 30 天续签 Master 证书，但无法续签 CA。",
+        ),
+        _CERTIFICATES,
+    ),
+    EventKind.MAINTENANCE_PLANNED: Wording(
+        _both("the cloud plans maintenance of {subject}", "云平台计划对 {subject} 进行维护"),
+        _both(
+            "The machine may be unavailable at {until}. wdrip replaces it beforehand if it can.",
+            "该机器可能在 {until} 不可用。wdrip 会尽量提前替换它。",
+        ),
+        _STATUS,
+    ),
+    EventKind.TEST: Wording(
+        _both("a test message", "测试消息"),
+        _both("Nothing. This receiver works.", "无需处理，该接收方工作正常。"),
+        "wdrip status",
+    ),
+}
+
+_RESOLVED = {
+    EventKind.APPROVAL_NEEDED: Wording(
+        _both("the recovery no longer waits for approval", "集群恢复已不再等待批准"),
+        _both(
+            "wdrip offers it again if etcd still has no quorum.",
+            "如果 etcd 仍然没有法定人数（quorum），wdrip 会再次发起恢复申请。",
+        ),
+        _STATUS,
+    ),
+    EventKind.UNHEALTHY: Wording(_both("the cluster is well again", "集群已恢复正常"), _WATCHING, _STATUS),
+    EventKind.BACKUPS_FAILING: Wording(_both("backups work again", "备份已恢复正常"), _WATCHING, _BACKUPS),
+    EventKind.CIRCUIT_BREAKER: Wording(
+        _both("the circuit breaker no longer stops healing", "熔断已解除"), _WATCHING, _STATUS
+    ),
+    EventKind.CERTIFICATES_EXPIRING: Wording(
+        _both("no certificate expires soon any more", "已没有即将过期的证书"), _WATCHING, _CERTIFICATES
+    ),
+    EventKind.MAINTENANCE_PLANNED: Wording(
+        _both("the maintenance of {subject} is over or cancelled", "{subject} 的维护已结束或取消"),
+        _WATCHING,
+        _STATUS,
+    ),
+}
+
+_APPROVED = Wording(
+    _both("{by} has approved the recovery", "{by} 已批准集群恢复"),
+    _both(
+        "wdrip recovers the cluster, and tells you when it is well again.",
+        "wdrip 开始恢复集群，并在集群恢复正常后通知您。",
+    ),
+    "wdrip watch {cluster}",
+)
+_APPROVED_BY_POLICY_LATER = Wording(
+    _NEEDS_APPROVAL,
+    _both(
+        "Unless you approve earlier, wdrip recovers the cluster by itself at {until}.",
+        "如果您没有提前批准，wdrip 将在 {until} 自动恢复集群。",
+    ),
+    _APPROVE,
+)
+_HELD = Wording(
+    _both("{subject} is held because it has local volumes", "{subject} 存有本地卷，已被保留"),
+    _both(
+        "The machine stays, and is billed, until you move its data or consent to losing it.",
+        "在您迁移数据或同意丢弃数据之前，该机器将一直保留并继续计费。",
+    ),
+    _STATUS,
+)
+_NO_LONGER_HELD = Wording(_both("{subject} is no longer held", "{subject} 已不再被保留"), _WATCHING, _STATUS)
+_NOT_REPEATED = _both("Nothing: wdrip does not try again by itself.", "wdrip 不会自动重试。")
+_OF_OPERATION = {
+    ("create", False): Wording(_FAILED, _NOT_REPEATED, "wdrip get operations {cluster}"),
+    ("delete", False): Wording(_FAILED, _NOT_REPEATED, "wdrip delete {cluster}"),
+    ("delete", True): Wording(_DONE, _both("Nothing: the cluster is gone.", "集群已删除。"), "wdrip get"),
+}
+_UNKNOWN = Wording(_both("{reason}", "{reason}"), _WATCHING, _STATUS)
+"""For a kind of a newer version, after a rollback."""
+
+
+def choose_wording(event: Event) -> Wording:
+    if event.kind is EventKind.APPROVAL_NEEDED and event.by:
+        return _APPROVED
+    if event.kind is EventKind.APPROVAL_NEEDED and event.until:
+        return _APPROVED_BY_POLICY_LATER
+    if event.reason == Reason.MACHINE_HELD:
+        return _NO_LONGER_HELD if event.resolved else _HELD
+    if event.kind.is_operation and (special := _OF_OPERATION.get((event.reason, event.is_good))):
+        return special
+    return (_RESOLVED if event.resolved else _BEGUN).get(event.kind, _UNKNOWN)

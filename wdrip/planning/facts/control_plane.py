@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
 
+from wdrip.models.base.refusal import Refusal
 from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState
-from wdrip.models.observation.refusal import Refusal
 from wdrip.models.observation.workload import NodeData
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.members import EtcdMember, Health

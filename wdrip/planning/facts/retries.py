@@ -2,7 +2,7 @@
 
 from datetime import datetime, timedelta
 
-from wdrip.models.observation.refusal import Refusal
+from wdrip.models.base.refusal import Refusal
 from wdrip.models.reconcile.memory import Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 

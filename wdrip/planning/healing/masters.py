@@ -2,23 +2,37 @@
 
 The last remediation, a new machine, is not planned here: `ControlPlane.to_replace` names the master, and
 `plan_masters` replaces it with the steps that scale up and down.
+
+The load balancer checks only the port, and an API server without etcd still accepts connections.
+`plan_masters` adds a master back when it is healthy again.
+
+The cause may be the cluster's own rules, e.g. a webhook that refuses leases. So these repairs are only
+repeated, with growing pauses, and never escalate to a reboot or a replacement.
 """
 
-from datetime import timedelta
+from collections.abc import Sequence
+from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.reconcile.decision import Act, Gate, Settled, Wait, first_of
+from wdrip.models.observation.cluster import LEADER_LEASES
+from wdrip.models.reconcile.decision import Act, Gate, Settled, Target, Wait, first_of
+from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MASTERS
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.facts import symptoms
-from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts import blockers, leases, symptoms
+from wdrip.planning.facts.control_plane import LEASE_OVERDUE, ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, Remediation
-from wdrip.planning.facts.topology import Master
+from wdrip.planning.facts.retries import MAX_PAUSE, RECENT
+from wdrip.planning.facts.topology import Master, describe_masters
 from wdrip.planning.gates.machine_guards import guard_step
-from wdrip.planning.healing.backends import take_out_of_service
-from wdrip.planning.healing.repairs import repair_joins, restart_controllers
 from wdrip.planning.masters.backup_first import backup_first, is_dead
 from wdrip.planning.masters.leave import leave_etcd, move_leader
+
+RESTART_PAUSES = (timedelta(minutes=2), timedelta(minutes=10), timedelta(hours=1))
+"""After the first, the second and every further restart that did not help."""
+
+REPAIR_PAUSES = (*(timedelta(seconds=seconds) for seconds in (30, 60, 120, 300)), MAX_PAUSE)
+"""The same for RepairJoins. They also apply after a success: another client may revert every repair."""
 
 
 def heal_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
@@ -160,3 +174,114 @@ def _throttled_wait(plane: ControlPlane, master: Master, why: str) -> Wait:
         until=plane.master_throttled_until(master),
         reason_code=Reason.THROTTLED,
     )
+
+
+def take_out_of_service(plane: ControlPlane) -> Act | Wait | None:
+    """Remove the masters whose API server probably fails all requests, if another master serves."""
+    backends = [master for master in plane.masters if master.is_backend and master.running]
+    unhealthy = [master for master in backends if _is_probably_down(plane, master)]
+    if not plane.serving_masters:
+        return None
+    if unhealthy:
+        return _remove_backends(plane, unhealthy)
+    for master in backends:
+        since = plane.since(symptoms.API_UNLISTED, master.id)
+        # Wait only briefly: a webhook may keep a healthy master out of the Endpoints.
+        if since is not None and plane.at - since < LEASE_OVERDUE:
+            return Wait(
+                message=f"the API server of {master.id} is not an endpoint of the Service kubernetes",
+                until=plane.at + timedelta(seconds=3),
+            )
+    return None
+
+
+def remove_unhealthy_backends(plane: ControlPlane) -> Act | None:
+    """Remove the masters with an unhealthy etcd member. For when etcd has a quorum but the API server did not
+    respond: every request may have gone to these masters."""
+    unhealthy = [
+        master
+        for master in plane.masters
+        if master.is_backend and master.member is not None and master.member.health is Health.UNHEALTHY
+    ]
+    return _remove_backends(plane, unhealthy) if unhealthy else None
+
+
+def _is_probably_down(plane: ControlPlane, master: Master) -> bool:
+    if plane.is_cut_off_from_etcd(master):
+        return True
+    if not master.etcd_healthy:
+        return plane.has_symptom_for(symptoms.MEMBER_UNHEALTHY, master.id, CONFIRM_AFTER)
+    # If many are NotReady together, suspect the kubelets: their API servers may be needed.
+    return plane.has_symptom_for(symptoms.UNREADY, master.id, CONFIRM_AFTER) and not plane.is_tripped(master)
+
+
+def _remove_backends(plane: ControlPlane, unhealthy: Sequence[Master]) -> Act | None:
+    if plane.pause_until("", StepKind.SET_BACKENDS) is not None:
+        # A stack that rejects updates must not delay remediation.
+        return None
+    remaining = tuple(master.id for master in plane.masters if master.is_backend and master not in unhealthy)
+    reason = f"etcd or the kubelet on {describe_masters(unhealthy)} is down, and probably the API server too"
+    return Act(step=StepKind.SET_BACKENDS, target=Target(instance_ids=remaining), reason=reason)
+
+
+def restart_controllers(plane: ControlPlane) -> Act | Wait | None:
+    """Plan the restart of a controller manager or scheduler that has no active instance.
+
+    It covers all masters at once: repairing only one would hide that there is no standby on the others.
+    """
+    observation, memory = plane.observation, plane.memory
+    stalled = leases.find_stalled(observation, memory)
+    if not stalled:
+        for name in LEADER_LEASES:
+            if until := leases.stalls_at(name, observation, memory):
+                return Wait(message=f"the leader lease of {name} is overdue", until=until)
+        return None
+    since = min(plane.since(leases.LEADER_OLD, name) or plane.at for name in stalled)
+    _, until = _next_round(plane, StepKind.RESTART_CONTROLLERS, since, RESTART_PAUSES)
+    masters = [master.id for master in plane.masters if master.running and master.is_voter and master.node]
+    if until is not None or not masters:
+        message = blockers.describe_controllers(observation, memory)
+        return Wait(message=message, until=until, reason_code=Reason.CONTROLLERS_STALLED)
+    return Act(
+        step=StepKind.RESTART_CONTROLLERS,
+        target=Target(instance_ids=tuple(masters)),
+        reason=leases.describe_stalled(observation, memory),
+        group=MASTERS,
+    )
+
+
+def repair_joins(plane: ControlPlane) -> Act | Wait | None:
+    """Plan the repair of damaged objects that joins need, before a join needs them."""
+    if not plane.observation.join_problem:
+        return None
+    rounds, until = _next_round(plane, StepKind.REPAIR_JOINS, plane.at - RECENT, REPAIR_PAUSES)
+    # A master whose Node was deleted still serves, and may be the only one.
+    masters = plane.healthy_masters or [
+        master for master in plane.masters if master.running and master.etcd_healthy and master.is_backend
+    ]
+    # An outdated master's kubeadm may not know the version that it would write.
+    masters = [master for master in masters if master.id not in plane.outdated.ids] or masters
+    if until is not None or not masters:
+        message = blockers.describe_damage(plane.observation, plane.memory)
+        return Wait(message=message, until=until, reason_code=Reason.JOINS_BROKEN)
+    return Act(
+        step=StepKind.REPAIR_JOINS,
+        # Each round uses another master, in case one accepts no commands.
+        target=Target(instance_ids=(masters[rounds % len(masters)].id,)),
+        reason=plane.observation.join_problem,
+        group=MASTERS,
+    )
+
+
+def _next_round(
+    plane: ControlPlane, step: StepKind, since: datetime, pauses: Sequence[timedelta]
+) -> tuple[int, datetime | None]:
+    """Return how often the step has run after `since`, and when it may run again; None means now."""
+    tried = [
+        attempt for attempt in plane.memory.attempts if attempt.step is step and attempt.finished > since
+    ]
+    if not tried:
+        return 0, None
+    rounds = len({attempt.started for attempt in tried})
+    until = max(attempt.finished for attempt in tried) + pauses[min(rounds, len(pauses)) - 1]
+    return rounds, until if until > plane.at else None

@@ -25,7 +25,7 @@ from wdrip.planning.facts.remediation import (
 from wdrip.planning.facts.retries import RECENT
 from wdrip.planning.facts.system_events import DEBT, describe_lock
 from wdrip.planning.facts.topology import Master, describe_masters, instance_of, runs_on
-from wdrip.planning.healing.backends import remove_unhealthy_backends
+from wdrip.planning.healing.masters import remove_unhealthy_backends
 
 LOST_AFTER = timedelta(minutes=2)
 """How long too few voters must be left before the quorum counts as lost."""

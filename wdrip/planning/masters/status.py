@@ -14,7 +14,7 @@ from wdrip.models.reconcile.decision import Decision, Wait
 from wdrip.models.reconcile.master_replicas import check_replicas
 from wdrip.planning.etcd.consistency import describe_data_difference
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
-from wdrip.planning.facts import problems
+from wdrip.planning.facts import blockers
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.masters.certificates import describe_expiry, expires_soon
 from wdrip.planning.pools.status import with_transition_times
@@ -134,14 +134,14 @@ def _master_conditions(plane: ControlPlane) -> Iterator[Condition]:
 
 
 def _component_conditions(plane: ControlPlane) -> Iterator[Condition]:
-    if message := problems.describe_controllers(plane.observation, plane.memory):
+    if message := blockers.describe_controllers(plane.observation, plane.memory):
         yield _condition(Type.CONTROLLERS_RUNNING, False, Reason.CONTROLLERS_STALLED, message)
     elif names := plane.memory.unelected:
         message = f"wdrip cannot monitor components that run without leader election: {', '.join(names)}"
         yield _condition(Type.CONTROLLERS_RUNNING, None, Reason.NOT_ELECTED, message)
     elif plane.observation.leaders is not None:
         yield _condition(Type.CONTROLLERS_RUNNING, True, Reason.LEASES_RENEWED)
-    for problem in problems.find_problems(plane.observation, plane.memory):
+    for problem in blockers.find_problems(plane.observation, plane.memory):
         if problem.reason != Reason.CONTROLLERS_STALLED:
             yield _condition(Type.JOINABLE, False, problem.reason, problem.message)
             break

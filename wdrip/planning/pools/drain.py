@@ -20,8 +20,8 @@ from enum import StrEnum
 from types import MappingProxyType
 
 from wdrip.models.api.node_pool import DrainPolicy
+from wdrip.models.base.refusal import find_refusal
 from wdrip.models.observation.cluster import NodeState
-from wdrip.models.observation.refusal import find_refusal
 from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState
 from wdrip.planning.workloads.scheduling import group_by_node, needs_eviction, selects
 

@@ -10,9 +10,9 @@ The pool grows by one machine. It is then above its size, and shrinks by the mac
 from collections.abc import Iterable, Mapping
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.base.refusal import describe_failure
 from wdrip.models.change.change import RolloutStatus
 from wdrip.models.observation.cluster import MachineState, NodePoolState
-from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Decision, Settled, StepKind, Wait
 from wdrip.models.reconcile.memory import Outcome

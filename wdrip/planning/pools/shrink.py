@@ -10,9 +10,9 @@ from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import Strategy
+from wdrip.models.base.refusal import describe_failure
 from wdrip.models.base.text import singular_or_plural
 from wdrip.models.observation.cluster import ApiRead, MachineState
-from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped

@@ -5,8 +5,8 @@ from datetime import datetime
 
 from wdrip.models.api.conditions import Condition, ConditionType, Reason
 from wdrip.models.api.node_pool import NodePoolStatus, PoolPhase
+from wdrip.models.base.refusal import describe_failure
 from wdrip.models.observation.cluster import NodePoolState
-from wdrip.models.observation.refusal import describe_failure
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Wait
 from wdrip.models.reconcile.memory import Attempt, Outcome

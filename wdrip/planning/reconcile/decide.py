@@ -25,8 +25,7 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.maintenance_windows import Maintenance
 from wdrip.planning.gates.backoff import Pacer
 from wdrip.planning.gates.crds import plan_crds
-from wdrip.planning.gates.failed_reads import require_reads, wait_for_reads
-from wdrip.planning.gates.machine_guards import guard_step, plan_tags
+from wdrip.planning.gates.machine_guards import guard_step, plan_tags, require_reads, wait_for_reads
 from wdrip.planning.gates.pause import hold_if_paused, report_paused_masters, spare_paused_nodes
 from wdrip.planning.healing.masters import heal_masters
 from wdrip.planning.healing.outage import plan_control_plane, plan_corrupt, plan_split

@@ -7,9 +7,9 @@ from enum import Enum
 from typing import Any
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.base.refusal import Refusal, RefuserKind
 from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.observation.addon import AddonHealth
-from wdrip.models.observation.refusal import Refusal, RefuserKind
 
 
 class BlockedKind(Enum):

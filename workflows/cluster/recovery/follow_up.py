@@ -10,7 +10,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery.identity import RecoveryIdentity
     from activities.recovery.old_machines import OldMachines
     from activities.tasks import BackupTask, RetireTask, UnfinishedStages
-    from wdrip.models.observation import refusal
+    from wdrip.models.base import refusal
     from wdrip.models.recovery.plan import Stage
 from workflows.cluster.managed import ManagedCluster
 from workflows.cluster.state import MachinesToRetire

@@ -9,7 +9,7 @@ from wdrip.models.api.conditions import ConditionType
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act, Settled, StepKind
 from wdrip.models.reconcile.memory import Attempt, Outcome
-from wdrip.planning.facts.problems import find_problems
+from wdrip.planning.facts.blockers import find_problems
 from workflows.cluster.steps import make_failed_attempts
 
 DENIED = 'admission webhook "guard.example.com" denied the request: not today'

@@ -8,7 +8,7 @@ from typing import cast
 import pytest
 from temporalio.exceptions import CancelledError
 
-from activities.reconcile.access import CloudAccess
+from activities.reconcile.context import CloudAccess
 from activities.support.clients import Clients
 from activities.tasks import StepResult, StepTask
 from tests.world.adversarial.loop import Loop

@@ -42,8 +42,8 @@ from tests.world.adversarial.neighbours.refusals import (
 from tests.world.adversarial.rules import RuleBroken
 from wdrip.clients.errors import ForbiddenError, classify, extract_refusal
 from wdrip.errors import PermanentError
+from wdrip.models.base.refusal import describe_failure, find_refusal
 from wdrip.models.base.text import truncate
-from wdrip.models.observation.refusal import describe_failure, find_refusal
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.step_kind import StepKind
 

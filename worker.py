@@ -45,8 +45,7 @@ from activities.delete.teardown import BucketObjects, CloudResources
 from activities.events.publish import Events
 from activities.healing.crds import CrdSteps
 from activities.healing.steps import MachineSteps
-from activities.masters.master_set import MasterSets
-from activities.masters.steps import MasterSteps
+from activities.masters.steps import MasterSets, MasterSteps
 from activities.metrics.server import MetricsServer
 from activities.objects.apply import Restores
 from activities.objects.compare import ObjectComparisons

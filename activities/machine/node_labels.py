@@ -8,7 +8,12 @@ from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER
 from wdrip.errors import WdripError
 from wdrip.models.api.node_pool import NodeMarks
 from wdrip.models.observation.workload import EXCLUDE_FROM_LOAD_BALANCERS
-from wdrip.planning.pools.node_labels import plan_carry_over, plan_rollout_mark, plan_take_back, plan_update
+from wdrip.planning.pools.node_labels import (
+    plan_carry_over,
+    plan_outdated_taint,
+    plan_undo_carry_over,
+    plan_update,
+)
 
 
 def record_registration(api: ClusterApi, name: str, marks: NodeMarks) -> None:
@@ -32,17 +37,17 @@ def carry_over(api: ClusterApi, old_node: str, new_node: str) -> None:
         api.change_node(new_node, patch)
 
 
-def take_back(api: ClusterApi, old_node: str, new_node: str) -> None:
+def undo_carry_over(api: ClusterApi, old_node: str, new_node: str) -> None:
     """Remove the copied labels and taints from the new Node, because the old one stays."""
     old, new = api.node_object(old_node), api.node_object(new_node)
-    if old and new and (patch := plan_take_back(old, new)):
+    if old and new and (patch := plan_undo_carry_over(old, new)):
         api.change_node(new_node, patch)
 
 
 def mark_outdated(api: ClusterApi, name: str, *, outdated: bool) -> None:
     """Add or remove the taint that makes the scheduler avoid a Node which a rollout will drain."""
     if node := api.node_object(name):
-        api.change_node(name, plan_rollout_mark(node, outdated=outdated))
+        api.change_node(name, plan_outdated_taint(node, outdated=outdated))
 
 
 def leave_load_balancers(api: ClusterApi, name: str) -> bool:

@@ -21,7 +21,7 @@ from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.observation.workload import Workload
 from wdrip.models.reconcile.decision import Target
-from wdrip.planning.masters.rollout import count_needed_first, describe_blocked, plan_master_evictions
+from wdrip.planning.masters.rollout import count_required_ready, describe_blocked, plan_master_evictions
 from wdrip.planning.pools.drain import DrainOutcome
 
 POLL_SECONDS = 1.0
@@ -44,7 +44,7 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
     for _ in range(_MAX_ROUNDS):
         workload = read_workload(api)
         plan = plan_master_evictions(workload, node, target)
-        if plan.blocker and (needed := count_needed_first(workload, node)):
+        if plan.blocker and (needed := count_required_ready(workload, node)):
             # For example, a CoreDNS pod was moved to the new master a moment ago.
             _await_ready(api, workload, needed, policy)
             continue

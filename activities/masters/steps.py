@@ -1,29 +1,37 @@
-"""The steps that add, remove and maintain masters."""
+"""The activities that add, check, remove and maintain masters."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
+from time import monotonic
+
+from temporalio import activity
 
 from activities.api.session import cluster_api
 from activities.machine.bootstrap import install_package, load_other_images
-from activities.machine.etcd_members import Membership, read_membership, run_on_voter
+from activities.machine.etcd_members import Membership, query_masters, read_membership, run_on_voter
 from activities.machine.join import NodeJoiner
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, machines_in_service, require_machine
 from activities.machine.run_command import query_machine, run_operation
-from activities.masters import check, repairs
+from activities.masters import repairs
 from activities.runtime.step_activity import StepCall, attempt_activity, run_attempt_on, step_activity
+from activities.store.records import read_record
 from activities.support.clients import Clients
 from activities.support.load_balancer import update_backends
 from activities.support.parallel import run_both, run_parallel
-from activities.tasks import NodeTask, StepResult
+from activities.support.waiting import Pending, wait_for
+from activities.tasks import NodeTask, ScaleTask, StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
+from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.api import SYSTEM
 from wdrip.clients.kubernetes.objects.addons import addon_pod, deployment_addon
-from wdrip.errors import PermanentError, WdripError
+from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.nodes import change_operations, operations
 from wdrip.nodes import etcd_operations as etcd
 from wdrip.nodes.change_operations import stop_api_server
 from wdrip.nodes.operations import leave_cluster, restart_services
@@ -36,6 +44,9 @@ _PROMOTION_SECONDS = 120
 
 _STOP_SECONDS = 45
 """The timeout for stopping the services of a removed master, whose machine is deleted soon anyway."""
+
+STARTUP_SECONDS = 90
+"""How long a new master's kube-proxy and other components may take to start."""
 
 
 class MasterSteps:
@@ -103,7 +114,7 @@ class MasterSteps:
     def check_master(self, task: StepCall) -> str:
         """Check that a new master reads Secrets, runs its controllers and reaches Services."""
         ecs = self._clients.ecs(task.record.provider)
-        return check.check_master(ecs, task.record, task.act.target.instance_id)
+        return _await_working_master(ecs, task.record, task.act.target.instance_id)
 
     # The create already has an activity `set_backends`.
     @attempt_activity("set_master_backends")
@@ -112,7 +123,7 @@ class MasterSteps:
         ros, ids = self._clients.ros(task.record.provider), task.act.target.instance_ids
         update_backends(ros, task.record, ids, task.attempt_id)
         if len(ids) > 1:
-            spread_dns(self._clients, task.record)
+            _spread_dns(self._clients, task.record)
 
     @attempt_activity("move_leader")
     def move_leader(self, task: StepCall) -> None:
@@ -194,6 +205,26 @@ class MasterSteps:
         return NodeTask(record=task.record, machine=require_machine(ecs, task.record, instance_id))
 
 
+class MasterSets:
+    def __init__(self, clients: Clients) -> None:
+        self._clients = clients
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def set_replicas(self, task: ScaleTask) -> None:
+        """Write the MasterSet's `spec.replicas`, as `kubectl scale` does.
+
+        Raises PermanentError if there is no MasterSet or the write is refused. The workflow retries later,
+        and does other work meanwhile.
+        """
+        with cluster_api(self._clients, read_record(self._clients, task.cluster)) as api:
+            try:
+                api.set_replicas(task.replicas)
+            except TemporaryError as error:
+                if extract_refusal(error):
+                    raise PermanentError(str(error)) from None
+                raise
+
+
 @contextmanager
 def _stopped_api_server(ecs: EcsClient, instance_id: str) -> Iterator[None]:
     """Stop the master's API server if it responds, and start it again if the block fails."""
@@ -222,7 +253,7 @@ def _member_id(task: StepCall, members: Membership, missing: str | None = None) 
     return found
 
 
-def spread_dns(clients: Clients, record: ClusterRecord) -> None:
+def _spread_dns(clients: Clients, record: ClusterRecord) -> None:
     """Evict one CoreDNS pod if all run on one Node.
 
     They were scheduled when there was no other Node, and Kubernetes does not move pods. Failures are ignored:
@@ -237,3 +268,46 @@ def spread_dns(clients: Clients, record: ClusterRecord) -> None:
         pod = choose_pod_to_move(deployment_addon(deployment), pods, schedulable)
         if pod:
             api.evict(SYSTEM, pod)
+
+
+def _await_working_master(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> str:
+    """Wait until the master works. Raises PermanentError with what does not.
+
+    What fails on an outdated master too is not the change's fault, and is only returned as a note.
+    """
+    machines, began = machines_in_service(ecs, record), monotonic()
+
+    def find_disagreement() -> str:
+        reports = query_masters(ecs, machines, at_once=True)
+        return reports.split or reports.disagreement
+
+    def probe() -> dict[str, str] | Pending:
+        found, members = run_both(partial(_find_problems, ecs, record, instance_id), find_disagreement)
+        found |= {"etcd": members} if members else {}
+        if found and monotonic() - began < STARTUP_SECONDS:
+            return Pending(seen="; ".join(found.values()))
+        return found
+
+    problems = wait_for(f"the new master {instance_id} to work", probe, "see `wdrip diagnose`")
+    if not problems:
+        return ""
+    specs = DesiredSpecs.of(record)
+    running = (one for one in machines if one.role == names.ROLE_MASTER and one.status == "Running")
+    old = next((master for master in running if specs.is_master_outdated(master.spec)), None)
+    before = _find_problems(ecs, record, old.instance_id) if old else {}
+    if new := [problem for checked, problem in problems.items() if checked not in before]:
+        raise PermanentError("; ".join(new))
+    return f"as on the outdated masters, {'; '.join(problems.values())}"
+
+
+def _find_problems(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> dict[str, str]:
+    run = partial(run_operation, ecs, instance_id)
+    own, services = run_both(
+        partial(run, change_operations.check_master()),
+        partial(run, operations.try_services(record.config.network.domain)),
+    )
+    problems, result = (
+        change_operations.parse_master_problems(own),
+        operations.parse_services_result(services),
+    )
+    return problems if result == "ok" or result.startswith("none") else {**problems, "services": result}

@@ -24,7 +24,7 @@ from wdrip.models.observation.workload import EvictedWorkloads, NodeData, Worklo
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.masters.held import with_tagged_volumes
-from wdrip.planning.pools.evicted import is_draining, must_read_workloads, with_deadline
+from wdrip.planning.pools.batch import is_draining, must_read_workloads, with_deadline
 from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.reconcile.removal_candidates import list_candidates

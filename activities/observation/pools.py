@@ -12,9 +12,8 @@ from wdrip.models.observation.cluster import ApiRead, ClusterObservation, NodePo
 from wdrip.models.observation.workload import REGION, NodeCapacity, PoolObservation, Workload
 from wdrip.models.reconcile.memory import Memory, PoolMemory
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.pools.autoscaler.gpus import measure_allocatable
 from wdrip.planning.pools.autoscaler.startup import find_newest_schedulable
-from wdrip.planning.pools.autoscaler.template import estimate_allocatable
+from wdrip.planning.pools.autoscaler.template import estimate_allocatable, measure_allocatable
 from wdrip.planning.pools.instance_types import TypeChoice, choose_types
 from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.spec import zones_for

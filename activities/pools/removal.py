@@ -1,15 +1,21 @@
-"""Draining and deleting one machine of a pool."""
+"""Draining and deleting the machines of a pool."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from activities.api.admission import why_pods_cannot_move
 from activities.api.session import cluster_api
-from activities.machine.drain import drain, read_pods, read_unready
+from activities.machine.drain import drain, read_pods, read_unready, write_evicted
 from activities.machine.local_data import MachineHeldError, check_local_volumes, read_node_data, read_workload
 from activities.machine.lookup import delete_and_await, find_machine, machines_in_service
-from activities.machine.node_labels import carry_over, leave_load_balancers, rejoin_load_balancers, take_back
+from activities.machine.node_labels import (
+    carry_over,
+    leave_load_balancers,
+    rejoin_load_balancers,
+    undo_carry_over,
+)
+from activities.observation.pools import estimate_type, list_suitable_types
 from activities.observation.workload import read_api
 from activities.runtime.step_activity import StepCall, make_attempt
 from activities.store.memory import read_memory
@@ -17,19 +23,23 @@ from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.waiting import pause
+from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import SUBSCRIPTION_REMEDY, extract_refusal
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.fields import get_map
 from wdrip.clients.kubernetes.objects.nodes import node_state
-from wdrip.errors import PermanentError, TakenOverError, WdripError
+from wdrip.errors import InvalidInput, PermanentError, TakenOverError, TemporaryError, WdripError
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
+from wdrip.models.observation.workload import INSTANCE_TYPE, NodeCapacity, Workload
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.pools.autoscaler.scale_down import why_unsafe_to_evict
-from wdrip.planning.pools.batch import Batch
+from wdrip.planning.pools.batch import Batch, can_grow_back, plan_batch, predict_replacement
 from wdrip.planning.pools.drain import DrainOutcome, DrainRound
+from wdrip.planning.pools.node_labels import find_user_labels, plan_carry_over
 from wdrip.planning.pools.shrink import confirm_removals
 from wdrip.planning.workloads.removal import assess_removal
 from wdrip.planning.workloads.scheduling import needs_eviction
@@ -42,6 +52,32 @@ _PROTECTED = (
     "its deletion protection is on, so it was not drained; turn that off in the ECS console, or raise the "
     "pool's desiredCapacity"
 )
+
+
+def begin_batch(clients: Clients, task: StepCall, pool: NodePoolState) -> Batch:
+    """Plan the step's drains, and record their workloads on the NodePool.
+
+    Raises PermanentError if the API server is healthy, and a request fails.
+    """
+    with cluster_api(clients, task.record) as api:
+        try:
+            batch = _read_and_plan_batch(api, clients.ecs(task.record.provider), task, pool)
+            if batch.evicted:
+                write_evicted(api, pool.name, batch.evicted)
+        except (TemporaryError, InvalidInput) as error:
+            # All other steps would wait while Temporal retried one list that keeps failing.
+            api.check_health()
+            raise PermanentError(str(error)) from error
+    return batch
+
+
+def end_batch(clients: Clients, task: StepCall, batch: Batch) -> None:
+    """Start the evicted workloads' deadline. If that fails, it counts from the creation of their new pods."""
+    if batch.evicted:
+        with suppress(WdripError), cluster_api(clients, task.record) as api:
+            write_evicted(
+                api, task.act.target.node_pool, batch.evicted.model_copy(update={"since": clock.now()})
+            )
 
 
 def remove_machine(
@@ -201,7 +237,7 @@ class _Removal:
         _uncordon(self.api, self.machine)
         if self._heir:
             with ignore_refusal():
-                take_back(self.api, self.machine.node_name, self._heir)
+                undo_carry_over(self.api, self.machine.node_name, self._heir)
         return attempt
 
     def _attempt(
@@ -269,3 +305,67 @@ def ignore_refusal() -> Iterator[None]:
     except WdripError as error:
         if extract_refusal(error) is None:
             raise
+
+
+def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: NodePoolState) -> Batch:
+    target, workload = task.act.target, read_workload(api)
+    by_instance = {instance_of(node.name): node for node in workload.nodes}
+    nodes = {one: by_instance[one] for one in target.instance_ids if one in by_instance}
+    heirs = dict(zip(target.instance_ids, target.heirs, strict=False))
+    for instance_id in heirs.keys() & nodes.keys():
+        workload = _with_carried_labels(api, workload, nodes[instance_id].name, heirs[instance_id])
+
+    def plan(followed: Iterable[NodeCapacity]) -> Batch:
+        coming = {
+            node.name: _read_and_predict_replacement(api, ecs, task, pool, workload, node)
+            for node in followed
+        }
+        names = [node.name for node in nodes.values()]
+        return plan_batch(
+            workload,
+            names,
+            coming,
+            pool.evicted,
+            clock.now(),
+            ordered=target.ordered,
+            replicated=pool.spec.drain.delete_local_volumes,
+        )
+
+    batch = plan(node for one, node in nodes.items() if target.rollout and one not in heirs)
+    if batch.blocked and heirs and can_grow_back(workload, pool):
+        return plan(nodes.values())
+    return batch
+
+
+def _with_carried_labels(api: ClusterApi, workload: Workload, old: str, heir: str) -> Workload:
+    """Return the workload as it is once the surge Node has the labels that users put on the old one."""
+    source, new = api.node_object(old), api.node_object(heir)
+    if not source or not new or not (patch := plan_carry_over(source, new)):
+        return workload
+    nodes = tuple(
+        node.model_copy(update={"labels": node.labels | patch["metadata"]["labels"]})
+        if node.name == heir
+        else node
+        for node in workload.nodes
+    )
+    return workload.model_copy(update={"nodes": nodes})
+
+
+def _read_and_predict_replacement(
+    api: ClusterApi,
+    ecs: EcsClient,
+    task: StepCall,
+    pool: NodePoolState,
+    workload: Workload,
+    old: NodeCapacity,
+) -> NodeCapacity:
+    """Read what `predict_replacement` needs. A Node of the new type is measured, or else it is estimated."""
+    config, machine = task.record.config, find_machine(ecs, task.record, instance_of(old.name))
+    types = [choice.type_id for choice in list_suitable_types(ecs, config, pool)]
+    other_type = None
+    if machine is not None and machine.instance_type not in types:
+        same = (node for node in workload.nodes if node.ready and node.labels.get(INSTANCE_TYPE) == types[0])
+        measured = next((node.allocatable for node in same if node.pool == pool.name), None)
+        other_type = types[0], measured or estimate_type(ecs, config, pool, types[0], [old]) or {}
+    raw = api.node_object(old.name)
+    return predict_replacement(workload, old, pool.spec, find_user_labels(raw) if raw else (), other_type)

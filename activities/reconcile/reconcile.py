@@ -30,7 +30,7 @@ from wdrip.planning.facts.blockers import may_have_been_slow, select_write_block
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
-from wdrip.planning.pools.turns import why_drain_is_preempted
+from wdrip.planning.pools.scale import why_drain_is_preempted
 from wdrip.planning.reconcile.decide import Plan, decide, why_preempted
 from wdrip.planning.recovery.approval import describe_quorum_return
 

@@ -46,7 +46,11 @@ from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.gates.pause import hold_if_paused
 from wdrip.planning.masters.status import masters_status
 from wdrip.planning.pools.drain import BlockedPod, find_blocked_pods
-from wdrip.planning.pools.node_labels import find_left_excluded, find_rollout_marks, find_stale_nodes
+from wdrip.planning.pools.node_labels import (
+    find_outdated_taint_changes,
+    find_stale_exclusions,
+    find_stale_nodes,
+)
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.status import pool_status, with_transition_times
 
@@ -160,7 +164,11 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         change_conditions(task.record.change),
         REVISION,
         missing_labels(observation, task.record.region),
-        (find_stale_nodes(task.plane), find_rollout_marks(task.plane), find_left_excluded(task.plane)),
+        (
+            find_stale_nodes(task.plane),
+            find_outdated_taint_changes(task.plane),
+            find_stale_exclusions(task.plane),
+        ),
         [(facts.workload_wait, facts.workloads_ready) for facts in task.observed.pools.values()],
         (task.memory.held, observation.node_data),
         [
@@ -208,9 +216,9 @@ def _write_nodes(api: ClusterApi, writes: ApiWrites, task: StatusTask) -> None:
         writes.attempt("nodes", partial(api.label_node, node, labels))
     for node, marks in find_stale_nodes(plane).items():
         writes.attempt("nodes", partial(update_node, api, node, *marks))
-    for node in find_left_excluded(plane):
+    for node in find_stale_exclusions(plane):
         writes.attempt("nodes", partial(rejoin_load_balancers, api, node))
-    for node, outdated in find_rollout_marks(plane).items():
+    for node, outdated in find_outdated_taint_changes(plane).items():
         writes.attempt("nodes", partial(mark_outdated, api, node, outdated=outdated))
 
 

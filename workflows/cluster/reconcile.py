@@ -10,7 +10,7 @@ from temporalio import workflow
 from temporalio.exceptions import FailureError
 
 with workflow.unsafe.imports_passed_through():
-    from activities.masters.master_set import MasterSets
+    from activities.masters.steps import MasterSets
     from activities.reconcile.reconcile import Reconcile
     from activities.reconcile.tasks import LastStep, Pass, PassTask
     from activities.tasks import ScaleTask

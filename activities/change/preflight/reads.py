@@ -36,7 +36,7 @@ from wdrip.planning.change.preflight.nodes import NodeFacts
 from wdrip.planning.change.preflight.scope import Scope
 from wdrip.planning.change.preflight.workloads import assess_change
 from wdrip.planning.facts.topology import instance_of
-from wdrip.planning.pools.autoscaler.gpus import GPU
+from wdrip.planning.pools.autoscaler.template import GPU
 from wdrip.planning.pools.node_labels import find_user_labels
 from wdrip.planning.workloads.removal import RemovalCost
 from wdrip.planning.workloads.scheduling import CPU, MEMORY

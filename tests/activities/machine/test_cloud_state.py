@@ -8,7 +8,7 @@ from pydantic import SecretStr
 
 from activities.machine.lookup import await_status, find_machine, responds_after_boot, start_when_possible
 from activities.observation.cluster import read_system_events
-from activities.pools.launch import choose_image
+from activities.pools.steps import choose_image
 from tests.localcloud.ecs.cloud import running_ecs
 from wdrip.clients.ecs import EcsClient
 from wdrip.errors import PermanentError

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from activities.healing.steps import MachineSteps
-from activities.masters import check
+from activities.masters import steps
 from activities.masters.steps import MasterSteps
 from tests.activities.conftest import Run
 from tests.activities.scripted import ScriptedCloud
@@ -80,7 +80,7 @@ def test_new_master_fails_its_check_for_what_works_on_an_old_one(
         return replace(result, output=printed.get((instance_id, name), result.output))
 
     monkeypatch.setattr(cloud.machines, "command_result", command_result)
-    monkeypatch.setattr(check, "PATIENCE_SECONDS", 0)
+    monkeypatch.setattr(steps, "STARTUP_SECONDS", 0)
     step = task(changing, StepKind.CHECK_MASTER, instance_id="i-m2")
     (attempt,) = run(MasterSteps(cloud.clients()).check_master, step).attempts
     assert attempt.outcome is outcome

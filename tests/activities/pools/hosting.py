@@ -16,7 +16,7 @@ from wdrip.models.cluster.changes import begin_change
 from wdrip.models.observation.workload import HOSTNAME, ZONE
 from wdrip.models.reconcile.decision import Settled, first_of
 from wdrip.planning.healing.workers import heal_workers
-from wdrip.planning.masters.orphans import plan_orphaned_node
+from wdrip.planning.masters.leave import plan_orphaned_node
 
 LOCAL = {"local": {"path": "/data"}}
 EDIT = {"strategy": {}, "kubeletArguments": {"max-pods": "64"}}

@@ -19,8 +19,8 @@ from wdrip.planning.facts.remediation import CONFIRM_AFTER, GRACE_PERIODS, UNHEA
 from wdrip.planning.facts.retries import JOIN_GRACE, MAX_PAUSE, MAX_TRIES, RECENT
 from wdrip.planning.facts.topology import is_node_healthy
 from wdrip.planning.gates.machine_guards import guard_step
-from wdrip.planning.pools.held import report_held
 from wdrip.planning.pools.machines import find_refused_join
+from wdrip.planning.pools.shrink import report_held
 
 
 def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:

@@ -47,7 +47,7 @@ def plan_master_evictions(workload: Workload, node: str, target: Target) -> Evic
     )
 
 
-def count_needed_first(workload: Workload, node: str) -> dict[str, int]:
+def count_required_ready(workload: Workload, node: str) -> dict[str, int]:
     """Return the workloads that need more Ready pods before the drain can begin, each with that number.
 
     The last Ready replica needs a second one, and a replica that loses its volume needs all others.

@@ -17,8 +17,7 @@ from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
 from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.masters.held import plan_held
 from wdrip.planning.masters.join import plan_attempt, plan_join
-from wdrip.planning.masters.leave import plan_leave
-from wdrip.planning.masters.orphans import plan_orphaned_member
+from wdrip.planning.masters.leave import plan_leave, plan_orphaned_member
 
 MAX_PARALLEL_JOINS = 2
 """Masters that join together: from one odd number of voters to the next. An even number tolerates no more

@@ -57,7 +57,7 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
     return stale
 
 
-def find_rollout_marks(plane: ControlPlane) -> dict[str, bool]:
+def find_outdated_taint_changes(plane: ControlPlane) -> dict[str, bool]:
     """Return the Nodes that must get (True) or lose the taint that keeps pods off outdated Nodes."""
     if plane.memory.pause is not None or plane.observation.node_pools is None:
         return {}
@@ -68,12 +68,12 @@ def find_rollout_marks(plane: ControlPlane) -> dict[str, bool]:
     return dict.fromkeys(sorted(marked.difference(outdated)), False) | dict.fromkeys(missing, True)
 
 
-def find_left_excluded(plane: ControlPlane) -> list[str]:
+def find_stale_exclusions(plane: ControlPlane) -> list[str]:
     """Return the Nodes that wdrip has taken out of load balancers for a drain that was abandoned."""
     return [node.name for node in plane.nodes.values() if node.excluded_by_wdrip and not node.unschedulable]
 
 
-def plan_rollout_mark(node: _Json, *, outdated: bool) -> _Json:
+def plan_outdated_taint(node: _Json, *, outdated: bool) -> _Json:
     """Return the merge patch that adds or removes `names.TAINT_OUTDATED`."""
     taints = [taint for taint in _taints(node) if taint["key"] != names.TAINT_OUTDATED]
     own = [{"key": names.TAINT_OUTDATED, "effect": "PreferNoSchedule"}] if outdated else []
@@ -123,7 +123,7 @@ def plan_carry_over(old: _Json, new: _Json) -> _Json | None:
     return patch
 
 
-def plan_take_back(old: _Json, new: _Json) -> _Json | None:
+def plan_undo_carry_over(old: _Json, new: _Json) -> _Json | None:
     """Return the merge patch that removes what `plan_carry_over` has copied, if anything."""
     copied = _find_user_taints(old, new)
     taints = [taint for taint in _taints(new) if taint not in copied]

@@ -2,7 +2,7 @@
 
 The pool grows by up to `maxSurge` machines. A pod on each must reach a Service. Then it shrinks by as many
 outdated machines, and by `maxUnavailable` more. A new machine that fails is removed like any failed one.
-Before the next batch, the evicted workloads must be as Ready as they were (`evicted.py`).
+Before the next batch, the evicted workloads must be as Ready as they were (`batch.py`).
 
 The pool grows by one machine. It is then above its size, and shrinks by the machine that is due.
 """
@@ -22,8 +22,8 @@ from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.pools import grow, shrink
 from wdrip.planning.pools.backoff import is_undeletable, removal_backoff
+from wdrip.planning.pools.batch import wait_for_workloads
 from wdrip.planning.pools.context import PoolContext
-from wdrip.planning.pools.evicted import wait_for_workloads
 from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.outdated import Rollout, find_rollout, why_stalled
 from wdrip.planning.pools.size import effective_size

@@ -10,6 +10,8 @@
 """
 
 from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from itertools import chain, zip_longest
 from types import MappingProxyType
 
 from wdrip.models.api.conditions import Reason
@@ -17,6 +19,7 @@ from wdrip.models.base.text import abbreviate_list, singular_or_plural
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, Gate, Settled, StepKind, Target, Wait, first_of
+from wdrip.models.reconcile.memory import pool_group
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.gates.crds import describe_crd_problem
@@ -25,13 +28,18 @@ from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.pools import grow, rollout, shrink
 from wdrip.planning.pools.backoff import join_backoff, write_backoff
 from wdrip.planning.pools.context import PoolContext
-from wdrip.planning.pools.held import list_held
 from wdrip.planning.pools.machines import classify_machines, find_replacements
 from wdrip.planning.pools.outdated import find_rollout
+from wdrip.planning.pools.shrink import list_held
 from wdrip.planning.pools.size import contested_until, effective_size
 from wdrip.planning.pools.spec import find_name_problems, find_spec_problems
-from wdrip.planning.pools.surge import remove_unused
-from wdrip.planning.pools.turns import choose_step
+from wdrip.planning.pools.surge import remove_unused_surge
+
+MIN_DRAIN_TIME = timedelta(minutes=2)
+"""Only healing preempts a drain during this time. Most drains take less."""
+
+DRAIN_TIME_SLICE = timedelta(minutes=5)
+"""If drains are blocked in several pools, each runs for this long in turn."""
 
 
 def plan_pools(
@@ -59,7 +67,7 @@ def plan_pools(
         decisions += map(gate, list_held(plane, pool))
     decisions.append(gate(_report_strays(plane)))
     acts = [decision for decision in decisions if isinstance(decision, Act)]
-    return choose_step(plane, acts, grow.MAX_LAUNCHES) if acts else first_of(decisions)
+    return _choose_step(plane, acts) if acts else first_of(decisions)
 
 
 def plan_pool(
@@ -141,7 +149,11 @@ def _plan_size(context: PoolContext) -> tuple[int, Act | Wait | Settled]:
 def _plan_machines(context: PoolContext) -> Decision:
     """Return the next step towards the desired number of machines."""
     machines, desired = context.machines, context.pool.desired
-    if removal := shrink.remove_failed(context) or shrink.remove_held(context) or remove_unused(context):
+    if (
+        removal := shrink.remove_failed(context)
+        or shrink.remove_held(context)
+        or remove_unused_surge(context)
+    ):
         return removal
     if context.rollout.is_active and (decision := _plan_rollout(context)) is not None:
         return decision
@@ -261,3 +273,73 @@ def _report_strays(plane: ControlPlane) -> Decision:
 
 def _wait_for_crd(problem: str) -> Wait:
     return Wait(message=f"{problem}; no machine is changed", reason_code=Reason.CRD_DELETED)
+
+
+def why_drain_is_preempted(plane: ControlPlane, running: Act, chosen: Decision) -> str:
+    """Return why the running step is preempted; empty if it continues.
+
+    plane: as observed during the step. chosen: what would be decided now if no step were running.
+    """
+    if running.step is not StepKind.SHRINK_POOL or not isinstance(chosen, Act):
+        return ""
+    ids = set(running.target.instance_ids)
+    if (
+        ids & {chosen.target.instance_id, *chosen.target.instance_ids}
+        and chosen.step is not StepKind.UNCORDON
+    ):
+        return ""
+    nodes = [
+        plane.nodes.get(machine.node_name)
+        for machine in plane.observation.machines
+        if machine.instance_id in ids
+    ]
+    if len(nodes) < len(ids):
+        # The step has deleted a machine, and must end normally to record that: a preempted step cannot.
+        return ""
+    # A cordon without a time is a user's, and older than the drain.
+    cordons = [node.cordoned for node in nodes if node is not None and node.unschedulable]
+    if not cordons or any(since is not None and plane.at < since + MIN_DRAIN_TIME for since in cordons):
+        return ""
+    return f"the drain continues later, since other work is waiting: {chosen.reason}"
+
+
+def _choose_step(plane: ControlPlane, acts: Sequence[Act]) -> Act:
+    """Return the step of the pool that has waited longest. If it grows the pool, all growing pools share it.
+
+    A cluster runs one step at a time, and a drain may be blocked for up to a day. So pools take turns, and an
+    interrupted drain is resumed only when there is nothing else to do.
+    acts: at least one, at most one per pool, sorted by pool name.
+    """
+    new = [act for act in acts if not _resumes_drain(plane, act)]
+    if not new:
+        return acts[int(plane.at.timestamp() // DRAIN_TIME_SLICE.total_seconds()) % len(acts)]
+    last_run = {attempt.group: attempt.finished.timestamp() for attempt in plane.memory.attempts}
+    new.sort(key=lambda act: last_run.get(act.group, 0))
+    if new[0].step is not StepKind.GROW_POOLS:
+        return new[0]
+    return _merge_launches([act for act in new if act.step is StepKind.GROW_POOLS])
+
+
+def _resumes_drain(plane: ControlPlane, act: Act) -> bool:
+    if act.step is not StepKind.SHRINK_POOL:
+        return False
+    machines = plane.machines_by_pool.get(act.target.node_pool, ())
+    nodes = [
+        plane.nodes.get(machine.node_name)
+        for machine in machines
+        if machine.instance_id in act.target.instance_ids
+    ]
+    return all(node is not None and node.unschedulable for node in nodes)
+
+
+def _merge_launches(acts: Sequence[Act]) -> Act:
+    """Merge the steps of all growing pools. If there are too many launches, each pool gets an equal share."""
+    rounds = zip_longest(*(act.target.launches for act in acts))
+    launches = [launch for launch in chain.from_iterable(rounds) if launch is not None][: grow.MAX_LAUNCHES]
+    groups = [act.group for act in acts]
+    launches.sort(key=lambda launch: groups.index(pool_group(launch.node_pool)))
+    merged = acts[: grow.MAX_LAUNCHES]
+    if len(merged) == 1:
+        return merged[0]
+    reason = "; ".join(act.reason for act in merged)
+    return Act(step=StepKind.GROW_POOLS, target=Target(launches=tuple(launches)), reason=reason)

@@ -1,4 +1,4 @@
-"""Choosing the machines to remove from a pool.
+"""Choosing the machines to remove from a pool, and reporting those that are held for their local volumes.
 
 If a drain times out, that machine is skipped for a while and another is removed instead. This is not done for
 a machine that could not be deleted: the cause, e.g. a missing permission, mostly affects the next machine
@@ -12,21 +12,20 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import Strategy
 from wdrip.models.base.refusal import describe_failure
 from wdrip.models.base.text import singular_or_plural
-from wdrip.models.observation.cluster import ApiRead, MachineState
+from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.symptoms import JOIN_DEADLINE
-from wdrip.planning.facts.system_events import find_near
+from wdrip.planning.facts.system_events import find_due, find_near
 from wdrip.planning.facts.topology import describe_machines, instance_of
 from wdrip.planning.gates.crds import describe_crd_problem
 from wdrip.planning.gates.machine_guards import wait_for_uncertain
 from wdrip.planning.pools.backoff import is_undeletable, removal_backoff, write_backoff
+from wdrip.planning.pools.batch import wait_for_workloads
 from wdrip.planning.pools.context import PoolContext
-from wdrip.planning.pools.evicted import wait_for_workloads
 from wdrip.planning.pools.grow import MAX_LAUNCHES
-from wdrip.planning.pools.held import report_held
 from wdrip.planning.pools.machines import classify_machines, has_failed_rollout
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.size import effective_size, is_being_removed
@@ -80,13 +79,6 @@ def _remove_ordered(
         one for one in candidates[number:] if not (plane.node_data(one).volumes and plane.why_held(one))
     ]
     return with_target(remove_some(context, [*candidates[:number], *others], number, reason), ordered=True)
-
-
-def with_target(decision: Decision, **fields: object) -> Decision:
-    """Return the step with these fields of its target changed, and any other decision as it is."""
-    if not isinstance(decision, Act):
-        return decision
-    return decision.model_copy(update={"target": decision.target.model_copy(update=fields)})
 
 
 def watch_workloads(context: PoolContext, decision: Decision) -> Decision:
@@ -201,6 +193,30 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
     planned = [instance_id for instance_id in planned if instance_id not in paused]
     due = [instance_id for instance_id in planned if instance_id in active][:excess]
     return tuple(instance_id for instance_id in planned if instance_id in failed or instance_id in due)
+
+
+def with_target(decision: Decision, **fields: object) -> Decision:
+    """Return the step with these fields of its target changed, and any other decision as it is."""
+    if not isinstance(decision, Act):
+        return decision
+    return decision.model_copy(update={"target": decision.target.model_copy(update=fields)})
+
+
+def list_held(plane: ControlPlane, pool: NodePoolState) -> list[Wait]:
+    """Return a notice for each held machine that is broken, outdated or due for the cloud's maintenance."""
+    if pool.deleting or not plane.observation.node_data:
+        return []
+    machines = classify_machines(plane, pool.name)
+    ready = {machine.instance_id for machine in machines.ready}
+    events = find_due(plane.memory, ready, plane.config.maintenance_windows, plane.at)
+    due = {*plane.memory.held, *(event.instance_id for event in events)}
+    due |= {machine.instance_id for machine in (*machines.failed, *find_rollout(plane, pool).held)}
+    return [report_held(plane, one) for one in machines.all if one.instance_id in due and plane.why_held(one)]
+
+
+def report_held(plane: ControlPlane, machine: MachineState) -> Wait:
+    """Return the notice that names the machine's data, and the command that gives consent."""
+    return Wait(message=plane.why_held(machine), reason_code=Reason.MACHINE_HELD, subject=machine.instance_id)
 
 
 def _sort_for_removal(context: PoolContext) -> list[MachineState]:

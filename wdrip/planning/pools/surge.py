@@ -7,8 +7,8 @@ from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.pools import shrink
 from wdrip.planning.pools.context import PoolContext
-from wdrip.planning.pools.held import report_held
 from wdrip.planning.pools.machines import find_replacements
+from wdrip.planning.pools.shrink import report_held
 
 
 def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineState]]:
@@ -32,7 +32,7 @@ def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineS
     return pairs[: max(context.surplus, 0)]
 
 
-def remove_unused(context: PoolContext) -> Decision | None:
+def remove_unused_surge(context: PoolContext) -> Decision | None:
     """Uncordon a machine that stays after all, and then remove the machine that was to replace it."""
     plane, pool = context.plane, context.pool
     unused = _find_unused(context) if context.surplus > 0 and not context.memory.ordered_removals else {}

@@ -31,7 +31,7 @@ from wdrip.planning.healing.masters import heal_masters
 from wdrip.planning.healing.outage import plan_control_plane, plan_corrupt, plan_split
 from wdrip.planning.healing.workers import heal_workers
 from wdrip.planning.masters.certificates import RENEW_OUTSIDE_WINDOW, plan_certificates, plan_urgent_renewal
-from wdrip.planning.masters.orphans import plan_orphaned_member, plan_orphaned_node
+from wdrip.planning.masters.leave import plan_orphaned_member, plan_orphaned_node
 from wdrip.planning.masters.scale import plan_masters
 from wdrip.planning.masters.space import plan_defragmentation, plan_full
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling

@@ -9,8 +9,8 @@ from datetime import datetime, timedelta
 from itertools import chain, islice, repeat
 
 from wdrip.models.observation.workload import HOSTNAME, NodeCapacity, PodState, ScalingDecision
-from wdrip.planning.pools.autoscaler import gpus
 from wdrip.planning.pools.autoscaler.pool import MAX_MACHINES_PER_DECISION, ScaledPool, describe_pods
+from wdrip.planning.pools.autoscaler.template import GPUS_MISSING, lacks_gpus
 from wdrip.planning.workloads.layout import Layout, SimulatedNode
 from wdrip.planning.workloads.scheduling import needs_eviction
 
@@ -145,8 +145,8 @@ class ScaleUp:
             return self.pool.unavailable
         if pod.uid in self._unhelped:
             return "a machine was added for it and stayed empty; change the pod or the pool"
-        if gpus.lacks_gpus(pod, self.pool.template.allocatable):
-            return gpus.GPUS_MISSING
+        if lacks_gpus(pod, self.pool.template.allocatable):
+            return GPUS_MISSING
         zones, mismatch = self._find_zones(pod)
         if not zones:
             return mismatch

@@ -7,16 +7,17 @@ import pytest
 from tests.wdrip.planning.pods_and_nodes import GIB, NOW, ago, node, pod
 from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, NodePoolSpec
 from wdrip.models.observation.workload import NodeCapacity, PodState, ScalingDecision
-from wdrip.planning.pools.autoscaler.gpus import (
+from wdrip.planning.pools.autoscaler.plan import decide_scaling
+from wdrip.planning.pools.autoscaler.pool import ScaledPool
+from wdrip.planning.pools.autoscaler.template import (
     AWAITING_FIRST_GPU,
     GPU,
     GPUS_MISSING,
+    build_template,
+    estimate_allocatable,
     measure_allocatable,
     with_expected_gpus,
 )
-from wdrip.planning.pools.autoscaler.pool import ScaledPool
-from wdrip.planning.pools.autoscaler.simulation import decide_scaling
-from wdrip.planning.pools.autoscaler.template import build_template, estimate_allocatable
 
 SPEC = NodePoolSpec.read({"infra": {"desiredCapacity": 0}})
 

@@ -23,8 +23,8 @@ from wdrip.models.observation.workload import (
     Selector,
     Toleration,
 )
+from wdrip.planning.pools.autoscaler.plan import decide_scaling
 from wdrip.planning.pools.autoscaler.pool import MAX_MACHINES_PER_DECISION, ScaledPool
-from wdrip.planning.pools.autoscaler.simulation import decide_scaling
 from wdrip.planning.pools.autoscaler.template import build_template, estimate_allocatable
 
 IN_H = (Selector(requirements=(Requirement(key=ZONE, operator="In", values=("h",)),)),)

@@ -43,7 +43,6 @@ from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy, NodePoolSpec
-from wdrip.models.base.refusal import find_refusal
 from wdrip.models.cluster.digests import tag_with_new_disk
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Outcome
@@ -96,8 +95,7 @@ class MachineSteps:
         outcome = Outcome.DONE if result.outcome is DrainOutcome.EMPTY else Outcome.FAILED
         blocked_by = result.blocked[0].budget if result.blocked else ""
         # The advice for a pool's refused eviction does not apply: the next step runs regardless.
-        refusal = find_refusal(result.message)
-        detail = refusal.describe("pods were left on the Node: ") if refusal else result.message
+        detail = result.refusal.describe("pods were left on the Node: ") if result.refusal else result.message
         return StepResult(attempts=(make_attempt(task, outcome, detail, blocked_by=blocked_by),))
 
     @attempt_activity("uncordon")

@@ -1,17 +1,21 @@
 """Draining a Node by evictions, round by round, as `wdrip/planning/pools/drain.py` decides."""
 
+import json
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import cache
 
+from pydantic import TypeAdapter, ValidationError
 from temporalio import activity
 
 from activities.support.waiting import WaitHeartbeat, pause
 from wdrip import names
 from wdrip.clients.errors import NotFoundError
 from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.fields import get_map
+from wdrip.clients.kubernetes.objects.nodes import node_state
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
 from wdrip.errors import PermanentError, UnreachableError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy
@@ -22,11 +26,12 @@ from wdrip.planning.pools.drain import (
     DETACH_DEADLINE,
     DrainOutcome,
     DrainRound,
+    Rejection,
     count_attached_volumes,
     drain_start_time,
     plan_drain,
 )
-from wdrip.planning.workloads.readiness import find_unready
+from wdrip.planning.workloads.readiness import find_unready, merge_ready_counts, split_workload
 
 ROUND_SECONDS = 3.0
 """The pause between rounds: most pods take longer to terminate, and budgets are updated within a second."""
@@ -34,6 +39,7 @@ ROUND_SECONDS = 3.0
 _LIST_TRIES = 3
 
 _MAX_NAMED_VOLUMES = 3
+_READY_COUNTS = TypeAdapter(dict[str, int])
 
 
 def drain(
@@ -59,7 +65,7 @@ def drain(
     until = since + timedelta(seconds=policy.timeout_seconds)
     if not api.set_unschedulable(node, True):
         return DrainRound(DrainOutcome.EMPTY, message=f"there is no Node {node}")
-    rejected: dict[str, str] = {}
+    rejected: dict[str, Rejection] = {}
     reported = False
     while True:
         round_ = _plan_round(api, node, policy, since, rejected, keep)
@@ -76,7 +82,7 @@ def drain(
             # One eviction can block for as long as a hanging admission webhook.
             activity.heartbeat(waiting)
             if why := api.evict(pod.namespace, pod.name):
-                rejected[pod.full_name] = why
+                rejected[pod.full_name] = Rejection(why, find_refusal(why))
             if datetime.now(UTC) >= until:
                 break
         for pod in round_.delete if round_.delete and may_override() else ():
@@ -84,19 +90,19 @@ def drain(
             try:
                 api.delete_pod(pod.namespace, pod.name)
             except PermanentError as error:
-                rejected[pod.full_name] = str(error)
+                rejected[pod.full_name] = Rejection(str(error), find_refusal(str(error)))
         reported = reported or _report_refusal(api, node, rejected)
         activity.heartbeat(waiting)
         pause(ROUND_SECONDS)
 
 
-def _report_refusal(api: ClusterApi, node: str, rejected: Mapping[str, str]) -> bool:
+def _report_refusal(api: ClusterApi, node: str, rejected: Mapping[str, Rejection]) -> bool:
     """Write an Event on the Node if a webhook or policy refuses an eviction; False if none does.
 
     The step's result reports it too, but that may be hours away.
     """
-    for pod, why in rejected.items():
-        if (refusal := find_refusal(why)) is None:
+    for pod, rejection in rejected.items():
+        if rejection.refusal is None:
             continue
         now = datetime.now(UTC)
         event = {
@@ -106,7 +112,7 @@ def _report_refusal(api: ClusterApi, node: str, rejected: Mapping[str, str]) -> 
             # As in a kubelet's Events, the uid is the Node's name.
             "involvedObject": {"apiVersion": "v1", "kind": "Node", "name": node, "uid": node},
             "reason": "EvictionRefused",
-            "message": refusal.describe(f"cannot evict {pod}: "),
+            "message": rejection.refusal.describe(f"cannot evict {pod}: "),
             "type": "Warning",
             "source": {"component": "wdrip"},
             **dict.fromkeys(("firstTimestamp", "lastTimestamp"), f"{now:%Y-%m-%dT%H:%M:%SZ}"),
@@ -144,12 +150,12 @@ def _plan_round(
     node: str,
     policy: DrainPolicy,
     since: datetime,
-    rejected: Mapping[str, str],
+    rejected: Mapping[str, Rejection],
     keep: Collection[str],
 ) -> DrainRound:
     state, pods = api.node(node), read_pods(api, node)
     if isinstance(pods, str):
-        return DrainRound(DrainOutcome.GAVE_UP, message=pods)
+        return DrainRound(DrainOutcome.GAVE_UP, message=pods, refusal=find_refusal(pods))
     return plan_drain(
         [pod for pod in pods if pod.full_name not in keep],
         _read_budgets(api),
@@ -196,6 +202,20 @@ def write_evicted(api: ClusterApi, pool: str, evicted: EvictedWorkloads | None) 
         api.change_node_pool(pool, {"metadata": {"annotations": {names.ANNOTATION_EVICTED: text}}})
 
 
+def record_ready_counts(api: ClusterApi, name: str, expected: Mapping[str, int]) -> Mapping[str, int]:
+    """Store the counts on the Node. Return them with those of an unfinished drain, whose pods have left."""
+    node = api.node_object(name)
+    if node is None:
+        return expected
+    stored = get_map(node, "metadata", "annotations").get(names.ANNOTATION_READY_BEFORE_DRAIN, "{}")
+    if node_state(node).unschedulable:
+        with suppress(ValidationError):
+            expected = merge_ready_counts(expected, _READY_COUNTS.validate_json(stored))
+    if (text := json.dumps(expected, sort_keys=True)) != stored:
+        api.change_node(name, {"metadata": {"annotations": {names.ANNOTATION_READY_BEFORE_DRAIN: text}}})
+    return expected
+
+
 def read_unready(
     api: ClusterApi, ready: Mapping[str, int], ready_nodes: Collection[str]
 ) -> UnreadyWorkload | None:
@@ -210,8 +230,7 @@ def read_unready(
 
     try:
         for workload, before in sorted(ready.items()):
-            namespace, _, rest = workload.partition("/")
-            kind, _, name = rest.partition("/")
+            namespace, kind, name = split_workload(workload)
             unready = find_unready(workload, before, list_pods(namespace), ready_nodes)
             # No pod is starting, so the workload may have been scaled down or deleted meanwhile.
             if (

@@ -1,21 +1,15 @@
 """Draining a working master without taking its workloads down."""
 
-import json
 from collections.abc import Mapping
-from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
-from pydantic import TypeAdapter, ValidationError
 from temporalio import activity
 
-from activities.machine.drain import drain, read_unready
+from activities.machine.drain import drain, read_unready, record_ready_counts
 from activities.machine.local_data import check_local_volumes, read_workload
 from activities.machine.node_labels import carry_over
 from activities.support.waiting import WaitHeartbeat, pause
-from wdrip import names
 from wdrip.clients.kubernetes.api import ClusterApi
-from wdrip.clients.kubernetes.objects.fields import get_map
-from wdrip.clients.kubernetes.objects.nodes import node_state
 from wdrip.errors import PermanentError
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.observation.cluster import MachineState
@@ -23,13 +17,12 @@ from wdrip.models.observation.workload import Workload
 from wdrip.models.reconcile.decision import Target
 from wdrip.planning.masters.rollout import count_required_ready, describe_blocked, plan_master_evictions
 from wdrip.planning.pools.drain import DrainOutcome
+from wdrip.planning.workloads.removal import list_ready_nodes
 
 POLL_SECONDS = 1.0
 
 _MAX_ROUNDS = 3
 """Two suffice: one for all but the last replicas, and one for those. A list of pods may be stale once."""
-
-_COUNTS = TypeAdapter(dict[str, int])
 
 
 def drain_working_master(api: ClusterApi, machine: MachineState, target: Target, policy: DrainPolicy) -> None:
@@ -50,7 +43,7 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
             continue
         if plan.blocker:
             break
-        expected = _remember(api, node, plan.ready)
+        expected = record_ready_counts(api, node, plan.ready)
         result = drain(api, node, policy, None, plan.keep)
         if result.outcome is not DrainOutcome.EMPTY:
             raise PermanentError(describe_blocked(result))
@@ -66,24 +59,10 @@ def _await_ready(
     """Wait until each workload has so many Ready pods. Raises PermanentError at the drain's deadline."""
     since = activity.info().scheduled_time
     until = since + timedelta(seconds=policy.timeout_seconds)
-    nodes = {node.name for node in workload.nodes if node.ready}
+    nodes = list_ready_nodes(workload)
     while unready := read_unready(api, expected, nodes):
         if datetime.now(UTC) >= until:
             raise PermanentError(unready.message)
         what = "the master's workloads to be Ready on other Nodes"
         activity.heartbeat(WaitHeartbeat(waiting_for=what, since=since, until=until, seen=unready.message))
         pause(POLL_SECONDS)
-
-
-def _remember(api: ClusterApi, name: str, expected: Mapping[str, int]) -> Mapping[str, int]:
-    """Store the counts on the Node. Return them with those of an unfinished drain, whose pods have left."""
-    node = api.node_object(name)
-    if node is None:
-        return expected
-    stored = get_map(node, "metadata", "annotations").get(names.ANNOTATION_READY_BEFORE_DRAIN, "{}")
-    if node_state(node).unschedulable:
-        with suppress(ValidationError):
-            expected = {**expected, **_COUNTS.validate_json(stored)}
-    if (text := json.dumps(expected, sort_keys=True)) != stored:
-        api.change_node(name, {"metadata": {"annotations": {names.ANNOTATION_READY_BEFORE_DRAIN: text}}})
-    return expected

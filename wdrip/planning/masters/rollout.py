@@ -9,9 +9,15 @@ from wdrip.models.change.change import RolloutStatus
 from wdrip.models.observation.workload import Workload
 from wdrip.models.reconcile.decision import Target
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.pools.drain import DrainRound
+from wdrip.planning.pools.drain import DrainRound, describe_timeout
 from wdrip.planning.workloads.readiness import EvictionPlan, plan_evictions
-from wdrip.planning.workloads.removal import assess_removal, count_ready, count_replicas, is_serving
+from wdrip.planning.workloads.removal import (
+    assess_removal,
+    count_ready,
+    count_replicas,
+    is_serving,
+    list_ready_nodes,
+)
 
 
 def masters_rollout(plane: ControlPlane) -> RolloutStatus:
@@ -53,7 +59,7 @@ def count_required_ready(workload: Workload, node: str) -> dict[str, int]:
     The last Ready replica needs a second one, and a replica that loses its volume needs all others.
     """
     cost, replicas = assess_removal(workload, [node]), count_replicas(workload.pods)
-    ready = count_ready(workload.pods, {one.name for one in workload.nodes if one.ready})
+    ready = count_ready(workload.pods, list_ready_nodes(workload))
     tied = (pod.workload for pod in cost.evicted if pod.full_name in cost.pods_with_volumes)
     needed = {pod.workload: 2 for pod in cost.last_replicas} | {name: replicas[name] for name in tied}
     return {name: count for name, count in needed.items() if ready[name] < count}
@@ -62,6 +68,6 @@ def count_required_ready(workload: Workload, node: str) -> dict[str, int]:
 def describe_blocked(last: DrainRound) -> str:
     """Return why the drain of a master gave up, without the advice that applies only to node pools."""
     if not last.blocked:
-        return last.message.replace(", or set drain.onTimeout to Delete", "")
+        return describe_timeout(last, "make the eviction possible") if last.remaining else last.message
     first = last.blocked[0]
     return f"PodDisruptionBudget {first.budget} blocks {first.pod}; add a replica, or move the pod yourself"

@@ -27,7 +27,7 @@ from wdrip.planning.pools.autoscaler.template import build_template
 from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.outdated import why_stalled
 from wdrip.planning.pools.spec import zones_for
-from wdrip.planning.workloads.readiness import EvictionPlan, plan_evictions
+from wdrip.planning.workloads.readiness import EvictionPlan, merge_ready_counts, plan_evictions
 from wdrip.planning.workloads.scheduling import PODS
 
 
@@ -78,8 +78,7 @@ def plan_batch(
             chosen, accepted = [*chosen, name], together
     ready, after_deletion = dict(accepted.ready), accepted.after_deletion
     if earlier and begun and chosen:
-        # The pods that the interrupted step has evicted are missing from today's counts.
-        ready |= earlier.ready
+        ready = merge_ready_counts(ready, earlier.ready)
         after_deletion |= earlier.after_deletion and not accepted.keep
     evicted = EvictedWorkloads(since=now, nodes=tuple(chosen), ready=ready, after_deletion=after_deletion)
     return Batch(blocked, frozenset(nodes) - {*chosen, *blocked}, accepted.keep, evicted if ready else None)

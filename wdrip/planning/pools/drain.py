@@ -14,13 +14,13 @@
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 from types import MappingProxyType
 
 from wdrip.models.api.node_pool import DrainPolicy
-from wdrip.models.base.refusal import find_refusal
+from wdrip.models.base.refusal import Refusal
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState
 from wdrip.planning.workloads.scheduling import group_by_node, needs_eviction, selects
@@ -61,6 +61,14 @@ class BlockedPod:
 
 
 @dataclass(frozen=True)
+class Rejection:
+    """The error of a pod's eviction or deletion, and the webhook or policy that caused it, if any."""
+
+    message: str
+    refusal: Refusal | None
+
+
+@dataclass(frozen=True)
 class DrainRound:
     """What to do in one round, and a message for the user."""
 
@@ -73,6 +81,10 @@ class DrainRound:
     """In the last round: names the volumes that were not detached in time, if any."""
     delete: tuple[PodState, ...] = ()
     """The pods to delete now, because only budgets in `drain.ignoreBudgets` block them."""
+    remaining: str = ""
+    """After a timeout: how many pods are left and what blocks them, without a remedy."""
+    refusal: Refusal | None = None
+    """In the last round: the webhook or policy that rejected a request, if any."""
 
 
 def node_load(pods: Iterable[PodState]) -> NodeLoad:
@@ -92,7 +104,7 @@ def plan_drain(
     cordoned_at: datetime,
     now: datetime,
     kubelet_answers: bool = True,
-    rejected: Mapping[str, str] = MappingProxyType({}),
+    rejected: Mapping[str, Rejection] = MappingProxyType({}),
 ) -> DrainRound:
     """Plan one round of a drain, from all pods of the Node and all budgets of the cluster.
 
@@ -115,14 +127,17 @@ def plan_drain(
     blockers = _describe_blockers(terminating, blocked, denied)
     until = cordoned_at + timedelta(seconds=policy.timeout_seconds)
     if now >= until:
-        refusal = find_refusal(denied[0]) if denied and not blocked else None
-        if refusal is not None and policy.on_timeout == "Stop":
-            prefix = "the machine stays; make the eviction possible, or set drain.onTimeout to Delete: "
-            return DrainRound(DrainOutcome.GAVE_UP, message=refusal.describe(prefix))
-        return _plan_timeout(policy, blockers, blocked, len(remaining))
+        return _plan_timeout(policy, blockers, blocked, len(remaining), denied[0].refusal if denied else None)
     evict = allowed[:MAX_EVICTIONS]
     message = f"{_describe_progress(evict, blockers)}, until {until:%H:%M:%S} UTC"
     return DrainRound(DrainOutcome.IN_PROGRESS, evict, blocked, message, delete=delete)
+
+
+def describe_timeout(last: DrainRound, remedy: str) -> str:
+    """Return the message for a drain that timed out. The remedy differs between pools and masters."""
+    if last.refusal is not None and not last.blocked:
+        return last.refusal.describe(f"the machine stays; {remedy}: ")
+    return f"{last.remaining}; the machine stays; {remedy}"
 
 
 def drain_start_time(node: NodeState | None, policy: DrainPolicy, scheduled: datetime) -> datetime:
@@ -183,17 +198,19 @@ def _covers(budget: BudgetState, pod: PodState) -> bool:
 
 
 def _plan_timeout(
-    policy: DrainPolicy, blockers: str, blocked: tuple[BlockedPod, ...], pods: int
+    policy: DrainPolicy, blockers: str, blocked: tuple[BlockedPod, ...], pods: int, refusal: Refusal | None
 ) -> DrainRound:
     minutes = policy.timeout_seconds / 60
     left = f"after {minutes:g} minutes {pods} {'pod is' if pods == 1 else 'pods are'} left; {blockers}"
+    last = DrainRound(DrainOutcome.GAVE_UP, blocked=blocked, remaining=left, refusal=refusal)
     if policy.on_timeout == "Delete":
-        return DrainRound(DrainOutcome.FORCED, (), blocked, f"{left}; they are deleted with the machine")
+        return replace(
+            last, outcome=DrainOutcome.FORCED, message=f"{left}; they are deleted with the machine"
+        )
     fix = "make the eviction possible"
     if blocked:
         fix = "make the budget allow an eviction (if an operator manages it, see drain.ignoreBudgets)"
-    remedy = f"the machine stays; {fix}, or set drain.onTimeout to Delete"
-    return DrainRound(DrainOutcome.GAVE_UP, (), blocked, f"{left}; {remedy}")
+    return replace(last, message=describe_timeout(last, f"{fix}, or set drain.onTimeout to Delete"))
 
 
 def _describe_progress(evict: Sequence[PodState], blockers: str) -> str:
@@ -204,7 +221,7 @@ def _describe_progress(evict: Sequence[PodState], blockers: str) -> str:
 
 
 def _describe_blockers(
-    terminating: Sequence[str], blocked: Sequence[BlockedPod], denied: Sequence[str]
+    terminating: Sequence[str], blocked: Sequence[BlockedPod], denied: Sequence[Rejection]
 ) -> str:
     parts = []
     for budget in sorted({entry.budget for entry in blocked}):
@@ -212,7 +229,7 @@ def _describe_blockers(
         parts.append(f"PodDisruptionBudget {budget} blocks {_list_pods(pods)}")
     if denied:
         more = f" (and {len(denied) - 1} more)" if len(denied) > 1 else ""
-        parts.append(denied[0][:_MAX_REJECTION_LENGTH] + more)
+        parts.append(denied[0].message[:_MAX_REJECTION_LENGTH] + more)
     if terminating:
         parts.append(
             f"{_list_pods(terminating)} {'is' if len(terminating) == 1 else 'are'} still terminating"

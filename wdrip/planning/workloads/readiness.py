@@ -10,6 +10,7 @@ from wdrip.planning.workloads.removal import (
     count_ready,
     count_replicas,
     is_serving,
+    list_ready_nodes,
     must_move,
 )
 from wdrip.planning.workloads.scheduling import CORDON, needs_eviction, tolerates
@@ -49,10 +50,7 @@ def plan_evictions(
     time. resumed: an earlier step has begun the drain.
     """
     cost = assess_removal(workload, nodes, coming)
-    ready_nodes, replicas = (
-        {node.name for node in workload.nodes if node.ready},
-        count_replicas(workload.pods),
-    )
+    ready_nodes, replicas = list_ready_nodes(workload), count_replicas(workload.pods)
     with_volumes = cost.pods_with_volumes
     # The other replicas of a database must not go before this one has its data again.
     lost = {pod.full_name for pod in cost.evicted if replicas[pod.workload] <= 1} & with_volumes
@@ -121,6 +119,11 @@ def _select_movable(pods: Sequence[PodState], cost: RemovalCost, *, resumed: boo
     ]
 
 
+def merge_ready_counts(current: Mapping[str, int], interrupted: Mapping[str, int]) -> dict[str, int]:
+    """Return the Ready counts for a resumed drain. The current ones lack the pods that it already evicted."""
+    return {**current, **interrupted}
+
+
 def find_unready(
     name: str, expected: int, pods: Sequence[PodState], ready_nodes: Collection[str]
 ) -> UnreadyWorkload | None:
@@ -139,7 +142,13 @@ def find_unready(
     return UnreadyWorkload(message=f"{state}, and has not created another; see its Events")
 
 
-def _describe(workload: str) -> str:
+def split_workload(workload: str) -> tuple[str, str, str]:
+    """Split `PodState.workload` into namespace, kind and name."""
     namespace, _, rest = workload.partition("/")
     kind, _, name = rest.partition("/")
+    return namespace, kind, name
+
+
+def _describe(workload: str) -> str:
+    namespace, kind, name = split_workload(workload)
     return f"{kind} {namespace}/{name}"

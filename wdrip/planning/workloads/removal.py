@@ -77,7 +77,7 @@ def assess_removal(
         pod for pod in workload.pods if pod.node in removed and needs_eviction(pod) and not pod.deleting
     ]
     evicted.sort(key=placement_order)
-    ready_nodes, users = {node.name for node in workload.nodes if node.ready}, _list_users(volumes)
+    ready_nodes, users = list_ready_nodes(workload), _list_users(volumes)
     running = [pod for pod in evicted if is_serving(pod, ready_nodes) and must_move(pod)]
     staying = [node for node in workload.nodes if node.ready and node.name not in removed]
     moving = [pod.model_copy(update={"volumes": ()}) if pod.full_name in users else pod for pod in running]
@@ -107,6 +107,10 @@ def must_move(pod: PodState) -> bool:
 def is_serving(pod: PodState, ready_nodes: Collection[str]) -> bool:
     """True if the pod is Ready. The pods of a dead or deleted Node still say so for a while."""
     return pod.phase == "Running" and not pod.not_ready and not pod.deleting and pod.node in ready_nodes
+
+
+def list_ready_nodes(workload: Workload) -> set[str]:
+    return {node.name for node in workload.nodes if node.ready}
 
 
 def count_ready(pods: Iterable[PodState], ready_nodes: Collection[str]) -> Counter[str]:

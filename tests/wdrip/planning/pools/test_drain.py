@@ -9,12 +9,15 @@ from hypothesis import strategies as st
 
 from tests.wdrip.planning.pods_and_nodes import NOW, ago, budget, pod
 from wdrip.models.api.node_pool import DrainPolicy
+from wdrip.models.base.refusal import find_refusal
 from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState, Toleration
+from wdrip.planning.masters.rollout import describe_blocked
 from wdrip.planning.pools.drain import (
     MAX_EVICTIONS,
     BlockedPod,
     DrainOutcome,
     DrainRound,
+    Rejection,
     loads_by_node,
     node_load,
     plan_drain,
@@ -132,7 +135,7 @@ DENIED = 'cannot evict default/web: Forbidden admission webhook "guard.example.c
 
 
 def test_denied_eviction_is_retried_until_the_deadline_and_the_webhook_is_named() -> None:
-    denied = {"default/web": DENIED}
+    denied = {"default/web": Rejection(DENIED, find_refusal(DENIED))}
     before = plan_round([pod_on_node("web"), pod_on_node("gone")], rejected=denied)
     assert (before.outcome, names(before.evict)) == (DrainOutcome.IN_PROGRESS, ["gone", "web"])
     after = plan_round([pod_on_node("web")], minutes=10, rejected=denied)
@@ -144,6 +147,14 @@ def test_denied_eviction_is_retried_until_the_deadline_and_the_webhook_is_named(
         plan_round([pod_on_node("web")], policy=DELETE, minutes=10, rejected=denied).outcome
         is DrainOutcome.FORCED
     )
+
+
+@pytest.mark.parametrize(("refusal", "named"), [(find_refusal(DENIED), "guard.example.com"), (None, "busy")])
+def test_timeout_names_the_rejection_and_only_a_pool_is_told_about_on_timeout(refusal, named) -> None:
+    last = plan_round([pod_on_node("web")], minutes=10, rejected={"default/web": Rejection("busy", refusal)})
+    assert last.refusal == refusal
+    assert (named in last.message, "drain.onTimeout" in last.message) == (True, True)
+    assert (named in describe_blocked(last), "drain.onTimeout" in describe_blocked(last)) == (True, False)
 
 
 def test_pod_without_a_controller_is_named() -> None:

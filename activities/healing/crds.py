@@ -20,7 +20,7 @@ from wdrip.models.observation.cluster import CrdState
 
 
 class CrdSteps:
-    """The activity is idempotent, wherever an earlier attempt stopped."""
+    """The activity that recreates the CRDs. It is idempotent, wherever an earlier attempt stopped."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
@@ -37,8 +37,7 @@ class CrdSteps:
 
 
 def await_crds(api: ClusterApi, stored: StoredObjects | None) -> None:
-    """Let terminating CRDs finish, including their NodePools that have a stored copy, and create missing
-    CRDs."""
+    """Wait until terminating CRDs and their NodePools with a stored copy are gone. Create missing CRDs."""
     wait_for(
         "the deleted CRDs to be gone",
         lambda: _finish_deletion(api, stored),
@@ -59,7 +58,7 @@ def _finish_deletion(api: ClusterApi, stored: StoredObjects | None) -> bool | Pe
         metadata = pool["metadata"]
         finalizers = metadata.get("finalizers") or []
         others = [finalizer for finalizer in finalizers if finalizer != resources.POOL_FINALIZER]
-        # Without a copy it could not be recreated.
+        # A NodePool without a stored copy could not be recreated, so it keeps its finalizer.
         if stored is None or stored.pool(metadata["name"]) is None:
             blockers.append(f"NodePool {metadata['name']}, which has no copy")
         elif len(others) < len(finalizers) and "deletionTimestamp" in metadata:
@@ -122,11 +121,11 @@ def _recreate_objects(api: ClusterApi, stored: StoredObjects) -> None:
             if pool.name in leftovers:
                 release_pool(api, pool.name)
             manifest: dict[str, Any] = resources.restored_manifest("NodePool", pool)
-            # With the finalizer as before: it has machines, so its deletion waits for them.
+            # The pool has machines, so it needs the finalizer that makes its deletion wait for them.
             manifest["metadata"]["finalizers"] = [resources.POOL_FINALIZER]
             api.create_if_missing("nodepools", manifest)
             if pool.name in stored.deleted:
-                # A user deleted it before its CRD was deleted.
+                # A user deleted this pool before the CRD was deleted.
                 api.delete_node_pool(pool.name)
     if refusals:
         raise PermanentError(refusals[0])

@@ -57,7 +57,7 @@ HEALING_DRAIN_SECONDS = 900
 deadline, so that the result can name what blocked the drain."""
 
 MASTER_DRAIN = DrainPolicy(timeout_seconds=300)
-"""A master runs few pods besides its own. No other step runs during its drain, so that must be short."""
+"""A master runs few pods besides its own. No other step runs during its drain, so the timeout is short."""
 
 
 class MachineSteps:
@@ -90,11 +90,11 @@ class MachineSteps:
             except WdripError as error:
                 if extract_refusal(error) is None:
                     raise
-                # Temporal would retry a webhook that is down until the deadline, and all else would wait.
+                # If this raised, Temporal would retry until the deadline and block all other steps.
                 return StepResult(attempts=(make_attempt(task, Outcome.FAILED, str(error)),))
         outcome = Outcome.DONE if result.outcome is DrainOutcome.EMPTY else Outcome.FAILED
         blocked_by = result.blocked[0].budget if result.blocked else ""
-        # The advice for a pool's refused eviction does not apply: the next step runs regardless.
+        # Leave out the remedy for pools: healing continues even if pods are left.
         detail = result.refusal.describe("pods were left on the Node: ") if result.refusal else result.message
         return StepResult(attempts=(make_attempt(task, outcome, detail, blocked_by=blocked_by),))
 
@@ -117,7 +117,7 @@ class MachineSteps:
     def restart_services(self, task: StepCall) -> None:
         """Restart containerd, the kubelet and a stopped etcd, and replace an expired kubelet certificate.
 
-        Fails if the machine starts no command within a minute: the next remediation needs no response.
+        Fails if the machine starts no command within a minute, so that healing can go on to a reboot.
         """
         machine, ecs = self._require_machine(task), self._ecs(task)
         output = run_operation(ecs, machine.instance_id, restart_services(), start_within=DELIVERY_TIMEOUT)
@@ -173,7 +173,7 @@ class MachineSteps:
             raise
         tag = tag_with_new_disk(record, machine.spec, master=machine.role == names.ROLE_MASTER)
         if tag != machine.spec:
-            # Without room for another tag it stays outdated, which is no reason to leave it stopped.
+            # If ECS has no room for the tag, the machine counts as outdated. Start it anyway.
             with suppress(PermanentError):
                 ecs.tag_instances([instance_id], {names.TAG_SPEC: tag})
         start_when_possible(ecs, instance_id)
@@ -222,7 +222,7 @@ class MachineSteps:
 
     @step_activity("tag_machines")
     def tag_machines(self, task: StepCall) -> StepResult:
-        """Restore missing tags of machines: those of the cluster, of their role, pool and spec."""
+        """Restore the missing cluster, role, pool and spec tags of machines."""
         return StepResult(
             attempts=tuple(
                 run_attempt_on(task, instance_id, partial(self._tag, task, instance_id))
@@ -243,7 +243,7 @@ class MachineSteps:
         role = names.ROLE_WORKER if pool else names.ROLE_MASTER
         tags = {names.TAG_ROLE: role, **({names.TAG_NODE_POOL: pool} if pool else {})}
         if names.TAG_SPEC not in instance.tags:
-            # Without it, an upgraded master and its backups would count as of the cluster's first version.
+            # Without this tag, an upgraded master and its backups would seem to have the original version.
             with suppress(WdripError):
                 known = read_memory(self._clients, task.cluster).memory.machines.get(instance_id)
                 tags |= {names.TAG_SPEC: known.spec} if known and known.spec else {}
@@ -256,7 +256,7 @@ class MachineSteps:
             try:
                 drain_working_master(api, machine, task.act.target, MASTER_DRAIN)
             except TemporaryError as error:
-                # Temporal retries while the server is down. Retrying one list would delay all healing.
+                # Let Temporal retry only if the API server is down, because retries delay all healing.
                 api.check_health()
                 raise PermanentError(str(error)) from error
 

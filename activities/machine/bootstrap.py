@@ -62,8 +62,8 @@ def install_package(clients: Clients, task: NodeTask, *, with_other_images: bool
     if registries := record.config.runtime.registries:
         run(clients, task, configure_registries(registries))
     bucket = clients.bucket(record.provider)
-    behind = record.worker_software if is_worker else None
-    package = find_trusted_package(clients, record, behind)
+    older_package = record.worker_software if is_worker else None
+    package = find_trusted_package(clients, record, older_package)
     archive = choose_worker_archive(clients, record, package) if is_worker else package
     addons = find_trusted_addons(clients, record)
     operation = operations.install_package(
@@ -74,7 +74,7 @@ def install_package(clients: Clients, task: NodeTask, *, with_other_images: bool
         control_plane=not is_worker,
     )
     run(clients, task, operation)
-    if behind is not None:
+    if older_package is not None:
         # kubeadm must have the version that kubeadm-config names; the kubelet may be older.
         load_images(clients, task, find_trusted_package(clients, record), with_kubeadm=True)
     if with_other_images:
@@ -83,7 +83,7 @@ def install_package(clients: Clients, task: NodeTask, *, with_other_images: bool
 
 
 def load_other_images(clients: Clients, task: NodeTask) -> None:
-    """During an upgrade, give the machine the add-on images of the version that it does not run."""
+    """During an upgrade, load the add-on images of the Kubernetes version that the machine does not run."""
     record = task.record
     installed = record.worker_software if task.machine.role == names.ROLE_WORKER else None
     for other in list_other_image_sources(record):
@@ -115,7 +115,7 @@ def install_addons(clients: Clients, task: NodeTask, addons: Sequence[AddonEntry
 def find_trusted_package(
     clients: Clients, record: ClusterRecord, package: PackageEntry | None = None
 ) -> PackageEntry:
-    """Return what `find_package` finds for this package, by default the masters'. See `require_trusted`."""
+    """Find the package (by default the masters') in the bucket, and verify it with `require_trusted`."""
     if package is not None:
         record = record.model_copy(update={"software": package, "package": package.name})
     found = find_package(record, clients.bucket(record.provider))
@@ -124,7 +124,7 @@ def find_trusted_package(
 
 
 def find_trusted_addons(clients: Clients, record: ClusterRecord) -> list[AddonEntry]:
-    """Return the packages of the cluster's optional add-ons. See `require_trusted`."""
+    """Find the packages of the cluster's optional add-ons, and verify them with `require_trusted`."""
     bucket = clients.bucket(record.provider)
     addons = [read_package_index(bucket).addon(name) for name in record.addon_packages]
     if addons:

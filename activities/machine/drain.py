@@ -57,7 +57,7 @@ def drain(
 
     interrupted: makes the drain resumable. When it returns True, the unfinished round is returned. The
     timeout then counts from the cordon. keep: `namespace/name` of the pods that are not evicted.
-    may_override: asked before pods are deleted against their budget.
+    may_override: pods are deleted in spite of their PodDisruptionBudget only if this returns True.
     """
     since = activity.info().scheduled_time
     if interrupted is not None:
@@ -185,8 +185,7 @@ def read_pods(api: ClusterApi, node: str, *, cached: bool = False) -> list[PodSt
 
 
 def _read_budgets(api: ClusterApi) -> list[BudgetState]:
-    """Return the budgets; none if the list fails. They only order the evictions: the API server enforces
-    them."""
+    """Return the PodDisruptionBudgets; none on failure. That is safe: the API server enforces them."""
     try:
         return [budget_state(budget) for budget in api.list_budgets()]
     except UnreachableError:
@@ -196,14 +195,14 @@ def _read_budgets(api: ClusterApi) -> list[BudgetState]:
 
 
 def write_evicted(api: ClusterApi, pool: str, evicted: EvictedWorkloads | None) -> None:
-    """Set or remove the pool's annotation. Unlike a step's result, it survives an interrupted step."""
+    """Store the evicted workloads in a NodePool annotation, which survives an interrupted step."""
     text = evicted.model_dump_json() if evicted else None
     with suppress(NotFoundError):
         api.change_node_pool(pool, {"metadata": {"annotations": {names.ANNOTATION_EVICTED: text}}})
 
 
 def record_ready_counts(api: ClusterApi, name: str, expected: Mapping[str, int]) -> Mapping[str, int]:
-    """Store the counts on the Node. Return them with those of an unfinished drain, whose pods have left."""
+    """Store the expected Ready counts on a master's Node, with those of a resumed drain, and return them."""
     node = api.node_object(name)
     if node is None:
         return expected
@@ -219,7 +218,7 @@ def record_ready_counts(api: ClusterApi, name: str, expected: Mapping[str, int])
 def read_unready(
     api: ClusterApi, ready: Mapping[str, int], ready_nodes: Collection[str]
 ) -> UnreadyWorkload | None:
-    """Return the first workload that is less Ready than before, or that cannot be read; None if none is.
+    """Return the first workload that has fewer Ready pods than before or cannot be read; None if none.
 
     ready: see `EvictedWorkloads.ready`.
     """
@@ -242,5 +241,5 @@ def read_unready(
             if unready:
                 return unready
     except WdripError as error:
-        return UnreadyWorkload(message=f"it is unknown whether they are Ready: {error}")
+        return UnreadyWorkload(message=f"cannot check whether the evicted workloads are Ready: {error}")
     return None

@@ -36,7 +36,7 @@ class MasterReports:
     machines: tuple[str, ...] = ()
     """Instance ids of the masters that responded. While etcd has a quorum, not all are queried."""
     certificates: Mapping[str, CertificateEnd] = field(default_factory=dict)
-    """By instance id, of those that reported one."""
+    """The earliest certificate expiry that each master reported, by instance id."""
     refused: str = ""
     """Why the cloud rejected a query; otherwise empty."""
     disagreement: str = ""

@@ -45,7 +45,7 @@ def locate_volumes(api: ClusterApi) -> VolumeLocations | None:
 
 
 def read_node_data(api: ClusterApi, node: str) -> NodeData:
-    """Read the local volumes of one Node from etcd. If a read fails, the data is unknown."""
+    """Read one Node's local volumes, bypassing caches. If a read fails, `NodeData.unknown` has the error."""
     try:
         locations = locate_volumes(api)
         return (
@@ -56,7 +56,7 @@ def read_node_data(api: ClusterApi, node: str) -> NodeData:
 
 
 def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:
-    """Return the Node's pods that use a local volume. If volumes cannot be read, any claim may be one."""
+    """Return the Node's pods that use a local volume, or all pods with a claim if volumes cannot be read."""
     data = read_node_data(api, node)
     if not data.unknown:
         return [pod for volume in data.volumes for pod in volume.pods]
@@ -65,7 +65,7 @@ def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:
 
 
 def check_local_volumes(api: ClusterApi, machine: MachineState, *, ordered: bool) -> str:
-    """Raise MachineHeldError unless the machine may be destroyed. Describe the volumes that go with it.
+    """Raise MachineHeldError if the machine has local volumes and no consent. Otherwise describe them.
 
     Call it immediately before the machine or its system disk is deleted. ordered: see `Target.ordered`.
     """

@@ -36,7 +36,7 @@ def list_by_tags(ecs: EcsClient, record: ClusterRecord) -> LookupResult:
 def find_retired(
     ecs: EcsClient, record: ClusterRecord, instance_ids: Sequence[str]
 ) -> tuple[RetiredMachine, ...]:
-    """Return those of these machines that are the cluster's and retired."""
+    """Return the cluster's retired machines among these instance ids."""
     return _classify(ecs.instances(ids=instance_ids), record).retired
 
 
@@ -196,24 +196,22 @@ def delete_and_await(ecs: EcsClient, record: ClusterRecord, instance_id: str) ->
 
 
 def is_in_cluster_network(instance: Instance, record: ClusterRecord) -> bool:
-    """True if it is where only the cluster's machines are: in the cluster's own VPC or, if the VPC is an
-    existing one, in the cluster's security group."""
+    """True if the instance is in the cluster's own VPC or, in a user's VPC, in wdrip's security group."""
     if record.config.iaas.vpc is not None:
         return record.security_group_id in instance.security_group_ids
     return instance.vpc_id == record.vpc_id
 
 
 def _may_be_ours(instance: Instance, record: ClusterRecord) -> bool:
-    """For a machine of the record that lacks tags. The record also lists machines that someone else has
-    joined as Nodes, and in an existing VPC those may be anyone's."""
+    """True if a recorded machine that lacks tags may belong to this cluster."""
     if instance.tags.get(names.TAG_CLUSTER_UID):
         return not _is_foreign(instance, record)
+    # The record also lists machines that others have joined as Nodes. In a user's VPC, they may be anyone's.
     return record.config.iaas.vpc is None or is_in_cluster_network(instance, record)
 
 
 def _is_foreign(instance: Instance, record: ClusterRecord) -> bool:
-    """True if it has another cluster's UID. A name is easily edited and proves nothing, nor does a missing
-    UID."""
+    """True if the instance is tagged with another cluster's UID. A name or a missing UID proves nothing."""
     return instance.tags.get(names.TAG_CLUSTER_UID, "") not in ("", record.uid)
 
 
@@ -270,8 +268,7 @@ def _to_state(instance: Instance, record: ClusterRecord) -> MachineState:
 
 
 def _recorded_address(instance_id: str, record: ClusterRecord) -> str:
-    """Return the machine's address from the record, or an empty string. ECS may show a machine without its
-    address, which is part of its Node's name."""
+    """Return the machine's recorded address, or "". The Node's name needs it, and ECS sometimes omits it."""
     return next((machine.private_ip for machine in record.machines if machine.instance_id == instance_id), "")
 
 
@@ -281,7 +278,7 @@ def _with_role(machine: MachineState, roles: Mapping[str, str]) -> MachineState:
 
 
 def _fill_in_tags(instance: Instance, record: ClusterRecord, roles: Mapping[str, str]) -> dict[str, str]:
-    """Return its tags, with the cluster and role tags filled in where they are missing or empty."""
+    """Return the instance's tags, with missing or empty cluster and role tags filled in."""
     role = roles.get(instance.instance_id, "")
     known = {**cluster_tags(record), **({names.TAG_ROLE: role} if role else {})}
     return {**instance.tags, **{key: value for key, value in known.items() if not instance.tags.get(key)}}

@@ -17,7 +17,7 @@ from wdrip.planning.pools.node_labels import (
 
 
 def record_registration(api: ClusterApi, name: str, marks: NodeMarks) -> None:
-    """Record what a Node registered with, unless it has a record. If that fails, a later pass writes one."""
+    """Annotate a new Node with the labels and taints that it joined with. A later pass retries a failure."""
     with suppress(WdripError):
         node = api.node(name)
         if node is not None and not node.last_applied:
@@ -25,7 +25,7 @@ def record_registration(api: ClusterApi, name: str, marks: NodeMarks) -> None:
 
 
 def update_node(api: ClusterApi, name: str, applied: str, desired: str) -> None:
-    """Apply the changes of its pool's labels and taints to a Node."""
+    """Change a Node's labels and taints from the last applied spec of its pool to the desired one."""
     if node := api.node_object(name):
         api.change_node(name, plan_update(node, applied, desired))
 
@@ -38,7 +38,7 @@ def carry_over(api: ClusterApi, old_node: str, new_node: str) -> None:
 
 
 def undo_carry_over(api: ClusterApi, old_node: str, new_node: str) -> None:
-    """Remove the copied labels and taints from the new Node, because the old one stays."""
+    """Remove the copied labels and taints from the new Node, when the old Node is not replaced after all."""
     old, new = api.node_object(old_node), api.node_object(new_node)
     if old and new and (patch := plan_undo_carry_over(old, new)):
         api.change_node(new_node, patch)

@@ -215,7 +215,7 @@ def _check_deadline(operation: NodeOperation, instance_id: str, log: str) -> Non
 
 
 def describe_with_log(message: str, subject: str, log: str) -> str:
-    """Return the message, the log's end, and the command that prints the log. subject: part of its ID."""
+    """Return the message, the log's end, and the command that prints it. subject: part of the log's ID."""
     return with_stored_log(f"{message}: {log_tail(log)}", subject, log)
 
 

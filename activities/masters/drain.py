@@ -22,11 +22,11 @@ from wdrip.planning.workloads.removal import list_ready_nodes
 POLL_SECONDS = 1.0
 
 _MAX_ROUNDS = 3
-"""Two suffice: one for all but the last replicas, and one for those. A list of pods may be stale once."""
+"""One round evicts all but the last Ready replicas, the next evicts those, and one allows for stale data."""
 
 
 def drain_working_master(api: ClusterApi, machine: MachineState, target: Target, policy: DrainPolicy) -> None:
-    """Evict the master's pods, and wait until their workloads are as Ready as before.
+    """Evict the master's pods, and wait until their workloads have as many Ready pods as before.
 
     Raises PermanentError if the master must stay.
     """
@@ -56,7 +56,7 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
 def _await_ready(
     api: ClusterApi, workload: Workload, expected: Mapping[str, int], policy: DrainPolicy
 ) -> None:
-    """Wait until each workload has so many Ready pods. Raises PermanentError at the drain's deadline."""
+    """Wait until each workload has its expected number of Ready pods. Raises PermanentError on timeout."""
     since = activity.info().scheduled_time
     until = since + timedelta(seconds=policy.timeout_seconds)
     nodes = list_ready_nodes(workload)

@@ -27,9 +27,9 @@ def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for
 def hold_if_needed(
     ecs: EcsClient, api: ClusterApi, machine: RetiredMachine, *, ordered: bool
 ) -> RetiredMachine:
-    """Read the Node and the volumes again, and tag the machine if it must stay. Return what was found.
+    """Return the machine with its current Node and volumes, and tag it as held if it must not be deleted.
 
-    ordered: if its Node is gone, a user has deleted it. Raises the client's errors.
+    ordered: True if a missing Node means that a user deleted it. Raises the client's errors.
     """
     if not machine.node_name:
         raise PermanentError(f"ECS shows no address of {machine.instance_id}, so its volumes are unknown")
@@ -44,7 +44,7 @@ def hold_if_needed(
 def release(
     ecs: EcsClient, api: ClusterApi, record: ClusterRecord, machine: RetiredMachine, *, ordered: bool
 ) -> str:
-    """Delete a held machine unless it must stay after all. Return a note for the history."""
+    """Delete a held machine, unless a fresh check says to keep holding it. Return a note for the history."""
     found = hold_if_needed(ecs, api, machine, ordered=ordered)
     if why := why_still_held(found):
         return why
@@ -53,6 +53,6 @@ def release(
 
 
 def delete_retired(ecs: EcsClient, record: ClusterRecord, instance_ids: tuple[str, ...]) -> None:
-    """Delete those of the machines that are still tagged as retired, and wait until they are gone."""
+    """Delete these machines if they are still tagged as retired, and wait until they are gone."""
     tags = {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED}
     delete_instances(ecs, "the retired machines", lambda: ecs.instances(ids=instance_ids, tags=tags))

@@ -25,10 +25,10 @@ _CONFIG_MAP = f"ConfigMap {SYSTEM}/"
 
 
 def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
-    """See `StepKind.RESTART_CONTROLLERS`.
+    """Restart the controller manager and the scheduler on the target's masters, in parallel.
 
-    A component that any master runs without leader election is not restarted on any: another instance would
-    become the leader, and both would be active.
+    A component is skipped on all masters if one of them runs it without leader election. Otherwise the
+    restarted instance would become the leader, and two would be active.
     """
     ecs, masters = clients.ecs(task.record.provider), task.act.target.instance_ids
     queries = [
@@ -63,7 +63,7 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
 
 
 def repair_joins(clients: Clients, task: StepCall) -> StepResult:
-    """See `StepKind.REPAIR_JOINS`. The objects are read again first: a user may have repaired them."""
+    """Rewrite the damaged objects that joins need. Read them again first: a user may have repaired them."""
     record, (instance_id,) = task.record, task.act.target.instance_ids
 
     def read_problems() -> dict[str, str]:

@@ -72,10 +72,10 @@ class MasterSteps:
 
     @attempt_activity("join_etcd")
     def join_etcd(self, task: StepCall) -> None:
-        """Install, hand over secrets, announce the machine as a learner, start its etcd."""
+        """Install the software, send the secrets, add the machine to etcd as a learner, and start etcd."""
         node = self._node_task(task, task.act.target.instance_id)
         self._joiner.prepare(node, with_other_images=False)
-        # etcd needs no image, and its start is mostly waiting.
+        # Load the images while etcd starts: etcd needs none of them, and mostly waits.
         run_both(partial(self._start_learner, task, node), partial(load_other_images, self._clients, node))
 
     def _start_learner(self, task: StepCall, node: NodeTask) -> None:
@@ -116,7 +116,7 @@ class MasterSteps:
         ecs = self._clients.ecs(task.record.provider)
         return _await_working_master(ecs, task.record, task.act.target.instance_id)
 
-    # The create already has an activity `set_backends`.
+    # The name `set_backends` is taken by an activity of cluster creation.
     @attempt_activity("set_master_backends")
     def set_backends(self, task: StepCall) -> None:
         """Make the target's machines the load balancer's only backends. With two or more, spread CoreDNS."""
@@ -127,7 +127,7 @@ class MasterSteps:
 
     @attempt_activity("move_leader")
     def move_leader(self, task: StepCall) -> None:
-        """Move etcd's leadership to the target's other member."""
+        """Move etcd's leadership to the member `target.to_member_id`."""
         ecs, members = self._read_etcd(task)
         run_on_voter(ecs, members, etcd.move_etcd_leader(task.act.target.to_member_id))
 
@@ -167,13 +167,13 @@ class MasterSteps:
                 run_on_voter(ecs, members, etcd.remove_etcd_member(member_id), besides=(member_id,))
         if machine is None or machine.status != "Running":
             return ""
-        # It is no longer a master, so its services must not start again.
+        # The machine is no longer a master, so its services must not start again.
         result = query_machine(ecs, machine.instance_id, leave_cluster(), _STOP_SECONDS)
         return f"could not stop the services on {machine.instance_id}" if result.output is None else ""
 
     @step_activity("restart_controllers")
     def restart_controllers(self, task: StepCall) -> StepResult:
-        """Make controller manager and scheduler run on the target's masters, in parallel."""
+        """Restart the controller manager and the scheduler on the target's masters, in parallel."""
         return repairs.restart_controllers(self._clients, task)
 
     @step_activity("repair_joins")
@@ -271,9 +271,9 @@ def _spread_dns(clients: Clients, record: ClusterRecord) -> None:
 
 
 def _await_working_master(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> str:
-    """Wait until the master works. Raises PermanentError with what does not.
+    """Wait until a new master passes its checks. Raises PermanentError with the checks that fail.
 
-    What fails on an outdated master too is not the change's fault, and is only returned as a note.
+    A check that also fails on an outdated master was not broken by the change, and is returned as a note.
     """
     machines, began = machines_in_service(ecs, record), monotonic()
 
@@ -297,7 +297,7 @@ def _await_working_master(ecs: EcsClient, record: ClusterRecord, instance_id: st
     before = _find_problems(ecs, record, old.instance_id) if old else {}
     if new := [problem for checked, problem in problems.items() if checked not in before]:
         raise PermanentError("; ".join(new))
-    return f"as on the outdated masters, {'; '.join(problems.values())}"
+    return f"also fails on the outdated masters: {'; '.join(problems.values())}"
 
 
 def _find_problems(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> dict[str, str]:
@@ -306,8 +306,6 @@ def _find_problems(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> d
         partial(run, change_operations.check_master()),
         partial(run, operations.try_services(record.config.network.domain)),
     )
-    problems, result = (
-        change_operations.parse_master_problems(own),
-        operations.parse_services_result(services),
-    )
+    problems = change_operations.parse_master_problems(own)
+    result = operations.parse_services_result(services)
     return problems if result == "ok" or result.startswith("none") else {**problems, "services": result}

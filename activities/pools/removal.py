@@ -45,9 +45,9 @@ from wdrip.planning.workloads.removal import assess_removal
 from wdrip.planning.workloads.scheduling import needs_eviction
 
 LOAD_BALANCER_SECONDS = 10.0
-"""How long the cloud controller manager gets to take a Node out of load balancers before its pods go."""
+"""How long the cloud controller manager gets to take a Node out of load balancers before the drain."""
 
-_SUBSCRIBED = f"it is a subscription, which ECS does not delete, so it was not drained; {SUBSCRIPTION_REMEDY}"
+_SUBSCRIBED = f"it was not drained, because ECS does not delete subscription instances; {SUBSCRIPTION_REMEDY}"
 _PROTECTED = (
     "its deletion protection is on, so it was not drained; turn that off in the ECS console, or raise the "
     "pool's desiredCapacity"
@@ -55,7 +55,7 @@ _PROTECTED = (
 
 
 def begin_batch(clients: Clients, task: StepCall, pool: NodePoolState) -> Batch:
-    """Plan the step's drains, and record their workloads on the NodePool.
+    """Choose the Nodes to drain together, and record their workloads' Ready counts on the NodePool.
 
     Raises PermanentError if the API server is healthy, and a request fails.
     """
@@ -65,14 +65,14 @@ def begin_batch(clients: Clients, task: StepCall, pool: NodePoolState) -> Batch:
             if batch.evicted:
                 write_evicted(api, pool.name, batch.evicted)
         except (TemporaryError, InvalidInput) as error:
-            # All other steps would wait while Temporal retried one list that keeps failing.
+            # Let Temporal retry only if the API server is down, because retries block all other steps.
             api.check_health()
             raise PermanentError(str(error)) from error
     return batch
 
 
 def end_batch(clients: Clients, task: StepCall, batch: Batch) -> None:
-    """Start the evicted workloads' deadline. If that fails, it counts from the creation of their new pods."""
+    """Start the timeout for the evicted workloads. If the write fails, their new pods' age is used."""
     if batch.evicted:
         with suppress(WdripError), cluster_api(clients, task.record) as api:
             write_evicted(
@@ -88,7 +88,7 @@ def remove_machine(
     batch: Batch,
     should_stop: Callable[[], bool],
 ) -> Attempt | None:
-    """Drain the machine, and delete it if it must still be removed. None if a later step must continue."""
+    """Drain the machine, and delete it if that is still needed. Return None if a later step must finish."""
     ecs = clients.ecs(task.record.provider)
     machine = find_machine(ecs, task.record, instance_id)
     if machine is None:
@@ -116,7 +116,7 @@ def remove_machine(
 
 
 def keep_for_workloads(task: StepCall, instance_id: str, why: str) -> Attempt:
-    """Return the attempt for a machine that stays because its pods may not run elsewhere."""
+    """Return the failed attempt for a machine that is kept because its pods might not run elsewhere."""
     cause = Cause.from_error(why).model_copy(update={"workloads": True})
     attempt = make_attempt(task, Outcome.FAILED, why, subject=instance_id, not_deletable=bool(cause.refusal))
     return attempt.model_copy(update={"cause": cause})
@@ -132,11 +132,11 @@ class _Removal:
     batch: Batch
 
     def run(self, should_stop: Callable[[], bool]) -> Attempt | None:
-        """See `remove_machine`."""
+        """Check the local volumes, drain the Node and delete the machine. See `remove_machine`."""
         if self.machine.node_name in self.batch.postponed:
             return None
         try:
-            # The history needs this answer too: only its pod shows where a hostPath volume is.
+            # Note the volumes for the history now: after the drain, no pod shows where a hostPath volume is.
             volumes = self._check_local_volumes()
             if why := self.batch.blocked.get(self.machine.node_name):
                 return self._abandon(keep_for_workloads(self.task, self.machine.instance_id, why))
@@ -146,7 +146,7 @@ class _Removal:
             return self._abandon(attempt.model_copy(update={"cause": Cause(held=True)}))
 
     @property
-    def _heir(self) -> str:
+    def _replacement(self) -> str:
         target = self.task.act.target
         return dict(zip(target.instance_ids, target.heirs, strict=False)).get(self.machine.instance_id, "")
 
@@ -164,15 +164,17 @@ class _Removal:
             _require_movable_pods(api, node.name)
         if target.desired is not None and (unsafe := _cordon_and_check_pods(api, node.name)):
             return DrainRound(DrainOutcome.GAVE_UP, message=f"it was not removed: {unsafe}")
-        if self._heir:
-            carry_over(api, node.name, self._heir)
+        if self._replacement:
+            carry_over(api, node.name, self._replacement)
         # A Node with the last Ready replica must still get requests.
         if node.is_ready and not self.batch.keep:
             self._leave_load_balancers()
-        return drain(api, node.name, self.pool.spec.drain, should_stop, self.batch.keep, self._may_override)
+        return drain(
+            api, node.name, self.pool.spec.drain, should_stop, self.batch.keep, self._may_override_budget
+        )
 
-    def _may_override(self) -> bool:
-        """False if overriding a budget would take a last Ready replica. Others may have failed meanwhile."""
+    def _may_override_budget(self) -> bool:
+        """True if overriding a budget deletes no last Ready replica. Replicas can fail during a drain."""
         if not self.batch.evicted:
             return True
         cost = assess_removal(read_workload(self.api), self.batch.evicted.nodes)
@@ -186,7 +188,7 @@ class _Removal:
                 get_map(service, "status", "loadBalancer").get("ingress")
                 for service in self.api.list_services()
             ):
-                # A pass would return a Node that is not cordoned to the load balancers.
+                # Cordon first, or a reconcile pass would put the Node back into the load balancers.
                 self.api.set_unschedulable(self.machine.node_name, True)
                 pause(LOAD_BALANCER_SECONDS)
 
@@ -195,17 +197,17 @@ class _Removal:
         if last.outcome is DrainOutcome.GAVE_UP:
             budget = last.blocked[0].budget if last.blocked else ""
             return self._abandon(self._attempt(Outcome.FAILED, last.message, blocked_by=budget))
-        if last.outcome is DrainOutcome.FORCED and (keep or not self._may_override()):
-            why = "its drain timed out, and it has all Ready replicas of a workload"
+        if last.outcome is DrainOutcome.FORCED and (keep or not self._may_override_budget()):
+            why = "its drain timed out, but it was not deleted: it runs a workload's last Ready replica"
             return self._abandon(keep_for_workloads(self.task, instance_id, why))
-        if last.outcome is DrainOutcome.IN_PROGRESS or keep or self._awaits_workloads():
+        if last.outcome is DrainOutcome.IN_PROGRESS or keep or self._has_unready_workloads():
             return None
         if instance_id not in _recheck_removals(self.clients, self.task, self.api):
             return self._abandon(self._attempt(Outcome.DONE, "it no longer has to be removed"))
         return self._delete(last, volumes)
 
-    def _awaits_workloads(self) -> bool:
-        """True if the machine must stay for now, so that pods which do not start elsewhere can return."""
+    def _has_unready_workloads(self) -> bool:
+        """True if evicted workloads are not Ready yet. The machine is kept so that their pods can return."""
         evicted = self.batch.evicted
         if evicted is None or evicted.after_deletion:
             return False
@@ -216,7 +218,9 @@ class _Removal:
         api, machine, record = self.api, self.machine, self.task.record
         ecs = self.clients.ecs(record.provider)
         is_vacated = (
-            self.task.act.target.rollout and not self._heir and read_node_data(api, machine.node_name).zonal
+            self.task.act.target.rollout
+            and not self._replacement
+            and read_node_data(api, machine.node_name).zonal
         )
         # A volume may have been bound, or the consent withdrawn, during the drain.
         deleted = self._check_local_volumes()
@@ -235,9 +239,9 @@ class _Removal:
 
     def _abandon(self, attempt: Attempt) -> Attempt:
         _uncordon(self.api, self.machine)
-        if self._heir:
+        if self._replacement:
             with ignore_refusal():
-                undo_carry_over(self.api, self.machine.node_name, self._heir)
+                undo_carry_over(self.api, self.machine.node_name, self._replacement)
         return attempt
 
     def _attempt(
@@ -266,16 +270,19 @@ def _recheck_removals(clients: Clients, task: StepCall, api: ClusterApi) -> tupl
 
 
 def _require_movable_pods(api: ClusterApi, node: str) -> None:
-    """Otherwise a rollout would empty one Node after the other: the check's static pod passes no webhook."""
+    """Raise PermanentError if the Node's pods could not be recreated, e.g. because a webhook is down.
+
+    The check of a new machine misses that: it uses a static pod, which bypasses admission webhooks.
+    """
     pods = read_pods(api, node, cached=True)
     if not isinstance(pods, str) and (why := why_pods_cannot_move(api, filter(needs_eviction, pods))):
         raise PermanentError(why)
 
 
 def _cordon_and_check_pods(api: ClusterApi, node: str) -> str:
-    """Return why the autoscaler must not drain the Node after all; empty if it may.
+    """Cordon the Node, and return why the autoscaler must not drain it; empty if it may.
 
-    It decided from the API server's cache, and pods may have arrived since. The cordon stops further ones.
+    The autoscaler decided from cached data, and pods may have arrived since. The cordon stops further ones.
     """
     api.set_unschedulable(node, True)
     pods = read_pods(api, node)
@@ -299,7 +306,7 @@ def _uncordon(api: ClusterApi, machine: MachineState) -> None:
 
 @contextmanager
 def ignore_refusal() -> Iterator[None]:
-    """For a cleanup whose refusal must not replace the step's result: a later step repeats it."""
+    """Ignore a webhook's or policy's rejection of a cleanup, which a later step repeats."""
     try:
         yield
     except WdripError as error:
@@ -315,10 +322,10 @@ def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: 
     for instance_id in heirs.keys() & nodes.keys():
         workload = _with_carried_labels(api, workload, nodes[instance_id].name, heirs[instance_id])
 
-    def plan(followed: Iterable[NodeCapacity]) -> Batch:
+    def plan(to_relaunch: Iterable[NodeCapacity]) -> Batch:
         coming = {
             node.name: _read_and_predict_replacement(api, ecs, task, pool, workload, node)
-            for node in followed
+            for node in to_relaunch
         }
         names = [node.name for node in nodes.values()]
         return plan_batch(
@@ -337,14 +344,14 @@ def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: 
     return batch
 
 
-def _with_carried_labels(api: ClusterApi, workload: Workload, old: str, heir: str) -> Workload:
-    """Return the workload as it is once the surge Node has the labels that users put on the old one."""
-    source, new = api.node_object(old), api.node_object(heir)
+def _with_carried_labels(api: ClusterApi, workload: Workload, old: str, replacement: str) -> Workload:
+    """Return the workload as it will be after the old Node's user labels are copied to its replacement."""
+    source, new = api.node_object(old), api.node_object(replacement)
     if not source or not new or not (patch := plan_carry_over(source, new)):
         return workload
     nodes = tuple(
         node.model_copy(update={"labels": node.labels | patch["metadata"]["labels"]})
-        if node.name == heir
+        if node.name == replacement
         else node
         for node in workload.nodes
     )
@@ -359,7 +366,7 @@ def _read_and_predict_replacement(
     workload: Workload,
     old: NodeCapacity,
 ) -> NodeCapacity:
-    """Read what `predict_replacement` needs. A Node of the new type is measured, or else it is estimated."""
+    """Predict the Node that will replace `old`. A new type's size is read from a Node, or else estimated."""
     config, machine = task.record.config, find_machine(ecs, task.record, instance_of(old.name))
     types = [choice.type_id for choice in list_suitable_types(ecs, config, pool)]
     other_type = None

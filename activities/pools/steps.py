@@ -59,7 +59,7 @@ SHARED_DRAIN_TIMEOUT = timedelta(minutes=1)
 
 
 class PoolSteps:
-    """Every step is idempotent."""
+    """The activities that grow and shrink node pools. All are idempotent."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
@@ -67,7 +67,7 @@ class PoolSteps:
 
     @step_activity("grow_pools")
     def grow_pools(self, task: StepCall) -> StepResult:
-        """Launch and join the machines in parallel, until each is Ready. One's failure delays no other."""
+        """Launch and join the machines in parallel, until each is Ready. One failure delays no others."""
         launches = task.act.target.launches
         pools = self._read_pools(task, {launch.node_pool for launch in launches})
         outputs = read_outputs(self._clients, task.record)
@@ -84,8 +84,8 @@ class PoolSteps:
         """Lower `desiredCapacity` if the step has a size, then drain and delete the machines in parallel.
 
         The size is raised again for each machine that stays, so that no machine in use is removed instead.
-        A drain that is still blocked when another one is done records no attempt: the next step resumes it.
-        Neither does one whose machine stays until the evicted pods are Ready again.
+        An unfinished removal records no attempt, and the next step resumes it. That happens if a drain is
+        still blocked when another one is done, or if the evicted pods are not Ready again yet.
         """
         target, resize = task.act.target, None
         pool = self._read_pools(task, {target.node_pool}).get(target.node_pool)
@@ -96,7 +96,7 @@ class PoolSteps:
                 return StepResult(attempts=(written.model_copy(update={"step": StepKind.SET_DESIRED}),))
             resize = written.resize
         elif target.desired is not None and size == target.desired and activity.info().attempt > 1:
-            # An earlier try wrote it. Unless it is recorded, that write would count as another writer's.
+            # An earlier try wrote the size. Record that, or it would look like another writer's change.
             resize = Resize(before=size + len(target.instance_ids), after=size)
         try:
             batch = begin_batch(self._clients, task, pool) if target.watched and pool else Batch()
@@ -184,7 +184,7 @@ class PoolSteps:
                 if (node := api.node(machine.node_name)) is not None and node.is_ready:
                     return
         if machine is not None and machine.spec:
-            # The join installs today's software, which may not be that of the launch.
+            # The join installs the current package, which may have changed since the launch.
             tag = tag_with_new_disk(record, machine.spec, master=False)
             if tag != machine.spec:
                 ecs.tag_instances([instance_id], {names.TAG_SPEC: tag})
@@ -233,7 +233,7 @@ def _launch_machine(
     instances = ecs.instances(tags=cluster_tags(record))
     for instance in instances:
         if instance.name == name:
-            # An earlier try of this attempt launched it, perhaps with another type than would be chosen now.
+            # An earlier try of this attempt launched the machine, perhaps with a different type.
             return instance.instance_id
     offers = [
         (choice.type_id, zone)
@@ -273,7 +273,7 @@ def _launch_machine(
 
 
 def choose_image(ecs: EcsClient, wanted: str, used: set[str]) -> str:
-    """Return the id for `imageId`. A family is resolved once: after that, the pool's machines record it."""
+    """Resolve `imageId` to an image id. For a family, prefer an image that the pool already uses."""
     if not is_image_family(wanted):
         return wanted
     for image in map(ecs.image, (*sorted(used, reverse=True), wanted)):

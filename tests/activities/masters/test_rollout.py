@@ -54,7 +54,7 @@ def commands(cloud: ScriptedCloud) -> list[tuple[str, str]]:
         (
             {("i-m1", "try-services"): NO_DNS, ("i-m2", "try-services"): NO_DNS},
             Outcome.DONE,
-            "as on the outdated masters, the DNS does not answer",
+            "also fails on the outdated masters: the DNS does not answer",
         ),
         (
             {("i-m1", "try-services"): NO_DNS, ("i-m2", "check-master"): NO_SECRETS},

@@ -191,7 +191,7 @@ def _describe_member(member: EtcdMember | None) -> str:
 
 
 def describe_unfinished_change(members: Sequence[EtcdMember]) -> str:
-    """Warn of a membership that a pause should not prolong; empty if there is nothing to warn of."""
+    """Return a warning if a pause would leave etcd with a learner or an even number of voters; else empty."""
     count = len(voters(members))
     if count < len(members):
         return "a master has not finished joining: its etcd member stays a learner until the pause ends"

@@ -8,8 +8,7 @@ from collections.abc import Sequence
 from wdrip.models.reconcile.members import EtcdMember
 
 QUOTA_BYTES = 8 * 1024**3
-"""Bytes of `ETCD_QUOTA_BACKEND_BYTES` on wdrip's masters, the largest that etcd's documentation
-recommends."""
+"""`ETCD_QUOTA_BACKEND_BYTES` on wdrip's masters: the largest size that etcd's documentation recommends."""
 
 NEARLY_FULL = 0.7
 """The share of the quota at which wdrip warns."""

@@ -112,9 +112,9 @@ def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bo
 
 
 def _may_be_renewed(plane: "ControlPlane", master: "Master", certificate: CertificateEnd) -> bool:
-    """True if its API server may restart now: another one serves, it is the only one, or it is unusable."""
+    """True if the master's API server may restart: another one serves, there is no other, or it expired."""
     others = [other for other in plane.serving_masters if other.id != master.id]
-    # Masters that have yet to join need its API server for that, so it must not expire while they try.
+    # An urgent renewal does not wait for joining masters, because they need this API server to join.
     is_urgent = certificate.ends - URGENT <= plane.at
     peers = [other for other in plane.masters if not is_urgent or other.id in plane.memory.joined]
     may_restart = all(peer.id == master.id for peer in peers) or certificate.ends <= plane.at or bool(others)

@@ -1,4 +1,4 @@
-"""Masters that stay because of their local volumes, and the machines of former masters that do.
+"""Holding the machines of current and former masters that have local volumes, instead of deleting them.
 
 A former master is tagged as retired, so that no other planner sees it. Its Node stays, because that is where
 the volumes are located and where a user gives consent.
@@ -21,10 +21,10 @@ from wdrip.planning.workloads.volumes import why_held
 UNKNOWN_VOLUMES = "unknown"
 """The value of `names.TAG_HELD` if the volumes could not be read."""
 NODE_LOST = "node-lost"
-"""Its value if the Node is gone although no user deleted it. Only a user can then delete the machine."""
+"""The tag's value if the Node is gone although no user deleted it. Only a user can delete such a machine."""
 
 _MAX_TAGGED_VOLUMES = 14
-"""So many digests fit into the 128 characters of a tag's value."""
+"""How many digests fit into the 128 characters of a tag's value."""
 
 
 def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
@@ -43,7 +43,7 @@ def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
 
 
 def why_still_held(machine: RetiredMachine) -> str:
-    """Return why the machine must stay; empty after consent, or once its Node or its volumes are deleted."""
+    """Return why the machine is held; empty once a user has consented, or deleted its Node or volumes."""
     if machine.node is not None and machine.node.delete_local_volumes:
         return ""
     if machine.hold == NODE_LOST:
@@ -61,9 +61,9 @@ def make_hold_tag(data: NodeData) -> str:
 
 
 def with_tagged_volumes(data: NodeData, hold: str, volumes: Iterable[VolumeState]) -> NodeData:
-    """Add the volumes that the machine had when the hold began, as far as they still exist.
+    """Add the volumes that the machine's hold tag lists to `data`, if they still exist.
 
-    Only its pod shows where a `hostPath` volume is, and deleting that pod is no consent.
+    A `hostPath` volume can be located only through its pod, and deleting the pod must not end the hold.
     """
     missing = set(hold.split(".")) - {_digest(volume.name) for volume in data.volumes}
     more = (LocalVolume(name=one.name, claim=one.claim) for one in volumes if _digest(one.name) in missing)
@@ -82,12 +82,12 @@ def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
         cause = f"its Node has the annotation {names.ANNOTATION_DELETE_LOCAL_VOLUMES}"
     else:
         cause = "it has no local volumes"
-    # wdrip itself deletes the Node of a machine that ECS does not show for a while.
+    # A missing Node counts as consent unless wdrip deleted it, as it does if ECS omits a machine for a while.
     ordered = not machine.has_node and plane.memory.last(instance_id, StepKind.DELETE_NODE) is None
     return Act(
         step=StepKind.DELETE_MACHINE,
         target=Target(instance_id=instance_id, node_name=machine.node_name, ordered=ordered),
-        reason=f"the former master {instance_id} was held, and {cause}",
+        reason=f"the former master {instance_id} is no longer held: {cause}",
     )
 
 

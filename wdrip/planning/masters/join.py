@@ -20,7 +20,7 @@ LEARNER_DEADLINE = timedelta(minutes=30)
 """From joining to caught up. Talos allows a join the same time; a database of 8 GiB takes minutes to copy."""
 
 UNHEALTHY_LEARNER_DEADLINE = timedelta(minutes=10)
-"""For an unhealthy learner; Talos retries a promotion for the same time."""
+"""How long a learner may stay unhealthy; Talos retries a promotion for the same time."""
 
 CAUGHT_UP = 0.9
 """etcd promotes a learner that has 90 % of the leader's log (`readyPercent`)."""
@@ -42,7 +42,7 @@ def plan_join(plane: ControlPlane, master: Master) -> Act | Wait | None:
 
 def _await_machine(plane: ControlPlane, master: Master) -> Act | Wait | None:
     if master.member is not None:
-        # It was a master before: healing starts it.
+        # The machine has already joined etcd, so healing starts it.
         return None
     if master.machine.status == "Stopped":
         return plan_attempt(plane, master, StepKind.START_MACHINE, "it is stopped")
@@ -87,7 +87,7 @@ def _promote(plane: ControlPlane, master: Master, learner: EtcdMember) -> Act | 
 
 
 def _complete_join(plane: ControlPlane, master: Master) -> Act | Wait:
-    """The step can fail after etcd has started, e.g. on a full disk. Such a machine must not vote."""
+    """Retry a join that failed after etcd started (e.g. on a full disk), or finally remove the learner."""
     if plane.has_given_up(master.id, StepKind.JOIN_ETCD):
         return _remove_learner(
             plane, master, f"cannot join: {plane.last_error(master.id, StepKind.JOIN_ETCD)}"
@@ -106,8 +106,7 @@ def _remove_learner(plane: ControlPlane, master: Master, why: str) -> Act | Wait
 
 
 def _describe_lag(learner: EtcdMember, members: tuple[EtcdMember, ...]) -> str:
-    """Say how far the learner is behind; empty if it has caught up or that is unknown. etcd itself refuses to
-    promote a learner that is behind."""
+    """Say how far the learner is behind; empty if it has caught up or that is unknown. etcd checks it too."""
     newest = max((member.revision or 0 for member in voters(members)), default=0)
     if learner.revision is None or learner.revision >= CAUGHT_UP * newest:
         return ""
@@ -124,7 +123,7 @@ def _must_join_control_plane(plane: ControlPlane, master: Master) -> bool:
 
 
 def plan_attempt(plane: ControlPlane, master: Master, step: StepKind, why: str) -> Act | Wait:
-    """Return the step on a joining master, or what must come before it."""
+    """Return the step for a joining master, or the backoff, backup or deletion that is due instead."""
     if master.member is None and plane.has_given_up(master.id, step):
         return master.act(
             StepKind.DELETE_MACHINE,

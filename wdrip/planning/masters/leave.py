@@ -80,10 +80,10 @@ def move_leader(plane: ControlPlane, leaving: Master, why: str) -> Act | None:
 def _plan_drain(plane: ControlPlane, leaving: Master) -> Target | None:
     """Return the target of the drain that the master still needs; None if it can leave etcd.
 
-    A broken master, and one that a user has scaled away, leaves after one drain, whatever its outcome. A
-    planned replacement needs a drain that has succeeded while it watched the workloads. If wdrip gives that
-    replacement up, the surplus master gets one such drain and then an ordinary one, because etcd must not
-    stay at an even number of voters.
+    A master that is broken or scaled down is drained once, and leaves whatever the outcome. A planned
+    replacement needs a successful drain that waits for the workloads (`Target.watched`). If the replacement
+    is abandoned, the surplus master gets one such drain and then an ordinary one, because etcd must not stay
+    at an even number of voters.
     """
     if leaving.node is None:
         return None
@@ -95,15 +95,15 @@ def _plan_drain(plane: ControlPlane, leaving: Master) -> Target | None:
     if plane.was_drained(leaving.id) and not has_new_pods and not must_retry:
         return None
     changes = {
-        "heirs": _find_heirs(plane, leaving),
+        "heirs": _find_replacement_node(plane, leaving),
         "watched": is_planned or (is_surplus and not failures),
         "ordered": plane.is_removal_ordered(leaving),
     }
     return leaving.target.model_copy(update=changes)
 
 
-def _find_heirs(plane: ControlPlane, leaving: Master) -> tuple[str, ...]:
-    """Return the Node that replaces a working master's: that of the newest master."""
+def _find_replacement_node(plane: ControlPlane, leaving: Master) -> tuple[str, ...]:
+    """Return the newest master's Node name if the replacement of `leaving` is planned; else nothing."""
     others = [master.machine.node_name for master in plane.serving_masters if master is not leaving]
     return tuple(others[-1:]) if plane.is_replacement_planned(leaving) else ()
 

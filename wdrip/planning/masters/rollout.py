@@ -1,6 +1,6 @@
-"""How far the replacement of the outdated masters has come, and which pods may leave a working master.
+"""The progress of replacing outdated masters, and which pods may be evicted from a working master.
 
-Its steps are those that scale up and down: `ControlPlane.to_replace` names one outdated master at a time.
+The replacement uses the steps of scaling: `ControlPlane.to_replace` names one outdated master at a time.
 """
 
 from dataclasses import replace
@@ -21,7 +21,7 @@ from wdrip.planning.workloads.removal import (
 
 
 def masters_rollout(plane: ControlPlane) -> RolloutStatus:
-    """Return the state of the masters, for a stage that replaces them."""
+    """Return how far the replacement of the outdated masters has progressed."""
     outdated, masters = plane.outdated, plane.masters
     desired = plane.desired_masters or 0
     # A member without a machine may be an outdated master that ECS does not list.
@@ -40,7 +40,7 @@ def plan_master_evictions(workload: Workload, node: str, target: Target) -> Evic
     """Plan one round of the drain of a working master, whose replacement has joined already."""
     cost = assess_removal(workload, [node])
     # A workload with one pod on each master may have more replicas than there are masters. A replica that was
-    # pending has then started on the new master, and the old master's needs no place.
+    # pending has then started on the new master, so the replica on the old master needs no other Node.
     joined = {one.name: one.created for one in workload.nodes if one.name in target.heirs and one.created}
     grown = {
         pod.workload for pod in workload.pods if is_serving(pod, joined) and pod.created < joined[pod.node]
@@ -54,9 +54,9 @@ def plan_master_evictions(workload: Workload, node: str, target: Target) -> Evic
 
 
 def count_required_ready(workload: Workload, node: str) -> dict[str, int]:
-    """Return the workloads that need more Ready pods before the drain can begin, each with that number.
+    """Return how many Ready pods each workload needs before the drain can begin, if it has too few.
 
-    The last Ready replica needs a second one, and a replica that loses its volume needs all others.
+    A last Ready replica needs a second one. A replica that will lose its volume needs all others to be Ready.
     """
     cost, replicas = assess_removal(workload, [node]), count_replicas(workload.pods)
     ready = count_ready(workload.pods, list_ready_nodes(workload))
@@ -66,7 +66,7 @@ def count_required_ready(workload: Workload, node: str) -> dict[str, int]:
 
 
 def describe_blocked(last: DrainRound) -> str:
-    """Return why the drain of a master gave up, without the advice that applies only to node pools."""
+    """Return why the drain of a master failed, with a remedy that applies to masters."""
     if not last.blocked:
         return describe_timeout(last, "make the eviction possible") if last.remaining else last.message
     first = last.blocked[0]

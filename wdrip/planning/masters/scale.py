@@ -33,12 +33,12 @@ MAX_JOIN_BACKOFF = timedelta(hours=6)
 
 
 def plan_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
-    """Return at most one step.
+    """Return the next step that brings the masters to the desired number and configuration, if any.
 
     Unfinished work is completed before anything new begins, so `spec.replicas` may change at any time: it
     applies from the next step.
     """
-    # All of these pass the gate, which reports them whatever is chosen.
+    # Send every held machine through the gate, which reports it whichever step is chosen.
     held = [gate(guard_step(plane, step)) for step in plan_held(plane)]
     if (wait := _check_preconditions(plane)) is not None:
         return wait
@@ -94,7 +94,7 @@ def _check_preconditions(plane: ControlPlane) -> Wait | None:
 def _repair_load_balancer(plane: ControlPlane) -> Act | None:
     """Update the stack again if its last update failed halfway. Until then the backends are unknown, and no
     master may be removed."""
-    healthy = tuple(master.id for master in _fit_to_serve(plane))
+    healthy = tuple(master.id for master in _eligible_backends(plane))
     failed = plane.observation.stack_failed
     if not failed or not healthy or plane.pause_until("", StepKind.SET_BACKENDS) is not None:
         return None
@@ -119,13 +119,13 @@ def _delete_former_master(plane: ControlPlane) -> Act | Wait | None:
 def _remove_master(plane: ControlPlane) -> Act | Wait | None:
     """Remove a master that must be replaced, or a surplus one."""
     if plane.next_to_remove is not None:
-        # A change's replacements do not use up those that healing may make in an hour.
+        # Replacing an outdated master does not count towards healing's hourly limit.
         group = "" if plane.is_replaced_as_outdated(plane.next_to_remove) else MASTERS
         return plan_leave(plane, plane.next_to_remove, plane.to_replace[plane.next_to_remove.id], group)
     if _count_missing(plane) < 0:
         wait = _wait_for_uncertain(plane) or _wait_for_paused_surplus(plane)
         surplus = _choose_surplus_master(plane)
-        # Its pods need the master that stays after all.
+        # Uncordon the masters that stay first, so that the surplus master's pods can move there.
         if isinstance(uncordon := _uncordon(plane, besides=surplus), Act):
             return wait or uncordon
         return wait or plan_leave(plane, surplus, _describe_scaling(plane))
@@ -133,7 +133,7 @@ def _remove_master(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _wait_for_paused_surplus(plane: ControlPlane) -> Wait | None:
-    """A change's master that has never served must not stay in place of one that serves."""
+    """Wait while a surplus master that never served is paused, rather than remove a serving one instead."""
     doubtful = plane.outdated.ids | plane.outdated.unchecked
     for master in plane.masters:
         if plane.is_paused(master.id) and master.id in doubtful and not master.is_backend:
@@ -143,7 +143,7 @@ def _wait_for_paused_surplus(plane: ControlPlane) -> Wait | None:
 
 def _choose_surplus_master(plane: ControlPlane) -> Master:
     """Choose the master to remove. Prefer, in this order: one that is not paused, a non-voter, one with
-    different data, an unhealthy one, an unchecked one, one that its workloads let go, an outdated one, one
+    different data, an unhealthy one, an unchecked one, one that no workload needs, an outdated one, one
     without local volumes, one whose removal has begun, a non-leader, one in the zone with most masters, the
     newest."""
     zones = Counter(master.machine.zone_id for master in plane.remaining_masters)
@@ -169,7 +169,7 @@ def _choose_surplus_master(plane: ControlPlane) -> Master:
 
 
 def _is_needed_by_workloads(plane: ControlPlane, master: Master) -> bool:
-    """True if it has local volumes, or if its drain has failed and a replacement can go in its place."""
+    """True if the master has local volumes, or its drain failed and a newer one can be removed instead."""
     if plane.is_scaling_down:
         return bool(plane.why_held(master.machine))
     newest = plane.masters[-1]
@@ -183,7 +183,7 @@ def _is_being_removed(plane: ControlPlane, master: Master) -> bool:
 
 def _continue_joins(plane: ControlPlane) -> Act | Wait | None:
     """Continue the joins in progress. A learner comes first, since it blocks the others. Next are those that
-    are no members yet, so that the number of voters does not stay even. Then all voters join the control
+    are not members yet, so that the number of voters does not stay even. Then all voters join the control
     plane in parallel."""
     joining = [
         master
@@ -202,7 +202,7 @@ def _check_new_master(plane: ControlPlane) -> Act | Wait | None:
     """Check a master that a change has added, once it is healthy."""
     for master in plane.remaining_masters:
         if master.id in plane.outdated.unchecked and master in plane.healthy_masters:
-            return plan_attempt(plane, master, StepKind.CHECK_MASTER, "it is new")
+            return plan_attempt(plane, master, StepKind.CHECK_MASTER, "a new master must be checked first")
     return None
 
 
@@ -240,7 +240,7 @@ def _update_backends(plane: ControlPlane) -> Act | Wait | None:
         return Wait(
             message="the load balancer's backends could not be read", reason_code=Reason.BACKENDS_UNKNOWN
         )
-    healthy = _fit_to_serve(plane)
+    healthy = _eligible_backends(plane)
     desired = tuple(master.id for master in plane.masters if master.is_backend or master in healthy)
     if not desired or set(desired) == set(backends):
         return None
@@ -253,7 +253,7 @@ def _update_backends(plane: ControlPlane) -> Act | Wait | None:
     )
 
 
-def _fit_to_serve(plane: ControlPlane) -> list[Master]:
+def _eligible_backends(plane: ControlPlane) -> list[Master]:
     """Return the masters that should be behind the load balancer. An unchecked one is better than none."""
     healthy = [master for master in plane.remaining_masters if master in plane.healthy_masters]
     checked = [master for master in healthy if master.id not in plane.outdated.unchecked]
@@ -269,7 +269,7 @@ def _launch_masters(plane: ControlPlane) -> Act | Wait | None:
     """Launch more machines once every existing master is healthy."""
     missing = _count_missing(plane)
     if missing <= 0 or plane.outdated.failure:
-        # The change stops first, so that the next master is made from what has worked.
+        # The change stops first, so that the next master gets the last working configuration.
         return None
     if wait := _wait_for_health(plane) or _back_off_failed_joins(plane):
         return wait

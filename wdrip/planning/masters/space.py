@@ -62,12 +62,13 @@ def _remove_learner(plane: ControlPlane, why: str) -> Act | Wait | None:
 def plan_defragmentation(plane: ControlPlane, *, urgent: bool = False) -> Act | Settled:
     """Defragment one member whose file is mostly free, or nearly full and partly free.
 
-    The leader comes last, and another member takes over first. urgent: only a nearly full one, which cannot
-    wait for a maintenance window.
+    The leader comes last, after its leadership has moved. urgent: consider only nearly full members, which
+    cannot wait for a maintenance window.
     """
     if len(plane.healthy_masters) < len(plane.masters):
         return Settled()
     for master in _healthy_voters_leader_last(plane):
+        # The API server stops while the only member pauses, so that member must be nearly full.
         if (
             master.member is not None
             and _is_worthwhile(master.member, only_nearly_full=urgent or len(plane.masters) == 1)
@@ -87,13 +88,13 @@ def _healthy_voters_leader_last(plane: ControlPlane) -> list[Master]:
 
 
 def _may_pause(plane: ControlPlane, master: Master) -> bool:
-    """True if the quorum holds without its member, or it is the only member."""
+    """True if the quorum holds without the master's etcd member, or that is the only member."""
     member = master.member.id if master.member is not None else ""
     return len(voters(plane.members)) == 1 or plane.project_change(ChangeKind.INTERRUPT, member).safe
 
 
 def _is_worthwhile(member: EtcdMember, *, only_nearly_full: bool) -> bool:
-    """only_nearly_full: e.g. for the only member, because the API server stops while that pauses."""
+    """True if defragmentation would free enough space to justify pausing the member."""
     free = free_bytes(member)
     mostly_free = not only_nearly_full and free >= (member.db_size or 0) / 2
     return free >= MIN_FREE_BYTES and (mostly_free or is_nearly_full(member))

@@ -72,7 +72,7 @@ def masters_status(
         if health is not None:
             conditions.append(_condition(type_, health.ok, health.reason, health.message))
     conditions += [*_master_conditions(plane), *_component_conditions(plane), *_etcd_conditions(plane)]
-    conditions += [*_hold_conditions(plane), *_cloud_conditions(plane)]
+    conditions += [*_pause_conditions(plane), *_cloud_conditions(plane)]
     return MasterSetStatus(
         observed_generation=master_set.generation,
         replicas=len(plane.masters),
@@ -85,13 +85,13 @@ def masters_status(
 
 
 def _condition(type_: Type, holds: bool | None, reason: str, message: str = "") -> Condition:
-    """holds: None for the status Unknown."""
+    """Build a condition. Its status is Unknown if `holds` is None."""
     status = "Unknown" if holds is None else str(holds)
     return Condition(type=type_, status=status, reason=reason, message=message)
 
 
-def _hold_conditions(plane: ControlPlane) -> Iterator[Condition]:
-    """Yield a condition for each way in which a user holds wdrip back."""
+def _pause_conditions(plane: ControlPlane) -> Iterator[Condition]:
+    """Yield the conditions for a paused cluster, paused Nodes, and a closed maintenance window."""
     if pause := plane.memory.pause:
         yield _condition(Type.PAUSED, True, Reason.PAUSED, pause.describe())
     for type_, reason in (

@@ -27,7 +27,7 @@ MAX_LAUNCH_BACKOFF = timedelta(minutes=30)
 
 REMOVAL_BACKOFF = timedelta(minutes=30)
 MAX_REMOVAL_BACKOFF = timedelta(hours=8)
-"""After a drain that timed out or a rejected deletion. It doubles only while the deletion is rejected."""
+"""The backoff after a drain timeout or a rejected deletion. It doubles only for rejected deletions."""
 
 INITIAL_AUTOSCALER_BACKOFF = timedelta(minutes=5)
 """How long the autoscaler skips a pool whose launches failed twice in a row; it doubles up to
@@ -35,7 +35,7 @@ MAX_LAUNCH_BACKOFF. Like `--initial-node-group-backoff-duration` of Kubernetes' 
 
 MAX_IDENTICAL_FAILURES = 6
 IDENTICAL_FAILURES_BACKOFF = timedelta(hours=6)
-"""After so many batches in a row have failed for the same reason, only one machine is tried at this interval
+"""After this many batches in a row failed for the same reason, only one machine is tried at this interval
 until the spec changes: each costs money, and the next would most likely fail too."""
 
 
@@ -135,7 +135,7 @@ def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone
 
 
 def find_vacated_zones(pool: str, memory: Memory) -> list[str]:
-    """Return a zone for each machine that was removed before its replacement, which must be in that zone."""
+    """Return the zone of each removed machine whose replacement must still be launched in the same zone."""
     zones: list[str] = []
     for attempt in memory.attempts:
         if attempt.group != pool_group(pool) or attempt.outcome is not Outcome.DONE:
@@ -162,7 +162,7 @@ def _fingerprint(attempt: Attempt) -> str:
 def removal_backoff(
     plane: ControlPlane, machine: MachineState, facts: PoolObservation
 ) -> tuple[datetime, Attempt] | None:
-    """Return until when a failed removal is not retried, and its attempt. A new spec ends the wait."""
+    """Return when a failed removal may be retried, and its attempt; None if now. A new spec ends the wait."""
     last = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
     if last is None or last.outcome is Outcome.DONE:
         return None
@@ -224,7 +224,7 @@ def join_backoff(plane: ControlPlane, refused: Sequence[MachineState], facts: Po
     until = latest[-1].finished + _exponential(INITIAL_JOIN_BACKOFF, failures, MAX_JOIN_BACKOFF)
     if plane.at >= until:
         return None
-    prefix = f"pool {refused[0].node_pool} adds no machine; next join at {until:%H:%M:%S} UTC: "
+    prefix = f"pool {refused[0].node_pool} cannot grow; the join is retried at {until:%H:%M:%S} UTC: "
     message = _describe_refused_join(prefix, plane, refused[0])
     return Wait(message=message, until=until, reason_code=Reason.REQUEST_REFUSED)
 

@@ -33,7 +33,7 @@ from wdrip.planning.workloads.scheduling import PODS
 
 @dataclass(frozen=True)
 class Batch:
-    """What one step does with its Nodes. Those that are neither blocked nor postponed are drained."""
+    """The Nodes of one removal step. Those that are neither blocked nor postponed are drained."""
 
     blocked: Mapping[str, str] = field(default_factory=dict)
     """Why a Node must not be drained, by name."""
@@ -55,10 +55,10 @@ def plan_batch(
     ordered: bool,
     replicated: bool,
 ) -> Batch:
-    """Choose the Nodes to drain now.
+    """Choose the Nodes to drain together now.
 
-    coming: the replacement of each Node that has none yet. earlier: of the pool's last drain. ordered and
-    replicated: see `plan_evictions`.
+    coming: the predicted replacement of each Node that has none yet. earlier: what the pool's last drain
+    evicted. ordered and replicated: see `plan_evictions`.
     """
     cordoned = {node.name for node in workload.nodes if node.unschedulable}
     begun = [name for name in nodes if earlier and name in earlier.nodes and name in cordoned]
@@ -85,7 +85,7 @@ def plan_batch(
 
 
 def can_grow_back(workload: Workload, pool: NodePoolState) -> bool:
-    """True if the autoscaler may replace every removed machine, e.g. because other pods filled the surge."""
+    """True if the pool, with its surge machines, is within its max, so removed machines can be replaced."""
     bounds = pool.spec.autoscaling
     return bounds is not None and sum(node.pool == pool.name for node in workload.nodes) <= bounds.max
 
@@ -97,7 +97,7 @@ def predict_replacement(
     user_labels: Collection[str],
     other_type: tuple[str, Amounts] | None,
 ) -> NodeCapacity:
-    """Return the Node that is launched after the old one has gone, so without the labels that users set.
+    """Predict the Node that is launched after `old` is deleted. It lacks the labels that users set.
 
     other_type: the new instance type and its allocatable resources; None if the type stays.
     """
@@ -120,7 +120,7 @@ def predict_replacement(
 
 
 def is_draining(plane: ControlPlane, evicted: EvictedWorkloads) -> bool:
-    """True while one of the drained Nodes has its machine and is cordoned."""
+    """True while one of the drained Nodes is still cordoned and its machine exists."""
     nodes = (
         plane.nodes.get(one.node_name) for one in plane.observation.machines if one.node_name in evicted.nodes
     )
@@ -128,7 +128,7 @@ def is_draining(plane: ControlPlane, evicted: EvictedWorkloads) -> bool:
 
 
 def must_read_workloads(plane: ControlPlane, pool: NodePoolState, evicted: EvictedWorkloads) -> bool:
-    """True if the evicted workloads are expected to become Ready now."""
+    """True if this pass must check whether the evicted workloads are Ready again."""
     timeout = timedelta(seconds=pool.spec.drain.workload_timeout_seconds)
     if not timeout or pool.deleting:
         return False
@@ -140,11 +140,11 @@ def must_read_workloads(plane: ControlPlane, pool: NodePoolState, evicted: Evict
 def with_deadline(
     plane: ControlPlane, pool: NodePoolState, evicted: EvictedWorkloads, unready: UnreadyWorkload
 ) -> WorkloadWait:
-    """Return the wait for a workload. Its time counts from when both the pod and its machine exist."""
+    """Return the wait for an unready workload. The timeout starts once its new pod and machine both exist."""
     known = (plane.memory.pools or {}).get(pool.name, PoolMemory())
-    # A replica that fails late in a long drain gets the whole time too.
+    # A replica that fails late in a long drain also gets the full timeout.
     policy, starts = pool.spec.drain, [evicted.since, known.unready_since or plane.at]
-    # A pod that is recreated again and again must not move the deadline for ever.
+    # A pod that is recreated again and again must not extend the deadline forever.
     latest = evicted.since + timedelta(seconds=policy.timeout_seconds)
     starts.append(latest if unready.terminating else min(unready.pod_created or evicted.since, latest))
     if evicted.after_deletion:
@@ -167,7 +167,7 @@ def with_deadline(
 
 
 def wait_for_workloads(plane: ControlPlane, pool: NodePoolState, facts: PoolObservation) -> Wait | None:
-    """Return a wait while evicted workloads are less Ready than before, until their deadline."""
+    """Return a wait while evicted workloads have fewer Ready pods than before, until their timeout."""
     wait = facts.workload_wait
     if wait is None or (wait.until is not None and plane.at >= wait.until):
         return None

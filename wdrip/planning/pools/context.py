@@ -27,9 +27,10 @@ class PoolContext:
 
     @property
     def limits(self) -> tuple[int, int]:
-        """See `Strategy.limits`. After a failed launch, a new machine must work before another is drained.
+        """Return maxSurge and maxUnavailable. After a failed launch, no machine may be unavailable.
 
-        The size alone does not ensure that: the autoscaler lowers a size that it cannot reach.
+        A new machine must then work before the next drain. The pool's size alone does not ensure that,
+        because the autoscaler lowers a size that it cannot reach.
         """
         surge, unavailable = (self.pool.spec.strategy or Strategy()).limits(self.pool.desired)
         return (max(surge, 1), 0) if self.rollout.launch_failed else (surge, unavailable)

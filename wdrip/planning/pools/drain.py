@@ -119,7 +119,7 @@ def plan_drain(
     allowed, blocked = order_evictions(running, budgets)
     enforced = [budget for budget in budgets if budget.full_name not in policy.ignore_budgets]
     if not allowed and not any(_covers(budget, pod) for pod in running for budget in enforced):
-        # Last, because such a pod often serves the volumes of the others.
+        # Delete the pods of ignored budgets last: they often serve the volumes of the other pods.
         delete = () if terminating and kubelet_answers else tuple(running[:MAX_EVICTIONS])
     else:
         delete = ()

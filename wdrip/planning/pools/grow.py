@@ -34,7 +34,7 @@ def plan_growth(context: PoolContext, replaced: Sequence[MachineState] = ()) -> 
         return Wait(message=str(refusal), reason_code=Reason.REFUSED)
     failures = find_launch_failures(pool.name, plane.memory, context.facts.spec_changed)
     one_at_a_time = failures.identical >= MAX_IDENTICAL_FAILURES
-    if wait := _wait_after(context, failures):
+    if wait := _launch_backoff(context, failures):
         return wait
     interrupted = find_interrupted(context)
     slots = (1 if one_at_a_time else MAX_LAUNCHES) - len(machines.joining)
@@ -50,7 +50,7 @@ def plan_growth(context: PoolContext, replaced: Sequence[MachineState] = ()) -> 
     waits = {
         zone: wait
         for zone in sorted(zones)
-        if (wait := _wait_after(context, find_launch_failures(pool.name, plane.memory, since, zone)))
+        if (wait := _launch_backoff(context, find_launch_failures(pool.name, plane.memory, since, zone)))
     }
     launches = [
         *_resume_launches(pool.name, interrupted),
@@ -65,7 +65,7 @@ def plan_growth(context: PoolContext, replaced: Sequence[MachineState] = ()) -> 
 
 
 def launch_replacements(context: PoolContext, machines: Sequence[MachineState], reason: str) -> Decision:
-    """Add a machine for each of these."""
+    """Launch a replacement for each of these machines, above the pool's size."""
     larger = context.with_size(len(context.machines.active) + len(machines))
     decision = plan_growth(replace(larger, scaling=None), machines)
     return decision.model_copy(update={"reason": reason}) if isinstance(decision, Act) else decision
@@ -90,7 +90,7 @@ def wait_for_joins(joining: Sequence[MachineState]) -> Wait:
     return Wait(message=message, until=until, reason_code=Reason.JOINING)
 
 
-def _wait_after(context: PoolContext, failures: LaunchFailures) -> Wait | None:
+def _launch_backoff(context: PoolContext, failures: LaunchFailures) -> Wait | None:
     """Return the backoff after failed launches; None if the next one is due."""
     if (until := failures.retry_at) is None or context.plane.at >= until:
         return None
@@ -117,7 +117,7 @@ def _place(context: PoolContext, number: int) -> list[Launch]:
 
 
 def _place_replacements(context: PoolContext, machines: Sequence[MachineState]) -> list[Launch]:
-    """Put each replacement into its machine's zone if possible, and nowhere else if that zone has volumes."""
+    """Choose each replacement's zone: preferably the old machine's, and only that if it has zonal volumes."""
     zones, healthy = _list_zones(context)
     count, launches = Counter(machine.zone_id for machine in context.machines.active), []
     for machine in machines:
@@ -133,7 +133,7 @@ def _place_replacements(context: PoolContext, machines: Sequence[MachineState]) 
 
 
 def _list_zones(context: PoolContext) -> tuple[Sequence[str], Sequence[str]]:
-    """Return the pool's zones, and those of them that are not disrupted, if there are any."""
+    """Return the pool's zones and its undisrupted zones. If all are disrupted, return all for both."""
     zones = zones_for(context.pool.spec, context.cluster_zones)
     return zones, [zone for zone in zones if zone not in context.plane.disrupted_zones] or zones
 

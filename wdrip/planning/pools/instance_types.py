@@ -132,7 +132,7 @@ def _is_eligible(offer: TypeOffer) -> bool:
 
 
 def _rank(type_id: str) -> tuple[int, int, int, str]:
-    """Sort key. It ends with the name, so that the result never depends on the order of the cloud's list."""
+    """Return the key that sorts types by family, then by name, so that the cloud's order never matters."""
     family = _family(type_id)
     if family in _COMMON:
         return 0, _COMMON.index(family), 0, type_id

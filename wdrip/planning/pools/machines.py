@@ -40,7 +40,7 @@ class PoolMachines:
 
     @property
     def confirmed(self) -> tuple[MachineState, ...]:
-        """The active machines that certainly exist. One that may be gone never causes another's removal."""
+        """The active machines that certainly exist. Only these count when deciding to remove a machine."""
         return tuple(machine for machine in self.active if machine.is_confirmed)
 
     @property
@@ -60,7 +60,7 @@ def classify_machines(plane: ControlPlane, pool: str) -> PoolMachines:
 
 
 def find_replacements(plane: ControlPlane, machines: PoolMachines) -> dict[str, MachineState]:
-    """Return the surge machines by the instance id of the existing machine that each was launched for."""
+    """Map the instance id of each machine that is being replaced to its surge machine."""
     active = {machine.instance_id: machine for machine in machines.confirmed}
     return {
         attempt.replaces: active[attempt.subject]
@@ -98,10 +98,11 @@ def has_failed_rollout(plane: ControlPlane, machine: MachineState) -> bool:
 
 
 def _was_never_ready(plane: ControlPlane, machine: MachineState, join: Attempt) -> bool:
-    """A Node may exist: its kubelet registers when the refusal ends, but the rest of the join is missing."""
+    """True if the machine has no Node yet, or a Node that has not been Ready since it registered."""
     node = plane.nodes.get(machine.node_name)
     if node is None:
         return machine.instance_id not in plane.memory.joined
+    # The kubelet registers a Node once it is no longer refused, even though the rest of the join is missing.
     if node.is_ready or node.deleted is not None:
         return False
     registered = node.created + _REGISTRATION_TIME if node.created else join.finished
@@ -113,7 +114,7 @@ def _classify(plane: ControlPlane, machine: MachineState) -> str:
     if node is not None and node.is_ready and node.deleted is None:
         return "failed" if has_failed_rollout(plane, machine) else "ready"
     if not machine.is_confirmed or (node is not None and node.deleted is not None):
-        # It still counts as existing. If its Node is terminating, it is replaced once the Node is gone.
+        # The machine still counts as existing. If its Node is terminating, the replacement waits for that.
         return "unhealthy"
     if plane.is_paused(machine.instance_id):
         return "unhealthy"
@@ -130,6 +131,6 @@ def _classify_not_ready(plane: ControlPlane, machine: MachineState, node: NodeSt
         return "failed" if launch_failed or overdue else "joining"
     if launch is None:
         return "unhealthy" if overdue else "joining"
-    # Once its Ready condition has changed after the launch, the launch no longer describes its state.
+    # If the Node's Ready condition changed after the launch, the launch's outcome is out of date.
     unchanged = node.ready_changed is None or node.ready_changed <= launch.finished
     return "failed" if launch_failed and unchanged else "unhealthy"

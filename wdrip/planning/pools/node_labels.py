@@ -1,4 +1,4 @@
-"""Changing the labels and taints of a pool's Nodes in place, and carrying a user's own to a replacement.
+"""Updating the labels and taints of a pool's Nodes, and copying those that users set to a replacement.
 
 Like `kubectl apply`, wdrip makes only the changes between the spec that it last applied to a Node and the
 present one. So a start-up taint that its controller has removed stays removed.
@@ -20,19 +20,19 @@ from wdrip.planning.pools.spec import find_spec_problems
 _Json = dict[str, Any]
 
 _SYSTEM_PREFIXES = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", "wdrip/")
-"""Of labels and taints that describe one machine."""
+"""Labels and taints with these prefixes describe one machine, and are never copied."""
 
 _MASTER_TAINTS = frozenset({"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"})
 
 _CARRIED_LABELS = "wdrip/carried-labels"
-"""The annotation with the keys of copied labels. wdrip wrote them, but they remain a user's."""
+"""The annotation with the keys of copied labels. wdrip wrote them, but they still count as user labels."""
 
 
 def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
-    """Return the last applied and the desired marks of each Node where they differ, by Node name.
+    """Return the last applied and the desired labels and taints of each Node where they differ, by name.
 
-    A Node without the annotation counts as having the marks that wdrip first saw in its pool's spec, so that
-    upgrading wdrip applies no earlier edit.
+    A Node without the annotation is assumed to match the first spec that wdrip saw of its pool. Otherwise an
+    upgrade of wdrip would apply old edits.
     """
     if plane.memory.pause is not None:
         return {}
@@ -44,13 +44,11 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
         if find_spec_problems(pool.spec, tuple(config.iaas.all_zones), config.kubernetes.version):
             continue
         for machine in plane.machines_by_pool.get(pool.name, ()):
-            node, launch = (
-                plane.nodes.get(machine.node_name),
-                plane.memory.last(machine.instance_id, StepKind.GROW_POOLS),
-            )
+            node = plane.nodes.get(machine.node_name)
+            launch = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
             if node is None or node.paused or node.deleted is not None:
                 continue
-            # The step that joins it records what it registered with.
+            # Skip a joining Node: the join step writes its annotation.
             joining = not node.last_applied and not launch and plane.at < machine.created + JOIN_DEADLINE
             if not joining and (applied := node.last_applied or known.first_marks) != desired:
                 stale[node.name] = applied, desired
@@ -58,7 +56,7 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
 
 
 def find_outdated_taint_changes(plane: ControlPlane) -> dict[str, bool]:
-    """Return the Nodes that must get (True) or lose the taint that keeps pods off outdated Nodes."""
+    """Return the Nodes that must get (True) or lose (False) the taint that keeps pods off outdated Nodes."""
     if plane.memory.pause is not None or plane.observation.node_pools is None:
         return {}
     rollouts = [find_rollout(plane, pool) for pool in plane.observation.node_pools]
@@ -69,7 +67,7 @@ def find_outdated_taint_changes(plane: ControlPlane) -> dict[str, bool]:
 
 
 def find_stale_exclusions(plane: ControlPlane) -> list[str]:
-    """Return the Nodes that wdrip has taken out of load balancers for a drain that was abandoned."""
+    """Return the Nodes that are still excluded from load balancers although their drain was abandoned."""
     return [node.name for node in plane.nodes.values() if node.excluded_by_wdrip and not node.unschedulable]
 
 
@@ -83,7 +81,7 @@ def plan_outdated_taint(node: _Json, *, outdated: bool) -> _Json:
 
 
 def plan_update(node: _Json, applied: str, desired: str) -> _Json:
-    """Return the merge patch that takes the Node from the applied marks to the desired ones."""
+    """Return the merge patch that changes the Node's labels and taints from `applied` to `desired`."""
     old, new = _parse(applied), _parse(desired)
     labels: dict[str, str | None] = {key: None for key in old.labels if key not in new.labels}
     labels |= {key: value for key, value in new.labels.items() if old.labels.get(key) != value}
@@ -97,7 +95,7 @@ def plan_update(node: _Json, applied: str, desired: str) -> _Json:
 
 
 def plan_carry_over(old: _Json, new: _Json) -> _Json | None:
-    """Return the merge patch that gives a Node what users put on the Node that it replaces; None if nothing.
+    """Return the merge patch that copies users' labels and taints from `old` to `new`, if there are any.
 
     Those are the labels that kubectl wrote, and the taints that neither Kubernetes nor the pool's spec gave.
     Controllers label each Node themselves, and the API server does not record who added a single taint.
@@ -179,7 +177,7 @@ def _identity(taint: _Json) -> tuple[str, str]:
 
 
 def _parse(text: str) -> NodeMarks:
-    """An annotation that someone has damaged counts as empty."""
+    """Parse the last-applied annotation. A damaged one counts as empty."""
     try:
         return NodeMarks.model_validate_json(text)
     except ValidationError:

@@ -132,7 +132,7 @@ def _plan_size(context: PoolContext) -> tuple[int, Act | Wait | Settled]:
     if bounds is None:
         return current, Settled()
     if scaling is None:
-        # Nothing corrects a size above max now, and machines launched for it would be removed again.
+        # The autoscaler made no decision. Do not grow above max: it would remove those machines again.
         return min(current, max(bounds.max, len(context.machines.active))), Settled()
     size = current if scaling.remove else scaling.desired
     if contested_until(plane, pool) is not None:
@@ -172,7 +172,7 @@ def _plan_rollout(context: PoolContext) -> Decision | None:
         return check
     # After a failed launch, even a pool with `maxSurge: 0` has launched a surge machine.
     surge = max(surge, len(find_replacements(context.plane, machines)))
-    # A machine that was launched for an earlier spec replaces none: it may never have been checked.
+    # A machine that was launched for an earlier spec is no replacement: it may never have been checked.
     if context.surplus > min(surge, len(rollout.select_staying(context, machines.active))):
         return None
     if machines.joining or machines.refused or context.surplus < 0:
@@ -296,7 +296,7 @@ def why_drain_is_preempted(plane: ControlPlane, running: Act, chosen: Decision) 
     if len(nodes) < len(ids):
         # The step has deleted a machine, and must end normally to record that: a preempted step cannot.
         return ""
-    # A cordon without a time is a user's, and older than the drain.
+    # A cordon without a timestamp was set by a user, before the drain.
     cordons = [node.cordoned for node in nodes if node is not None and node.unschedulable]
     if not cordons or any(since is not None and plane.at < since + MIN_DRAIN_TIME for since in cordons):
         return ""
@@ -304,7 +304,7 @@ def why_drain_is_preempted(plane: ControlPlane, running: Act, chosen: Decision) 
 
 
 def _choose_step(plane: ControlPlane, acts: Sequence[Act]) -> Act:
-    """Return the step of the pool that has waited longest. If it grows the pool, all growing pools share it.
+    """Return the step of the pool that has waited longest. Launches of several pools are merged into one.
 
     A cluster runs one step at a time, and a drain may be blocked for up to a day. So pools take turns, and an
     interrupted drain is resumed only when there is nothing else to do.

@@ -47,8 +47,8 @@ def plan_shrinking(context: PoolContext) -> Decision:
     ]
     watched = pool.evicted is not None and any(machine.node_name in pool.evicted.nodes for machine in begun)
     if bounds is not None and begun and not watched and len(machines.confirmed) <= bounds.max:
-        # The autoscaler chose these. Passing the size makes the step check their pods by its rules again.
-        return _wait_for_workload(context, begun) or _remove(context, begun, reason, pool.desired)
+        # The autoscaler chose these machines. Given a size, the step rechecks their pods by its rules.
+        return _wait_if_unreadable(context, begun) or _remove(context, begun, reason, pool.desired)
     candidates = _sort_for_removal(context)
     if context.is_shrink_ordered:
         return _remove_ordered(context, candidates, min(excess, context.memory.ordered_removals or 0), reason)
@@ -62,16 +62,14 @@ def plan_shrinking(context: PoolContext) -> Decision:
 def _remove_ordered(
     context: PoolContext, candidates: Sequence[MachineState], number: int, reason: str
 ) -> Decision:
-    """Remove as many machines as the user has ordered. One with data never stands in for a blocked drain."""
+    """Remove machines after a user lowered the size. A blocked drain never falls back to one with data."""
     plane = context.plane
     until = (context.memory.limit_changed or plane.at) + UNREADABLE_VOLUMES_GRACE
     error = next(
         filter(None, (plane.node_data(one).unknown for one in candidates if plane.why_held(one))), ""
     )
     if error and number < len(candidates) and plane.at < until:
-        prefix = (
-            f"pool {context.pool.name} waits until {until:%H:%M:%S} UTC to learn which machines have data: "
-        )
+        prefix = f"pool {context.pool.name} shrinks once volumes are readable, or at {until:%H:%M:%S} UTC: "
         return Wait(
             message=describe_failure(prefix, error), until=until, reason_code=Reason.WORKLOAD_UNREADABLE
         )
@@ -82,7 +80,7 @@ def _remove_ordered(
 
 
 def watch_workloads(context: PoolContext, decision: Decision) -> Decision:
-    """Make a removal that no user has ordered depend on the workloads, see `Target.watched`."""
+    """Delay a removal until previously evicted workloads are Ready, then set `Target.watched` on it."""
     if not isinstance(decision, Act) or not context.pool.spec.drain.workload_timeout_seconds:
         return decision
     return wait_for_workloads(context.plane, context.pool, context.facts) or with_target(
@@ -102,7 +100,7 @@ def remove_held(context: PoolContext) -> Decision | None:
 def remove_some(
     context: PoolContext, candidates: Sequence[MachineState], number: int, reason: str
 ) -> Decision:
-    """Remove the first `number` candidates. One that could not be deleted counts as one of them."""
+    """Remove the first `number` candidates. A machine whose deletion was rejected counts towards `number`."""
     undeletable = sum(is_undeletable(context.plane, machine, context.facts) for machine in candidates)
     return _remove_first(context, candidates, min(max(0, number - undeletable), MAX_REMOVALS), reason)
 
@@ -126,7 +124,7 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
         for machine in machines.failed
         if removal_backoff(plane, machine, context.facts) is None and not plane.why_held(machine)
     ]
-    # A rollout's machines fail together, and those that they were to replace still run.
+    # The circuit breaker ignores a rollout's new machines: they fail together, and the old ones still run.
     had_node = [
         machine
         for machine in failed
@@ -196,7 +194,7 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
 
 
 def with_target(decision: Decision, **fields: object) -> Decision:
-    """Return the step with these fields of its target changed, and any other decision as it is."""
+    """Return the decision with these fields of its target changed. Only an `Act` has a target."""
     if not isinstance(decision, Act):
         return decision
     return decision.model_copy(update={"target": decision.target.model_copy(update=fields)})
@@ -220,9 +218,11 @@ def report_held(plane: ControlPlane, machine: MachineState) -> Wait:
 
 
 def _sort_for_removal(context: PoolContext) -> list[MachineState]:
-    """Unhealthy machines come first, then those that a rollout replaces, those due for the cloud's
-    maintenance, cordoned ones, empty ones, those without bare pods, the newest. Machines with local volumes
-    come after all of these, and paused Nodes last."""
+    """Return the pool's active machines in the order in which they should be removed.
+
+    First come unhealthy machines, then outdated ones, those due for the cloud's maintenance, cordoned ones,
+    empty ones, those without bare pods, and the newest. Those with local volumes follow, then paused ones.
+    """
     cordoned = {node.name for node in context.plane.observation.nodes or () if node.unschedulable}
     ready = frozenset(machine.instance_id for machine in context.machines.ready)
     near = find_near(context.plane.memory, ready, context.plane.at)
@@ -259,7 +259,7 @@ def _remove_first(
         return wait
     backoffs = [(removal_backoff(plane, machine, facts), machine) for machine in confirmed]
     if chosen := [machine for backoff, machine in backoffs if backoff is None][:limit]:
-        return _wait_for_workload(context, chosen) or _remove(context, chosen, reason)
+        return _wait_if_unreadable(context, chosen) or _remove(context, chosen, reason)
     until, last, machine = min(
         ((*backoff, machine) for backoff, machine in backoffs if backoff), key=lambda entry: entry[0]
     )
@@ -273,7 +273,7 @@ def _remove_first(
     return Wait(message=message, until=until, reason_code=reason_code)
 
 
-def _wait_for_workload(context: PoolContext, machines: Sequence[MachineState]) -> Wait | None:
+def _wait_if_unreadable(context: PoolContext, machines: Sequence[MachineState]) -> Wait | None:
     """Return a wait if the machines have Nodes, and pods or PodDisruptionBudgets cannot be read."""
     unreadable = context.plane.observation.unreadable
     read = next((read.value for read in (ApiRead.PODS, ApiRead.BUDGETS) if read.value in unreadable), None)

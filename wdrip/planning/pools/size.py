@@ -30,7 +30,7 @@ def effective_size(plane: ControlPlane, pool: NodePoolState, removing: Collectio
         return pool.desired
     known = (plane.memory.pools or {}).get(pool.name)
     if known is not None and known.size is not None and find_rollout(plane, pool).is_active:
-        # The number of machines says nothing while a rollout adds and removes them.
+        # Use the remembered size, because the number of machines varies during a rollout.
         return max(pool.desired, min(known.size, bounds.max))
     classified = classify_machines(plane, pool.name)
     machines = classified.confirmed
@@ -87,7 +87,7 @@ def contested_until(plane: ControlPlane, pool: NodePoolState) -> datetime | None
 def effective_bounds(
     plane: ControlPlane, pool: NodePoolState, bounds: AutoscalingBounds
 ) -> AutoscalingBounds:
-    """Raise `min` to a contested size: a machine removed below it would be launched again."""
+    """Raise `min` to the size that another writer keeps restoring, so that no machine is removed in vain."""
     if contested_until(plane, pool) is None:
         return bounds
     return bounds.model_copy(update={"min": max(bounds.min, min(pool.spec.requested, bounds.max))})

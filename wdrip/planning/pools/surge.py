@@ -1,4 +1,4 @@
-"""Which machine each surge machine replaces, and what happens to it if that machine stays."""
+"""Pairing surge machines with the machines that they replace, and removing those that are not needed."""
 
 from wdrip.models.change.change import ChangePhase
 from wdrip.models.observation.cluster import MachineState
@@ -12,9 +12,9 @@ from wdrip.planning.pools.shrink import report_held
 
 
 def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineState]]:
-    """Return the outdated machines that have a Ready surge machine, each with that machine.
+    """Return each outdated machine that has a Ready replacement, as (old, new) pairs.
 
-    A surge machine whose launch was interrupted has no record. It replaces the next machine of its zone.
+    If a launch was interrupted, no pairing was recorded. That machine replaces the next one in its zone.
     """
     due = {machine.instance_id for machine in context.rollout.due}
     waiting = {machine.instance_id: machine for machine in context.rollout.replaceable}
@@ -33,7 +33,7 @@ def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineS
 
 
 def remove_unused_surge(context: PoolContext) -> Decision | None:
-    """Uncordon a machine that stays after all, and then remove the machine that was to replace it."""
+    """Undo an abandoned replacement: uncordon the old machine, then remove its surge machine."""
     plane, pool = context.plane, context.pool
     unused = _find_unused(context) if context.surplus > 0 and not context.memory.ordered_removals else {}
     unused = {old: new for old, new in unused.items() if not plane.is_paused(new.instance_id)}
@@ -41,16 +41,16 @@ def remove_unused_surge(context: PoolContext) -> Decision | None:
         old = machine.instance_id
         if old in unused and plane.nodes[machine.node_name].cordoned_by_wdrip and not plane.is_paused(old):
             target = Target(instance_id=old, node_name=machine.node_name, node_pool=pool.name)
-            return context.act(StepKind.UNCORDON, target, f"{machine.node_name} is not replaced after all")
+            return context.act(StepKind.UNCORDON, target, f"{machine.node_name} is no longer being replaced")
     if free := [machine for machine in unused.values() if not plane.why_held(machine)]:
         reason = f"pool {pool.name} no longer needs the surge machine {describe_machines(free)}"
-        # Its drain does not wait for the old machine's pods: they may be failing on this very machine.
+        # Do not wait for the pods evicted from the old machine: they may be failing on the surge machine.
         watched = bool(pool.spec.drain.workload_timeout_seconds)
         removal = shrink.remove_some(context, free, context.surplus, reason)
         if pool.evicted and any(machine.node_name in pool.evicted.nodes for machine in free):
             return shrink.watch_workloads(context, removal)
         return shrink.with_target(removal, watched=watched)
-    # If the rollout goes on, a surge machine that has got data replaces another machine.
+    # If the rollout continues, a surge machine that now has local data replaces another machine instead.
     return (
         report_held(plane, next(iter(unused.values()))) if unused and not context.rollout.is_active else None
     )
@@ -61,12 +61,12 @@ def _find_unused(context: PoolContext) -> dict[str, MachineState]:
     plane, rollout, stall = context.plane, context.rollout, context.memory.stall
     launched = find_replacements(plane, context.machines) or _guess_replacements(context)
     due = {machine.instance_id for machine in rollout.due}
-    going = {machine.instance_id for machine in rollout.replaceable if rollout.is_active}
+    being_replaced = {machine.instance_id for machine in rollout.replaceable if rollout.is_active}
     maintained = {event.instance_id for event in find_near(plane.memory, launched, plane.at)}
     held = {machine.instance_id for machine in context.machines.active if plane.why_held(machine)}
 
     def is_used(old: str, new: MachineState) -> bool:
-        if old in going:
+        if old in being_replaced:
             return new.instance_id not in due
         has_stalled = stall is not None and stall.at > new.created
         return (
@@ -77,7 +77,7 @@ def _find_unused(context: PoolContext) -> dict[str, MachineState]:
 
 
 def _guess_replacements(context: PoolContext) -> dict[str, MachineState]:
-    """Pair the newest machines with the cordoned or oldest ones, if a stop left an unrecorded surge."""
+    """Guess the unrecorded pairs of a stopped rollout: new machines replace cordoned or the oldest ones."""
     plane = context.plane
     change = plane.record.change if plane.record else None
     ready = sorted(context.machines.ready, key=lambda machine: (machine.created, machine.instance_id))

@@ -28,8 +28,9 @@ class EvictionPlan:
     keep: frozenset[str] = frozenset()
     """`namespace/name` of the pods that stay until the evicted ones are Ready again."""
     ready: Mapping[str, int] = field(default_factory=dict)
+    """The number of Ready pods that each evicted workload must reach again."""
     after_deletion: bool = False
-    """For both, see `EvictedWorkloads`."""
+    """True if the evicted pods may not run again until the machines are deleted."""
     delayed: frozenset[str] = frozenset()
     """The workloads that cannot be Ready again while the drained Nodes exist."""
 
@@ -46,36 +47,41 @@ def plan_evictions(
     """Plan a drain that takes no workload down. The caller has checked that local volumes may be deleted.
 
     coming: see `assess_removal`. ordered: a user has accepted the loss of the pods that are tied to these
-    Nodes. replicated: the pool says that its data is replicated, so even an order takes one replica at a
-    time. resumed: an earlier step has begun the drain.
+    Nodes. replicated: the pool says that its data is replicated, so replicas are removed one at a time
+    even if `ordered`. resumed: an earlier step has begun the drain.
     """
     cost = assess_removal(workload, nodes, coming)
     ready_nodes, replicas = list_ready_nodes(workload), count_replicas(workload.pods)
     with_volumes = cost.pods_with_volumes
-    # The other replicas of a database must not go before this one has its data again.
-    lost = {pod.full_name for pod in cost.evicted if replicas[pod.workload] <= 1} & with_volumes
+    # Do not wait for a single replica that loses its volume. One of several must resync before the next goes.
+    unprotected = {pod.full_name for pod in cost.evicted if replicas[pod.workload] <= 1} & with_volumes
     if ordered:
-        lost = {
-            *(lost if replicated else with_volumes),
+        unprotected = {
+            *(unprotected if replicated else with_volumes),
             *(found.pod.full_name for found in cost.stranded if found.pinned),
         }
-    if stranded := [found for found in cost.stranded if not (ordered and found.pod.full_name in lost)]:
+    if stranded := [found for found in cost.stranded if not (ordered and found.pod.full_name in unprotected)]:
         return EvictionPlan(stranded[0].describe())
     watched = [
         pod
         for pod in cost.evicted
-        if pod.workload and is_serving(pod, ready_nodes) and must_move(pod) and pod.full_name not in lost
+        if pod.workload
+        and is_serving(pod, ready_nodes)
+        and must_move(pod)
+        and pod.full_name not in unprotected
     ]
-    counts = count_ready((pod for pod in workload.pods if pod.full_name not in lost), ready_nodes)
+    counts = count_ready((pod for pod in workload.pods if pod.full_name not in unprotected), ready_nodes)
     ready = {pod.workload: counts[pod.workload] for pod in watched}
     losing_data = [pod for pod in watched if pod.full_name in with_volumes]
-    if why := _why_data_is_needed(losing_data, counts, replicas):
+    if why := _why_volume_is_needed(losing_data, counts, replicas):
         return EvictionPlan(why)
-    while_cordoned = assess_removal(workload, nodes, _list_emptied(workload, nodes))
-    waits_for_room = [found.pod for found in while_cordoned.stranded if found.pod.full_name not in lost]
+    while_cordoned = assess_removal(workload, nodes, _as_drained(workload, nodes))
+    waits_for_room = [
+        found.pod for found in while_cordoned.stranded if found.pod.full_name not in unprotected
+    ]
     delayed = frozenset(pod.workload for pod in (*losing_data, *waits_for_room))
     after_deletion = bool(coming or delayed)
-    last = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in lost}
+    last = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in unprotected}
     if not last:
         return EvictionPlan(ready=ready, after_deletion=after_deletion, delayed=delayed)
     siblings = [pod for pod in watched if pod.workload in last and pod is not last[pod.workload]]
@@ -83,15 +89,15 @@ def plan_evictions(
     for name, pod in last.items():
         if all(sibling.workload != name for sibling in first):
             return EvictionPlan(f"pod {pod.full_name} would be the last Ready replica of {_describe(name)}")
-    # Pods that need the machine to go first could not become Ready while it stays.
+    # If some pods can start only after the machine's deletion, evict nothing but the movable replicas now.
     keep = {pod.full_name for pod in (cost.evicted if after_deletion else (*last.values(), *siblings))}
     return EvictionPlan(keep=frozenset(keep - {pod.full_name for pod in first}), ready=ready)
 
 
-def _why_data_is_needed(
+def _why_volume_is_needed(
     pods: Sequence[PodState], ready: Mapping[str, int], replicas: Mapping[str, int]
 ) -> str:
-    """Return why one of these replicas must keep its local volume for now: another may lack its data."""
+    """Return why a replica must keep its local volume for now: the others may lack a copy of the data."""
     for pod in pods:
         elsewhere = any(other.workload == pod.workload and other.node != pod.node for other in pods)
         if elsewhere or ready[pod.workload] < replicas[pod.workload]:
@@ -99,7 +105,7 @@ def _why_data_is_needed(
     return ""
 
 
-def _list_emptied(workload: Workload, nodes: Collection[str]) -> list[NodeCapacity]:
+def _as_drained(workload: Workload, nodes: Collection[str]) -> list[NodeCapacity]:
     """Return the Nodes as they are after their drain. They still count in topology spread constraints."""
     return [
         node.model_copy(update={"name": f"{node.name}, drained", "unschedulable": True})
@@ -109,7 +115,7 @@ def _list_emptied(workload: Workload, nodes: Collection[str]) -> list[NodeCapaci
 
 
 def _select_movable(pods: Sequence[PodState], cost: RemovalCost, *, resumed: bool) -> list[PodState]:
-    """Return the pods that can run on the Nodes that exist. One that ignores the cordon gets a single try."""
+    """Return the pods that can run on existing Nodes. A pod that tolerates the cordon is tried only once."""
     tied = {*cost.pods_with_volumes, *(found.pod.full_name for found in cost.stranded)}
     return [
         pod
@@ -139,7 +145,7 @@ def find_unready(
         return UnreadyWorkload(message=f"{state}; pod {pod.name}: {reason}", pod_created=pod.created)
     if ending := [pod.name for pod in own if pod.deleting]:
         return UnreadyWorkload(message=f"{state}; pod {ending[0]} is still terminating", terminating=True)
-    return UnreadyWorkload(message=f"{state}, and has not created another; see its Events")
+    return UnreadyWorkload(message=f"{state}, and has created no new pod; see its Events")
 
 
 def split_workload(workload: str) -> tuple[str, str, str]:

@@ -23,7 +23,7 @@ class StrandedPod:
     pod: PodState
     reason: str
     pinned: bool
-    """True if it selects no other Node, so that more room would not help."""
+    """True if the pod selects no other Node, so that more capacity would not help."""
 
     def describe(self) -> str:
         return f"pod {self.pod.full_name} fits on no other Node: {self.reason}"
@@ -31,25 +31,25 @@ class StrandedPod:
 
 @dataclass(frozen=True)
 class RemovalCost:
-    """What would be lost with some Nodes."""
+    """The data and the pods that removing some Nodes would affect."""
 
     volumes: Mapping[str, tuple[LocalVolume, ...]]
-    """By Node name, for the Nodes that have any."""
+    """The local volumes by Node name, for the Nodes that have any."""
     evicted: tuple[PodState, ...]
     """All pods that the drains would evict."""
     stranded: tuple[StrandedPod, ...]
-    """A pod that uses one of `volumes` counts as if it got new volumes."""
+    """The pods that fit on no other Node. A pod that uses one of `volumes` is assumed to get new volumes."""
     last_replicas: tuple[PodState, ...]
     """One Ready pod of each workload that has several replicas, of which none is Ready on another Node."""
 
     @property
     def pods_with_volumes(self) -> frozenset[str]:
         """`namespace/name` of the pods that use one of `volumes`."""
-        return _list_users(self.volumes)
+        return _list_volume_users(self.volumes)
 
     @property
     def host_paths(self) -> tuple[PodState, ...]:
-        """The evicted pods that would find a directory of their Node empty."""
+        """The evicted pods that mount a hostPath directory, which would be empty on another Node."""
         return tuple(pod for pod in self.evicted if pod.host_path)
 
     @property
@@ -61,10 +61,10 @@ class RemovalCost:
 def assess_removal(
     workload: Workload, nodes: Collection[str], coming: Sequence[NodeCapacity] = ()
 ) -> RemovalCost:
-    """Return what it would cost to remove these Nodes together.
+    """Return the local volumes that removing these Nodes would destroy, and the pods that it would affect.
 
-    coming: the replacements that do not exist yet, with the room that DaemonSets leave on them. It is
-    fastest if they are in the order of `nodes`.
+    coming: the replacement Nodes that do not exist yet, without the capacity that DaemonSets will use. The
+    simulation is fastest if they are in the order of `nodes`.
     """
     removed, on_node = frozenset(nodes), group_by_node(workload.pods)
     locations = VolumeLocations(workload.nodes, workload.volumes)
@@ -77,7 +77,7 @@ def assess_removal(
         pod for pod in workload.pods if pod.node in removed and needs_eviction(pod) and not pod.deleting
     ]
     evicted.sort(key=placement_order)
-    ready_nodes, users = list_ready_nodes(workload), _list_users(volumes)
+    ready_nodes, users = list_ready_nodes(workload), _list_volume_users(volumes)
     running = [pod for pod in evicted if is_serving(pod, ready_nodes) and must_move(pod)]
     staying = [node for node in workload.nodes if node.ready and node.name not in removed]
     moving = [pod.model_copy(update={"volumes": ()}) if pod.full_name in users else pod for pod in running]
@@ -85,8 +85,8 @@ def assess_removal(
     last = {
         pod.workload: pod for pod in running if replicas[pod.workload] > 1 and not elsewhere[pod.workload]
     }
-    heirs = {name: new.name for name, new in zip(nodes, coming, strict=False)}
-    stranded = _find_stranded(moving, [*staying, *coming], on_node, heirs) if moving else ()
+    replacements = {name: new.name for name, new in zip(nodes, coming, strict=False)}
+    stranded = _find_stranded(moving, [*staying, *coming], on_node, replacements) if moving else ()
     return RemovalCost(
         volumes,
         tuple(evicted),
@@ -105,7 +105,7 @@ def must_move(pod: PodState) -> bool:
 
 
 def is_serving(pod: PodState, ready_nodes: Collection[str]) -> bool:
-    """True if the pod is Ready. The pods of a dead or deleted Node still say so for a while."""
+    """True if the pod and its Node are Ready. A dead or deleted Node's pods still look Ready for a while."""
     return pod.phase == "Running" and not pod.not_ready and not pod.deleting and pod.node in ready_nodes
 
 
@@ -119,7 +119,7 @@ def count_ready(pods: Iterable[PodState], ready_nodes: Collection[str]) -> Count
 
 
 def count_replicas(pods: Iterable[PodState]) -> Counter[str]:
-    """Count the pods that have not ended by `PodState.workload`."""
+    """Count the pods of each workload, Ready or not, except those that have completed."""
     return Counter(
         pod.workload
         for pod in pods
@@ -128,7 +128,7 @@ def count_replicas(pods: Iterable[PodState]) -> Counter[str]:
     )
 
 
-def _list_users(volumes: Mapping[str, Sequence[LocalVolume]]) -> frozenset[str]:
+def _list_volume_users(volumes: Mapping[str, Sequence[LocalVolume]]) -> frozenset[str]:
     return frozenset(pod for found in volumes.values() for volume in found for pod in volume.pods)
 
 
@@ -136,7 +136,7 @@ def _find_stranded(
     pods: Sequence[PodState],
     nodes: Sequence[NodeCapacity],
     on_node: Mapping[str, Sequence[PodState]],
-    heirs: Mapping[str, str],
+    replacements: Mapping[str, str],
 ) -> Iterator[StrandedPod]:
     layout = Layout(
         SimulatedNode.of(node, [pod for pod in on_node.get(node.name, ()) if not is_expendable(pod)])
@@ -146,12 +146,12 @@ def _find_stranded(
     constrained_first = sorted(
         pods, key=lambda pod: not (pod.volumes or pod.node_selector or pod.node_affinity or pod.rules)
     )
-    # Trying a pod's own replacement first keeps the present packing, and saves a search of all Nodes.
+    # Try the replacement of the pod's Node first: that keeps the packing, and saves a search of all Nodes.
     targets = {target.node.name: [target] for target in layout.nodes}
     others = [
         pod
         for pod in constrained_first
-        if pod.pinned or layout.place(pod, targets.get(heirs.get(pod.node, ""), [])) is None
+        if pod.pinned or layout.place(pod, targets.get(replacements.get(pod.node, ""), [])) is None
     ]
     unplaced = [pod for pod in others if pod.pinned or layout.place(pod) is None]
     for pod in unplaced:
@@ -160,10 +160,10 @@ def _find_stranded(
         # A second try succeeds for a pod whose affinity needs one that was placed after it.
         elif layout.place(pod) is None:
             pinned = not any(matches_node(pod, node) for node in nodes)
-            yield StrandedPod(pod, _explain(layout, pod), pinned)
+            yield StrandedPod(pod, _why_stranded(layout, pod), pinned)
 
 
-def _explain(layout: Layout, pod: PodState) -> str:
+def _why_stranded(layout: Layout, pod: PodState) -> str:
     """Return why the pod does not fit on the newest worker node, which is usually the replacement."""
 
     def rank(target: SimulatedNode) -> tuple[bool, bool, float]:

@@ -53,7 +53,7 @@ def is_expendable(pod: PodState) -> bool:
 
 
 def placement_order(pod: PodState) -> tuple[int, int, int, str]:
-    """Sort key: by priority, then the largest first, so that these are placed while there is still room."""
+    """Return the key that sorts pods by priority, then largest first, so that large ones still find room."""
     return -pod.priority, -pod.requests.get(CPU, 0), -pod.requests.get(MEMORY, 0), pod.full_name
 
 

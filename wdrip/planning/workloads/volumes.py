@@ -20,7 +20,7 @@ from wdrip.models.observation.workload import (
 from wdrip.planning.workloads.scheduling import needs_eviction, selects
 
 _SHARED_LABELS = ("/zone", "/region", "kubernetes.io/os", "kubernetes.io/arch", "/instance-type")
-"""The endings of the labels that a replacement has too."""
+"""The suffixes of the Node labels that a replacement has too, which therefore tie no volume to one Node."""
 
 
 class VolumeLocations:
@@ -45,7 +45,7 @@ class VolumeLocations:
     def find_data(
         self, node: str, pods: Sequence[PodState] = (), mounted_before: Iterable[str] = ()
     ) -> NodeData:
-        """Return what ties workloads to the Node, which may be deleted already.
+        """Return the Node's local volumes and other ties to its workloads. The Node need not exist.
 
         pods: those on the Node. mounted_before: see `Memory.mounted_claims`.
         """
@@ -135,7 +135,7 @@ def why_held(instance_id: str, node: str, data: NodeData) -> str:
 
 
 def describe_deleted(data: NodeData) -> str:
-    """Return the volumes that go with a machine, for the history; empty if it has none."""
+    """Describe the local volumes that are deleted with a machine, for the history; empty if it has none."""
     if data.unknown:
         return "its volumes could not be read, so local data may have been deleted"
     volumes = [f"{volume.name} (claim {volume.claim})" for volume in data.volumes]

@@ -122,7 +122,7 @@ def decide_scaling(
     decisions: dict[str, ScalingDecision] = {}
     for up in scale_ups:
         decision, unplaced = up.decide(unplaced)
-        # Also for a pool at its max: removing a machine that pending pods cannot use makes room for another.
+        # A pool at its max scales down too: removing a machine that pending pods cannot use frees a slot.
         if decision is None:
             down = ScaleDown(up.pool, up.protect_stuck_node(nodes, unplaced), on_node, budgets, now)
             decision = (None if any_placed else down.remove_refused()) or down.decide(pods_expected)
@@ -290,6 +290,6 @@ def _with_unplaced(
 
 
 def _machine_size(pool: ScaledPool) -> tuple[int, int, int, str]:
-    """Sort key. GPUs come first, because they cost the most."""
+    """Return the key that sorts pools by machine size. GPUs count first, because they cost the most."""
     allocatable = pool.template.allocatable
     return allocatable.get(GPU, 0), allocatable.get(CPU, 0), allocatable.get(MEMORY, 0), pool.name

@@ -55,7 +55,7 @@ class ScaleDown:
         )
 
     def decide(self, pods_expected: bool) -> ScalingDecision:
-        """pods_expected: pending pods are about to be scheduled onto existing machines."""
+        """Choose the machines to remove. pods_expected: pending pods will soon run on existing machines."""
         pool = self.pool
         own = [
             node for node in self.nodes if node.pool == pool.name and node.ready and not node.unschedulable
@@ -118,7 +118,7 @@ class ScaleDown:
         return [], reasons[0]
 
     def _why_not_drainable(self, node: NodeCapacity) -> str:
-        # By name, so that the reason does not change with the order of a list.
+        # Sort by name, so that the reason does not change with the order of a list.
         pods = sorted(self._pods_to_evict(node), key=lambda pod: pod.full_name)
         if unsafe := why_unsafe_to_evict(pods):
             return unsafe

@@ -1,7 +1,7 @@
 """Adding machines for pending pods that fit on a new machine of the pool, but on no existing or starting one.
 
 The pods are packed onto simulated Nodes. A pod that no machine would help is reported and delays no other.
-So is a pod that stayed pending after a machine was added for it, even when that machine is gone again.
+The same applies to a pod that stayed pending after a machine was added for it, even once the machine is gone.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -59,7 +59,7 @@ class ScaleUp:
         self.blocked_message = ""
         """Names the pods that wait because of that limit."""
         self.continues = False
-        """True if it adds as many machines as one decision may, so the next decision may add more."""
+        """True if the pool adds as many machines as one decision may, so the next decision may add more."""
 
     def find_pods_still_unplaced(self, pending: Sequence[PodState]) -> tuple[str, ...]:
         """Return the uids of pods for which a machine was added and stayed empty, now or earlier."""
@@ -86,7 +86,7 @@ class ScaleUp:
     ) -> Sequence[NodeCapacity]:
         """Disable scale-down of the Node with a stuck startup taint while pods wait for it.
 
-        Only that Node can show that the taint is being removed again. Without it the pool would add another.
+        Only that Node can show when the taint's controller works again. Without it the pool would add one.
         """
         stuck = self.pool.stuck
         if stuck is None or not any(self._find_zones(pod)[0] and stuck.why_not(pod) for pod in unplaced):

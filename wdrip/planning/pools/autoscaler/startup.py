@@ -5,7 +5,7 @@ such a taint counts as starting. If the taint is still there after `STARTUP_DEAD
 stay on further Nodes too, so the pool adds none for pods that do not tolerate it. The same applies to a Node
 that a controller cordons from the start.
 
-A taint that a user puts on a working Node is no such sign. `PoolObservation.newest_schedulable` tells the two
+A taint that a user puts on a working Node does not count. `PoolObservation.newest_schedulable` tells the two
 cases apart.
 """
 
@@ -42,9 +42,9 @@ class StuckNode:
 def find_newest_schedulable(
     nodes: Iterable[NodeCapacity], declared: Sequence[Taint], previous: datetime | None, now: datetime
 ) -> datetime:
-    """Return the new `PoolObservation.newest_schedulable` of the pool with these Nodes and declared taints.
+    """Return the creation time of the pool's newest Node that has ever been schedulable.
 
-    Without a previous value, only young Nodes are suspected.
+    Without a previous value, only Nodes younger than `STARTUP_DEADLINE` can later count as stuck.
     """
     created = [
         node.created for node in nodes if node.created and node.ready and not _extra_taints(node, declared)
@@ -59,7 +59,7 @@ def is_starting(
     if not node.ready or node.created is None or now >= node.created + STARTUP_DEADLINE:
         return False
     if newest_schedulable is not None and node.created <= newest_schedulable and node.unschedulable:
-        # It may be slower than a newer Node, but a cordon is more likely a user's.
+        # A newer Node is already schedulable, so a user has most likely cordoned this one.
         return False
     return bool(_extra_taints(node, declared))
 

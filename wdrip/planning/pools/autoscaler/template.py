@@ -103,7 +103,7 @@ def with_expected_gpus(
         expected = gpus.get(node.name, 0)
         if not expected or not node.ready or node.allocatable.get(GPU) or not _may_still_report(node, now):
             return node
-        # Treat it as just Ready, so that being empty does not count against it.
+        # Treat the Node as newly Ready, so that the autoscaler does not conclude that it helps no pod.
         return node.model_copy(
             update={"allocatable": {**node.allocatable, GPU: expected}, "ready_since": now}
         )

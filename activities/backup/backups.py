@@ -40,7 +40,7 @@ from wdrip.store.owners import find_owner
 class Backups(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def find_cluster(self, request: BackupRequest) -> OwnedRef:
-        """Return a reference to the cluster. Raises as `read_running_cluster` does."""
+        """Return a reference to the cluster. Raises InvalidInput unless the cluster is Running."""
         record = read_running_cluster(self._clients, request)
         return OwnedRef(**dict(record.ref()), epoch=record.epoch)
 
@@ -58,7 +58,7 @@ class Backups(ActivityGroup):
         date, claim = store.claim(task.attempt_id, clock.now())
         entry = store.entry(date) or self._create_backup(record, store, date, claim, min_revision)
         if task.from_survivor:
-            # A user notices a recovery from the wrong backup only afterwards, and then needs this one.
+            # Hold this backup: a user who recovers from the wrong one needs it to undo the mistake.
             store.hold(date, "replaced")
         if not entry.good:
             raise PermanentError(
@@ -68,7 +68,7 @@ class Backups(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def retain_backups(self, cluster: ClusterKey) -> RetentionResult:
-        """Run `apply_retention`. Raises PermanentError while etcd is split."""
+        """Delete the backups that the policy no longer needs. Raises PermanentError while etcd is split."""
         record = read_record(self._clients, cluster)
         if read_memory(self._clients, cluster).memory.split:
             # The newer backups may be from the side that will be discarded.
@@ -117,7 +117,7 @@ class Backups(ActivityGroup):
         snapshots.complete_upload(date, claim.upload_id, sent.etags, sent.stored.size)
         source = record_of_master(record, sent.spec)
         entry = self._build_entry(source, date, sent, self._save_config(source, date))
-        # No marker means that etcd accepts no writes. Listing would only time out and delay a recovery.
+        # Without a marker, etcd accepts no writes. Listing would only time out and delay a recovery.
         shared = list_shared_resources(self._clients, record) if sent.facts.marker else None
         copy = self._plan_copy(record, store, entry)
         entry = entry.model_copy(update={"second_copy": copy, "shared_resources": shared})
@@ -137,7 +137,7 @@ class Backups(ActivityGroup):
         """Take the snapshot. The returned claim names the machine that has it.
 
         The cloud has a daily quota of commands on machines. So the first try uses the last known etcd
-        members, and they are queried only if that fails.
+        members, and etcd is queried only if that fails.
         """
         instance_id, memory = claim.instance_id, Memory()
         with suppress(PermanentError):
@@ -172,6 +172,7 @@ class Backups(ActivityGroup):
         )
 
     def _plan_copy(self, record: ClusterRecord, store: BackupStore, entry: BackupEntry) -> SecondCopy | None:
+        """Return the pending second copy of a new backup; None if the policy asks for no copy."""
         target = record.config.backup.copy_to
         if target is None:
             return None
@@ -230,7 +231,7 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
 
 
 def read_running_cluster(clients: Clients, request: BackupRequest) -> ClusterRecord:
-    """Read the record. Raises InvalidInput unless it is Running, matches the request, and is managed here."""
+    """Return the record. Raises InvalidInput unless the requested cluster is Running and managed here."""
     key, bucket = names.cluster_key(request.cluster), clients.bucket(request.provider)
     document = bucket.get(key)
     if document is None:

@@ -43,7 +43,7 @@ class Copies(ActivityGroup):
         store = BackupStore(first, record.name)
         entry = store.entry(task.date)
         if entry is None or entry.second_copy is None:
-            raise PermanentError(f"backup {task.date} of {record.name} is gone; the next one is copied")
+            raise PermanentError(f"backup {task.date} of {record.name} was deleted before it was copied")
         second = self._clients.second_bucket(record.provider, entry.second_copy)
         second.ensure()
         copies = BackupStore(second, record.name, indexed=False)
@@ -52,7 +52,7 @@ class Copies(ActivityGroup):
             # Hold the backup: retention might otherwise delete it during a long copy.
             with store.use(task.date, "copy"):
                 self._copy(record, entry, first, second)
-            # ImmutableError means that it exists: the SDK retried a write whose reply was lost.
+            # ImmutableError means that the entry exists: the SDK retried a write whose reply was lost.
             with suppress(ImmutableError):
                 copies.write_entry(entry.model_copy(update={"second_copy": None}))
         elif copied.cluster_uid != entry.cluster_uid:
@@ -93,6 +93,7 @@ class Copies(ActivityGroup):
     def _copy_snapshot(
         self, record: ClusterRecord, entry: BackupEntry, first: Bucket, second: Bucket, upload_id: str
     ) -> None:
+        """Have a master copy the snapshot between the buckets, in parts, through pre-signed URLs."""
         ecs, etags = self._clients.ecs(record.provider), dict[int, str]()
         machine = self._choose_master(record, first)
         while remaining := remaining_parts(entry.stored.size, etags):
@@ -102,12 +103,12 @@ class Copies(ActivityGroup):
             }
             url = first.presigned_get(entry.path, URL_SECONDS)
             output = run_operation(ecs, machine.instance_id, copy_snapshot(entry, url, upload_id, urls))
-            with parsing_output(f"{machine.instance_id} reported nothing about what it copied"):
+            with parsing_output(f"{machine.instance_id} did not report which parts it copied"):
                 etags |= parse_uploaded_parts(output)
         Snapshots(ecs, second, record).complete_upload(entry.date, upload_id, etags, entry.stored.size)
 
     def _choose_master(self, record: ClusterRecord, first: Bucket) -> MachineState:
-        """Prefer the last known etcd members to a query: commands on machines have a daily quota."""
+        """Choose a master from the last known etcd members if possible, to save the quota of commands."""
         snapshots = Snapshots(self._clients.ecs(record.provider), first, record)
         likely = snapshots.guess_source(read_memory(self._clients, record.key).memory)
         return likely or snapshots.choose_source()[0]

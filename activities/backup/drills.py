@@ -57,7 +57,7 @@ class Drills(ActivityGroup):
         return VerifyResult(entry=verified, mended=damage)
 
     def _run_drill(self, record: ClusterRecord, entry: BackupEntry) -> tuple[Verification, str]:
-        """Return the result and the machine's log."""
+        """Test-restore the backup on a master. Return the result and the machine's log."""
         bucket = find_backup_bucket(self._clients, record.provider, entry)
         if failure := check_object_size(bucket, entry):
             return failure, failure.reason

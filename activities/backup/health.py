@@ -37,7 +37,7 @@ _UNSUCCESSFUL = (
 
 
 class BackupHealthChecks(ActivityGroup):
-    """Unlike most activities, this one is asynchronous, because Temporal's client is."""
+    """Checks backups. Unlike most activities, this one is asynchronous, because Temporal's client is."""
 
     @activity.defn(name="look_at_backups")
     async def check_backups(self, cluster: ClusterKey) -> BackupHealth:
@@ -87,6 +87,7 @@ async def _find_due_backup(
     schedule: ScheduleDescription | None,
     attempt: WorkflowExecutionDescription | None,
 ) -> BackupDue | None:
+    """Return why a backup must start without waiting for the schedule; None if none must."""
     if schedule is None or schedule.schedule.state.paused:
         return None
     now, attempted = clock.now(), None
@@ -125,7 +126,7 @@ def _has_backup_after(index: BackupIndex, moment: datetime) -> bool:
 
 
 def _record_metrics(cluster: str, health: BackupHealth) -> None:
-    """Record a timestamp and a counter: both stay correct when several Temporal workers check one cluster."""
+    """Export the health as a timestamp and a counter, which stay correct with several Temporal workers."""
     meter = activity.metric_meter()
     if health.last_good is not None:
         meter.create_gauge(

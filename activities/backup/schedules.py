@@ -47,7 +47,7 @@ _RPC_TIMEOUT = timedelta(seconds=10)
 
 
 class BackupSchedules(ActivityGroup):
-    """Unlike most activities, these are asynchronous, because Temporal's client is.
+    """Manages schedules. These activities are asynchronous, because Temporal's client is.
 
     A schedule's id contains only the cluster's name. The schedule of another provider's cluster with the same
     name is never changed.
@@ -97,7 +97,7 @@ class BackupSchedules(ActivityGroup):
 
     @activity.defn
     async def restart_backups(self, cluster: ClusterKey) -> None:
-        """Start the overdue backup, and recreate the schedule that missed it, unless that is paused.
+        """Start the overdue backup, and recreate the schedule that missed it, unless it is paused.
 
         A stuck schedule may ignore a trigger and an update, so it is bypassed and deleted.
         """
@@ -110,7 +110,7 @@ class BackupSchedules(ActivityGroup):
             await client.start_workflow(
                 WORKFLOW,
                 _build_request(record).model_copy(update={"reason": "that was overdue"}),
-                # A retry has the same id; a stuck run of an earlier restart does not.
+                # The time makes the id the same for a retry, but different from an earlier, stuck run.
                 id=f"{names.backup_workflow_id(record.name)}/overdue-{activity.info().scheduled_time:%FT%TZ}",
                 task_queue=activity.info().task_queue,
                 id_reuse_policy=WorkflowIDReusePolicy.REJECT_DUPLICATE,
@@ -208,7 +208,7 @@ def is_paused_by_recovery(description: ScheduleDescription) -> bool:
 
 
 async def is_current(client: Client, description: ScheduleDescription, record: ClusterRecord) -> bool:
-    """False if the policy has changed, or an earlier version wrote the schedule with a different request."""
+    """True if the schedule matches the policy, and has the request that this version would write."""
     summary = getattr(description.schedule.action, "static_summary", None)
     decode = client.data_converter.decode
     notes = await decode([summary], [str]) if isinstance(summary, Payload) else [summary]

@@ -15,11 +15,11 @@ from wdrip.models.cluster.record import ClusterRecord
 _log = logging.getLogger(__name__)
 
 _UNREADABLE = (WdripError, ValueError, TypeError, LookupError, AttributeError)
-"""No response of the API server may fail a backup, which needs only etcd."""
+"""Errors that are only logged: a backup needs only etcd, so the API server must not make it fail."""
 
 
 def list_shared_resources(clients: Clients, record: ClusterRecord) -> SharedResources | None:
-    """List each kind separately, so that one may fail alone. Return None if the API server is down."""
+    """List the load balancers, cloud volumes and CronJobs. Return None if the API server is down."""
     try:
         with cluster_api(clients, record) as api:
             api.check_health()
@@ -38,6 +38,7 @@ def list_shared_resources(clients: Clients, record: ClusterRecord) -> SharedReso
 def _sample(
     cluster: str, list_all: Callable[[], list[Json]], is_shared: Callable[[Json], bool]
 ) -> ObjectSample | None:
+    """Count and name the shared objects of one kind; None if that kind cannot be listed."""
     try:
         return ObjectSample.of(_name(item["metadata"]) for item in list_all() if is_shared(item["spec"]))
     except _UNREADABLE as error:
@@ -50,7 +51,7 @@ def _is_load_balancer(spec: Json) -> bool:
 
 
 def _is_cloud_volume(spec: Json) -> bool:
-    """Assume that any volume driver stores its data outside the node."""
+    """True unless the volume is `local` or `hostPath`. Any driver is assumed to store data off the node."""
     return "local" not in spec and "hostPath" not in spec
 
 

@@ -35,11 +35,11 @@ class LocalSnapshot:
     ciphertext: ObjectFacts | None
     """The encrypted file, if the snapshot is encrypted."""
     etags: dict[int, str]
-    """By part number, for the parts that were uploaded while the snapshot was taken."""
+    """The ETags, by part number, of the parts that were uploaded while the snapshot was taken."""
 
     @property
     def stored(self) -> ObjectFacts:
-        """The object that the parts make up."""
+        """The hash and size of the uploaded object."""
         return self.ciphertext or self.facts
 
     @property
@@ -125,7 +125,7 @@ class Snapshots:
             urls=self._urls(date, upload_id, range(1, operations.PARTS_AHEAD + 1)),
         )
         output = run_operation(self.ecs, machine.instance_id, operation)
-        with parsing_output(f"{machine.instance_id} reported nothing about its snapshot"):
+        with parsing_output(f"{machine.instance_id} did not report its snapshot"):
             facts = operations.parse_snapshot_facts(output)
             ciphertext = operations.parse_ciphertext_facts(output) if encrypt else None
             return LocalSnapshot(facts, ciphertext, operations.parse_uploaded_parts(output))
@@ -139,7 +139,7 @@ class Snapshots:
             urls = self._urls(date, upload_id, remaining[: operations.PARTS_PER_COMMAND])
             operation = operations.upload_parts(date, upload_id, urls, size, encrypted=encrypted)
             output = run_operation(self.ecs, machine.instance_id, operation)
-            with parsing_output(f"{machine.instance_id} reported nothing about what it uploaded"):
+            with parsing_output(f"{machine.instance_id} did not report which parts it uploaded"):
                 etags |= operations.parse_uploaded_parts(output)
         return etags
 
@@ -167,7 +167,7 @@ class Snapshots:
     def _select_readers(
         self, machines: dict[str, MachineState], backup: BackupEntry
     ) -> dict[str, MachineState]:
-        """Return the masters whose etcd reads the backup. On another, a good backup would look bad."""
+        """Return the masters whose etcd can read the backup. On others, a good backup would look bad."""
         if self.record.change is None:
             return machines
         readers = {

@@ -1,4 +1,4 @@
-"""Carries out a stored plan, a part at a time. A retry continues after the last part that has a result."""
+"""Applies a stored restore plan, one part at a time. A retry continues after the last finished part."""
 
 import time
 from collections import Counter
@@ -39,14 +39,14 @@ _CHECK_SECONDS = 1.0
 class Restores(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def restore_objects(self, task: ApplyTask) -> AppliedPlan:
-        """Write all objects, and then their owner references. An object that is refused delays no other.
+        """Write all objects, and then their owner references. A rejected object does not stop the rest.
 
         Raises PermanentError if the cluster stops being Running.
         """
         try:
             return self._apply(task)
         except InvalidInput as error:
-            # Bad input would tell the user that nothing was changed.
+            # An InvalidInput error would wrongly tell the user that nothing was changed.
             raise PermanentError(
                 f"the restore has stopped, and may be incomplete: {error.problem}; repeat it when "
                 f"{task.request.cluster} is Running"
@@ -54,7 +54,7 @@ class Restores(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def check_restored_workloads(self, task: ReadinessTask) -> Readiness:
-        """Wait until all workloads are Ready or the time is up, and store why the others are not."""
+        """Wait for the workloads to be Ready. At the timeout, store why the remaining ones are not."""
         lists = open_lists(self._clients, task.request)
         pairs = zip(
             lists.read(task.steps, RestoreStep), lists.read(task.results, RestoredObject), strict=True
@@ -69,7 +69,7 @@ class Restores(ActivityGroup):
                 if first is None:
                     break
                 activity.heartbeat(f"{first.full_name} is not Ready")
-                # The more workloads there are to read, the longer the API server rests.
+                # Pause for as long as the check took, to limit the load on the API server.
                 pause(max(_CHECK_SECONDS, time.monotonic() - started))
             else:
                 unready = list(workloads.find_unready(explain=True))
@@ -81,6 +81,7 @@ class Restores(ActivityGroup):
         )
 
     def _apply(self, task: ApplyTask) -> AppliedPlan:
+        """Write the objects in a first pass and their owners in a second, storing each part's results."""
         request, parts = task.request, range(task.steps.parts)
         if task.backup_before:
             store = BackupStore(self._clients.bucket(request.provider), request.cluster)
@@ -119,7 +120,7 @@ class Restores(ActivityGroup):
 
 
 def _restore_part(cluster: LiveObjects, steps: list[RestoreStep], claims: set[Key]) -> list[RestoredObject]:
-    """claims: those that were refused so far. This part's are added."""
+    """Restore one part of the plan in dependency order, and add its rejected PVCs to `claims`."""
     results: list[RestoredObject] = []
     for _, batch in groupby(steps, lambda step: rank(step.resource)):
         writer = ObjectWriter(cluster)
@@ -135,6 +136,7 @@ def _list_refused_claims(results: list[RestoredObject]) -> set[Key]:
 
 
 def _check_claims(step: RestoreStep, refused: set[Key]) -> RestoreStep:
+    """Return the step, changed to a refusal if it creates a StatefulSet whose claim was rejected."""
     is_new = step.resource == STATEFUL_SETS and step.planned.action is Action.CREATE
     if is_new and (problem := describe_missing_claim(step.content, refused)):
         planned = step.planned.model_copy(update={"action": Action.REFUSE, "message": problem})

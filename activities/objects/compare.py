@@ -23,11 +23,11 @@ from wdrip.store.dumps import DumpReader, open_dump
 class ObjectComparisons(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def compare_backup(self, task: CompareTask) -> BackupDiff:
-        """Store the differences in the bucket. A kind that either side cannot list is named in a note."""
+        """Compare the backup with the cluster, and store the differences. Notes name unreadable kinds."""
         request, found = task.request, task.found.dump
         provider, bucket = self._clients.provider(request.provider), self._clients.bucket(request.provider)
         with open_cluster(self._clients, request) as cluster, open_dump(provider, bucket, found) as dump:
-            run = _Run(cluster, dump, request.namespace)
+            run = _Differ(cluster, dump, request.namespace)
             stored = open_lists(self._clients, request).write(attempt_prefix(request, "diff"), run.compare())
         return BackupDiff(
             source=found.source,
@@ -40,7 +40,7 @@ class ObjectComparisons(ActivityGroup):
         )
 
 
-class _Run:
+class _Differ:
     def __init__(self, cluster: LiveObjects, dump: DumpReader, namespace: str) -> None:
         self._cluster, self._dump, self._namespace = cluster, dump, namespace
         self._served = {resource.name: resource for resource in cluster.api.list_resources()}
@@ -66,6 +66,7 @@ class _Run:
             yield from self._finish(resource, Comparison(resource, self._namespace))
 
     def _finish(self, resource: ApiResource, comparison: Comparison) -> list[ChangedObject]:
+        """Compare one resource with the cluster and count its changes, or note why it cannot be read."""
         pause(0)
         changes = self._cluster.try_read(partial(self._compare_live, resource, comparison))
         if isinstance(changes, str):
@@ -75,7 +76,7 @@ class _Run:
         return changes
 
     def _compare_live(self, resource: ApiResource, comparison: Comparison) -> list[ChangedObject]:
-        """Read in the backup's version if it is still served, since versions differ in their fields."""
+        """Compare with the live objects, in the backup's API version if possible: fields vary by version."""
         for version in (resource, self._served.get(resource.name, resource)):
             try:
                 return comparison.compare(

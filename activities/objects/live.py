@@ -1,4 +1,4 @@
-"""Reads from the running cluster, where any one kind can fail while the API server is well."""
+"""Reads objects and workload readiness from the running cluster, tolerating errors of single resources."""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
@@ -36,7 +36,7 @@ class LiveObjects:
         self.check_health = session.check_health
 
     def try_read(self, read: Callable[[], Result]) -> Result | str:
-        """Return the result, or why the server fails this read. Raises TemporaryError if it fails all."""
+        """Return the result of `read`, or its error message. Raises TemporaryError if the server is down."""
         try:
             try:
                 return read()
@@ -51,7 +51,7 @@ class LiveObjects:
 
 @contextmanager
 def open_cluster(clients: Clients, request: DiffRequest) -> Iterator[LiveObjects]:
-    """Raises InvalidInput unless the request's cluster is Running."""
+    """Connect to the cluster's API server. Raises InvalidInput unless the cluster is Running."""
     record = read_running_cluster(clients, request.as_backup_request())
     with cluster_api(clients, record) as session:
         yield LiveObjects(record, session)
@@ -82,13 +82,14 @@ class Workloads:
 
 
 class _Namespace:
-    """Lists a namespace's pods and events at most once."""
+    """Checks the workloads of one namespace. Its pods and events are listed at most once."""
 
     def __init__(self, cluster: LiveObjects, name: str) -> None:
         self._api, self._name = cluster.api, name
         self._lists: dict[str, list[Json]] = {}
 
     def check(self, step: RestoreStep, expected: Expectation, *, explain: bool) -> list[str]:
+        """Return why the workload is not Ready; an empty list if it is."""
         live = self._api.read(step.path)
         pods = self._list(_PODS) if needs_pods(step.resource, expected) else []
         lack, cause = describe_unready(step.resource, expected, live, pods), ""

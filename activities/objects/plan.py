@@ -34,7 +34,7 @@ from wdrip.store.dumps import DumpReader, open_dump
 _STEPS = "steps"
 
 _MAX_SINGLE_READS = 5
-"""More objects of a resource than this are read in one list."""
+"""Above this number of objects of one resource, one list request replaces the single reads."""
 
 _NAMESPACES = kinds.core_resource(kinds.NAMESPACES, "Namespace", namespaced=False)
 _VOLUMES = kinds.core_resource(kinds.VOLUMES, "PersistentVolume", namespaced=False)
@@ -52,7 +52,7 @@ _AUTOSCALERS = ApiResource(
 class RestorePlans(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def plan_restore(self, task: PlanTask) -> StoredPlan:
-        """Store the plan with the objects' content, so that exactly what is shown is restored.
+        """Plan the restore, and store the objects' content so that exactly what is shown is restored.
 
         Raises InvalidInput if the target namespace is Terminating.
         """
@@ -63,9 +63,9 @@ class RestorePlans(ActivityGroup):
             raise PermanentError(f"backup {found.date} of {found.source} was removed; repeat the command")
         lists, other_cluster = open_lists(self._clients, request), entry.cluster_uid != request.uid
         with open_cluster(self._clients, request) as cluster, open_dump(provider, bucket, found) as dump:
-            run = _Run(request, cluster, dump, other_cluster=other_cluster)
+            run = _PlanBuilder(request, cluster, dump, other_cluster=other_cluster)
             steps = lists.write(attempt_prefix(request, _STEPS), run.plan())
-        # The content is deleted when the restore ends; this list stays for its user to read.
+        # The content is deleted when the restore ends, so store a list without it for the user.
         planned = (step.planned for step in lists.read(steps, RestoreStep))
         plan = RestorePlan(
             id=f"{activity.info().workflow_run_id}.{activity.info().attempt}",
@@ -84,7 +84,7 @@ class RestorePlans(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def discard_plan(self, request: RestoreRequest) -> None:
-        """Delete the content that this run has stored."""
+        """Delete the objects' content that `plan_restore` stored in the bucket."""
         bucket = self._clients.bucket(request.provider)
         for found in bucket.list(run_prefix(request, _STEPS)):
             bucket.delete(found.key)
@@ -96,7 +96,7 @@ class RestorePlans(ActivityGroup):
         )
 
 
-class _Run:
+class _PlanBuilder:
     def __init__(
         self, request: RestoreRequest, cluster: LiveObjects, dump: DumpReader, *, other_cluster: bool
     ) -> None:
@@ -147,10 +147,11 @@ class _Run:
         return {kinds.key_of(item): LiveObject.of(resource.name, item) for item in items}
 
     def _observe(self, scan: BackupScan) -> LiveCluster:
+        """Read the cluster state that the rules need for the selected objects."""
         has_storage = bool(scan.resources & {kinds.CLAIMS, kinds.VOLUMES})
         volumes = map(Volume.of, self._list(_VOLUMES) if has_storage else ())
         claims = self._list(_CLAIMS, self._request.target_namespace) if scan.claims else ()
-        taken = self._cluster.try_read(self._list_taken) if kinds.SERVICES in scan.resources else {}
+        taken = self._cluster.try_read(self._list_in_use) if kinds.SERVICES in scan.resources else {}
         namespaces = {
             item["metadata"]["name"]: kinds.is_terminating(item) for item in self._list(_NAMESPACES)
         }
@@ -159,7 +160,7 @@ class _Run:
             active_namespaces={name for name, terminating in namespaces.items() if not terminating},
             volumes={volume.name: volume for volume in volumes},
             claims=set(map(kinds.key_of, claims)),
-            # The API server rejects what is taken in any case.
+            # If Services cannot be listed, the API server still rejects IPs and ports that are in use.
             allocations={} if isinstance(taken, str) else taken,
             related=dict(self._read_related(scan)),
             autoscaled=self._list_autoscaled(),
@@ -167,6 +168,7 @@ class _Run:
         )
 
     def _read_related(self, scan: BackupScan) -> Iterator[tuple[Ref, Json | None]]:
+        """Yield each related object of the cluster, or None if it is missing. Skip unreadable ones."""
         request = self._request
         for ref in scan.related:
             pause(0)
@@ -192,7 +194,8 @@ class _Run:
                 releases.setdefault(release, []).append(revision)
         return releases
 
-    def _list_taken(self) -> dict[Allocation, Key]:
+    def _list_in_use(self) -> dict[Allocation, Key]:
+        """Return the Service that uses each cluster IP and node port."""
         services = self._list(_SERVICES)
         return {found: kinds.key_of(item) for item in services for found in list_allocations(item)}
 
@@ -200,6 +203,7 @@ class _Run:
         return self._cluster.api.iterate_if_served(kinds.collection_path(resource, namespace), resource)
 
     def _count(self, planned: PlannedObject) -> None:
+        """Count the object, and keep it as a sample: overwrites first, then objects with a message."""
         self.counts[planned.action] += 1
         if planned.warnings:
             self.warned.append(planned)

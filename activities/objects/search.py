@@ -1,4 +1,4 @@
-"""Checks a request before a machine is bought for it, and finds the backup that has its objects."""
+"""Validates a request before a sandbox is launched, and finds the backup that has the selected objects."""
 
 from itertools import islice
 
@@ -33,13 +33,13 @@ from wdrip.store.dumps import open_dump
 class ObjectSearches(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def check_diff(self, request: DiffRequest) -> None:
-        """Raise InvalidInput unless there is a cluster to compare with."""
+        """Raise InvalidInput unless the request is valid and the cluster is Running."""
         check_request(FindRequest.of(request))
         self._check_cluster(request)
 
     @activity.defn(no_thread_cancel_exception=True)
     def check_restore(self, request: RestoreRequest) -> None:
-        """Raise InvalidInput if the restore cannot work, whatever the backups contain."""
+        """Raise InvalidInput for the problems of a restore that can be found without opening a backup."""
         check_request(request)
         if self._check_cluster(request, request.target_namespace):
             raise terminating_error(request)
@@ -50,7 +50,7 @@ class ObjectSearches(ActivityGroup):
             raise InvalidInput("--backup", problem, f"to restore from that one, add -f {entry.name}")
 
     def _check_cluster(self, request: DiffRequest, namespace: str = "") -> bool:
-        """Require an API server that answers. Return True if it has this namespace, and is deleting it."""
+        """Check that the API server responds. Return True if `namespace` is Terminating."""
         with open_cluster(self._clients, request) as cluster:
             try:
                 cluster.check_health()
@@ -65,7 +65,7 @@ class ObjectSearches(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def list_backups_to_search(self, request: FindRequest) -> BackupSearch:
-        """Raises InvalidInput if the request is malformed, or its backup is missing or bad."""
+        """List the backups to open. Raises InvalidInput for a bad request, or a missing or bad backup."""
         check_request(request)
         bucket, source = self._clients.bucket(request.provider), request.source_name
         store, record = BackupStore(bucket, source), bucket.get(names.cluster_key(source))
@@ -92,7 +92,7 @@ class ObjectSearches(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def inspect_backup(self, task: InspectTask) -> Inspection:
-        """Say whether a backup has the selected objects. Raises InvalidInput for a kind such as Node."""
+        """Check if a backup has the selected objects. Raises InvalidInput for kinds never restored."""
         request = task.request
         with open_dump(
             self._clients.provider(request.provider), self._clients.bucket(request.provider), task.dump
@@ -114,7 +114,7 @@ class ObjectSearches(ActivityGroup):
             notes.append(f"{abbreviate_list(unreadable)} are left out: in the backup, {reason}")
         if scan.withheld:
             notes.append(
-                f"objects that are left out unless you name them: {scan.withheld} (of kube-system, "
+                f"objects that are left out unless you name them: {scan.withheld} (those in kube-system, "
                 "MasterSet, NodePools, webhooks, admission policies and the pod network's allocations)"
             )
         if not request.namespace and selection.resources == {kinds.NAMESPACES}:

@@ -1,4 +1,4 @@
-"""Where a run stores its lists of objects in the bucket, and for how long."""
+"""Stores the object lists of a restore or comparison in the bucket, and deletes expired lists."""
 
 from datetime import timedelta
 
@@ -15,7 +15,7 @@ LIST_LIFETIME = timedelta(days=1)
 """Longer than any run. Older lists are deleted by the cluster's next run, or with the cluster."""
 
 OVERWRITTEN = "overwritten"
-"""The user of the hold that marks a backup as taken before a restore overwrote objects."""
+"""The name of the hold that marks a backup as taken just before a restore overwrote objects."""
 
 
 def open_lists(clients: Clients, request: DiffRequest) -> StoredLists:
@@ -29,7 +29,7 @@ def run_prefix(request: DiffRequest, name: str) -> str:
 
 
 def attempt_prefix(request: DiffRequest, name: str) -> str:
-    """Like `run_prefix`, but an earlier attempt that still runs cannot change this list."""
+    """Return a list prefix for this activity attempt, so that an earlier attempt cannot change the list."""
     return f"{run_prefix(request, name)}{activity.info().attempt}/"
 
 

@@ -1,4 +1,4 @@
-"""Writes one planned object to the cluster. Every call can be repeated."""
+"""Writes one planned object to the cluster. Every call is idempotent."""
 
 import time
 from collections.abc import Callable
@@ -29,7 +29,7 @@ SETTLE_SECONDS = 10.0
 """How long controllers and the other API servers get to notice a new namespace or CRD."""
 
 CONTROLLER_SECONDS = 60.0
-"""How long a write waits for a controller that must act first. It outlasts an election of their leader."""
+"""How long a write waits for a controller that must act first. This is longer than a leader election."""
 
 _PAUSE_SECONDS = 0.3
 _MIN_TRIES = 3
@@ -48,9 +48,9 @@ class ObjectWriter:
 
     def __init__(self, cluster: LiveObjects) -> None:
         self._cluster, self._api = cluster, cluster.api
-        # One limit for the batch: many objects that fail alike must not each wait for it.
-        self._settled = time.monotonic() + SETTLE_SECONDS
-        self._patience = CONTROLLER_SECONDS
+        # The batch shares one deadline, so that objects with the same error do not each wait for it.
+        self._settle_deadline = time.monotonic() + SETTLE_SECONDS
+        self._controller_timeout = CONTROLLER_SECONDS
 
     def restore(self, step: RestoreStep) -> RestoredObject:
         """Write the object without its owners, which may not exist yet."""
@@ -77,7 +77,7 @@ class ObjectWriter:
         return _report(step, Outcome.RESTORED, "; ".join(notes))
 
     def link(self, step: RestoreStep, result: RestoredObject) -> RestoredObject:
-        """Give a restored object its owners and field managers. Return its result with what is missing."""
+        """Set a restored object's owners and field managers. Add any failure to the returned result."""
         if result.outcome is not Outcome.RESTORED or not (step.owners or step.managed_fields):
             return result
         try:
@@ -88,6 +88,7 @@ class ObjectWriter:
         return result.model_copy(update={"message": "; ".join(filter(None, (result.message, *notes)))})
 
     def _create(self, step: RestoreStep) -> Json:
+        """Create the object and return it. One that an earlier attempt created counts as restored."""
         if step.binding and self._api.read(step.path) is None:
             self._reserve_volume(step, step.binding)
         if step.account:
@@ -96,7 +97,7 @@ class ObjectWriter:
         try:
             return self._send(self._api.create, step, content)
         except RejectedError:
-            # Admission and allocation come first, so any refusal can hide that the object exists.
+            # The server reports admission and allocation errors before AlreadyExists, so look for the object.
             live = self._api.read(step.path)
             if live is None:
                 raise
@@ -109,13 +110,13 @@ class ObjectWriter:
         return live
 
     def _await_account(self, step: RestoreStep) -> None:
-        """Require a token's ServiceAccount. A controller makes `default` soon after the namespace."""
+        """Skip a token Secret without its ServiceAccount. Wait for `default`, which a controller creates."""
         path = f"/api/v1/namespaces/{step.planned.namespace}/{kinds.ACCOUNTS}/{quote(step.account, safe='')}"
         if not (self._await(path, bool) if step.account == "default" else self._api.read(path)):
             raise _NotRestoredError(Outcome.SKIPPED, f"its ServiceAccount {step.account} does not exist")
 
     def _complete_spec(self, step: RestoreStep) -> None:
-        """Replace the first spec once the controller has seen it, unless an earlier attempt has done so."""
+        """Write the real spec once the controller has observed `first_spec`, unless a retry finds it done."""
         live = self._await(step.path, lambda found: found["spec"]["replicas"] or kinds.is_observed(found))
         if live is None:
             problem = "it has no replicas, because its controller did not act; restore it again"
@@ -124,17 +125,17 @@ class ObjectWriter:
             self._api.replace(step.path, build_replacement(step.resource, step.content, live))
 
     def _await(self, path: str, is_done: Callable[[Json], bool]) -> Json | None:
-        """Return the object once a controller has acted on it. After one timeout, the batch waits no more."""
+        """Return the object once `is_done`; None at the timeout, after which the batch stops waiting."""
         started = time.monotonic()
         while not ((found := self._api.read(path)) and is_done(found)):
-            if time.monotonic() - started >= self._patience:
-                self._patience = 0
+            if time.monotonic() - started >= self._controller_timeout:
+                self._controller_timeout = 0
                 return None
             pause(_PAUSE_SECONDS / 3)
         return found
 
     def _restore_status(self, step: RestoreStep, created: Json) -> list[str]:
-        """Write the status subresource. Return notes unless it went as planned."""
+        """Write the status subresource. Return notes for the user if it was written late or not at all."""
         writers = _list_status_writers(created)
         if not step.status or FIELD_MANAGER in writers:
             return []
@@ -152,6 +153,7 @@ class ObjectWriter:
         return ["its operator may have acted before its status was restored; check the operator's log"]
 
     def _overwrite(self, step: RestoreStep) -> Json:
+        """Replace the live object and return it, unless it has changed since the plan was made."""
         live = self._api.read(step.path)
         if live is None or kinds.is_terminating(live):
             raise _NotRestoredError(
@@ -174,7 +176,7 @@ class ObjectWriter:
         return live
 
     def _send(self, write: Callable[[str, Json], Json], step: RestoreStep, content: Json) -> Json:
-        """Write the object. A Service gives up each address and port that the server rejects."""
+        """Write the object. Retry a Service without the cluster IPs and node ports that were rejected."""
         while True:
             try:
                 return write(step.path, content)
@@ -186,7 +188,7 @@ class ObjectWriter:
                 content = give_up(content, rejected)
 
     def _reserve_volume(self, step: RestoreStep, binding: Binding) -> None:
-        """Free the volume before its claim exists: a claim cannot bind while it names the old uid."""
+        """Point the volume's claimRef at the new claim, which could not bind while it has the old uid."""
         found, claim = self._api.read(binding.path), kinds.key_of(step.content)
         if found is None:
             raise _NotRestoredError(
@@ -194,14 +196,14 @@ class ObjectWriter:
             )
         volume = Volume.of(found)
         if problem := describe_unavailable(volume, binding.storage, binding.old_claim, claim):
-            raise _NotRestoredError(Outcome.REFUSED, f"{problem}, which the plan did not expect")
+            raise _NotRestoredError(Outcome.REFUSED, f"{problem}; this changed after the plan was made")
         if (volume.was_bound or volume.claim != claim) and self._api.read(step.path) is None:
             self._api.merge(binding.path, reserve(found, claim))
 
     def _link(self, step: RestoreStep) -> list[str]:
         live = self._api.read(step.path)
         if live is None:
-            return ["it was deleted again since"]
+            return ["it was deleted again after it was restored"]
         owners = [self._api.read(owner.path) if owner.path else None for owner in step.owners]
         patch, notes = plan_owner_patch(step, live, owners)
         if patch:
@@ -209,8 +211,8 @@ class ObjectWriter:
         return notes
 
     def _await_established(self, step: RestoreStep) -> None:
-        """If the kind is not served in time, its objects are refused with the server's reason."""
-        while time.monotonic() < self._settled:
+        """Wait for a CRD to be Established. After a timeout, the server rejects its custom resources."""
+        while time.monotonic() < self._settle_deadline:
             found = self._cluster.try_read(partial(self._api.read, step.path))
             conditions = (found.get("status") or {}).get("conditions") if isinstance(found, dict) else ()
             if any((entry["type"], entry["status"]) == ("Established", "True") for entry in conditions or ()):
@@ -218,7 +220,7 @@ class ObjectWriter:
             pause(_PAUSE_SECONDS / 3)
 
     def _retry(self, call: Callable[[], Result]) -> Result:
-        """Repeat a call while its failure may pass. Raises _NotRestoredError with the server's reason."""
+        """Retry a call after transient errors. Raises _NotRestoredError with the server's message."""
         tries = 0
         while True:
             tries += 1
@@ -231,7 +233,7 @@ class ObjectWriter:
                 is_busy = not find_refusal(rejected.message) and (
                     rejected.status >= 500 or rejected.status in (409, 429)
                 )
-                is_early = _is_early(rejected) and time.monotonic() < self._settled
+                is_early = _is_dependency_pending(rejected) and time.monotonic() < self._settle_deadline
                 if not is_early and not (is_busy and tries < _MIN_TRIES):
                     if rejected.status >= 500:
                         self._cluster.check_health()
@@ -239,14 +241,14 @@ class ObjectWriter:
             pause(_PAUSE_SECONDS * tries)
 
 
-def _is_early(error: RejectedError) -> bool:
-    """True if the server lacks a kind, or a pod's ServiceAccount, that may have just been created."""
+def _is_dependency_pending(error: RejectedError) -> bool:
+    """True if the error is about a missing kind or ServiceAccount, which may have just been created."""
     is_unserved = error.status == 404 and not error.message.startswith("namespaces ")
     return not find_refusal(error.message) and (is_unserved or "looking up service account" in error.message)
 
 
 def _is_restored(step: RestoreStep, live: Json) -> bool:
-    """True if an earlier attempt wrote the object, or it is the backup's anyway."""
+    """True if an earlier attempt wrote the live object, or if it equals the object in the backup."""
     return FIELD_MANAGER in kinds.managers_of(live) or digest(
         step.resource, clean(step.resource, live)
     ) == digest(step.resource, clean(step.resource, step.content))

@@ -30,7 +30,7 @@ class RecoveryEndpoint(ActivityGroup):
             except TemporaryError as error:
                 # The load balancer may not know yet which backends are healthy.
                 return Pending(seen=str(error))
-            # Do not require Ready: it was Ready before, and admission may have refused its kubelet since.
+            # Do not require Ready: that was checked before, and admission may now reject the kubelet.
             return node is not None or Pending(seen="no such Node")
 
         with cluster_api(self._clients, record) as api:

@@ -44,7 +44,7 @@ class RecoveryIdentity(ActivityGroup):
         bundle = bundle.for_encryption(record.reads_encrypted)
         if not task.plan.in_place:
             bundle = replace(bundle, kubeadm_token=new_token())
-        # The cluster stays on its own package, so it goes on trusting what it trusted.
+        # The target keeps its own package, so it also keeps its own list of trusted package hashes.
         pinned = read_pinned_hashes(self._clients, record)
         if pinned is not None or not task.plan.in_place:
             bundle = replace(bundle, packages=pinned or ())

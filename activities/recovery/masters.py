@@ -92,8 +92,8 @@ class RecoveryMasters(ActivityGroup):
     def remove_stale_nodes(self, task: StageCall) -> tuple[str, ...]:
         """Delete the restored Nodes whose machines are gone, with their objects. Return their names.
 
-        Onto another cluster, all Nodes but the new one are deleted; there may be a thousand, so none is
-        named. An automatic recovery preserves the Nodes that may show where local volumes are.
+        With another cluster's backup, all Nodes but the new one are deleted, and no names are returned. An
+        automatic recovery preserves the Nodes that may show where local volumes are.
         """
         machine = task.node.machine
         endpoint, network = names.endpoint_name(task.record.name), task.record.config.network
@@ -145,7 +145,7 @@ class RecoveryMasters(ActivityGroup):
                 full.append(zone)
             except OutOfStockError as error:
                 reasons.append(str(error))
-        # The old masters keep their places until the end. A master on a shared server is better than none.
+        # The old masters still fill the deployment set. A master that shares a host is better than none.
         outside = outputs.model_copy(update={"deployment_set_id": ""})
         for zone in full:
             activity.logger.warning("the deployment set is full in %s; launching a master outside it", zone)
@@ -157,10 +157,10 @@ class RecoveryMasters(ActivityGroup):
         raise PermanentError("; ".join(reasons))
 
     def _find_retired(self, task: StageCall, nodes: Sequence[str]) -> dict[str, RetiredMachine]:
-        """Return the retired machines by instance id. Mark the held ones whose Nodes the backup lacks, since
-        that would look as if a user had deleted them."""
+        """Return the retired machines by instance id. Tag the held machines whose Nodes are not in the
+        backup, because a missing Node would otherwise count as deleted by a user."""
         ecs, ids = self._ecs(task), sorted(set(map(instance_of, nodes)) - {""})
-        # The list by tags may lag.
+        # Also look the machines up by id, because listing by tags is eventually consistent.
         found = (*list_by_tags(ecs, task.record).retired, *find_retired(ecs, task.record, ids))
         if lost := [
             machine.instance_id for machine in found if machine.hold and machine.instance_id not in ids

@@ -56,8 +56,8 @@ class RecoveryAddons(ActivityGroup):
         return tuple(changed)
 
     def _read_source_versions(self, provider: str, source: ClusterRecord) -> list[dict[str, str]]:
-        """Return the add-on image versions in the source's packages: two during an upgrade. Only
-        kube-proxy's if the package is gone."""
+        """Return the add-on image versions in each package of the source cluster (two during an upgrade). If
+        the package was deleted, only the version of kube-proxy is known."""
         package = source.software
         if package is None:
             packages = read_package_index(self._clients.bucket(provider)).packages
@@ -76,7 +76,7 @@ class RecoverySizes(ActivityGroup):
         stored = read_stored_objects(self._clients, record)
         machines = self._count_workers(record)
         with fail_on_refusal(), cluster_api(self._clients, record) as api:
-            # Wait out a CRD that was being deleted at the backup: its objects would be deleted with it.
+            # If a CRD was terminating at the backup, wait until it is gone, or it would delete new objects.
             await_crds(api, stored and stored.with_terminating(_list_backup_only_pools(api, stored)))
             _update_crds(api)
             changes = plan_sizes(
@@ -97,9 +97,9 @@ class RecoverySizes(ActivityGroup):
 
 
 def _update_crds(api: ClusterApi) -> None:
-    """Update the CRDs, but tolerate an admission refusal if the restored CRDs work.
+    """Update the CRDs, but tolerate a rejection by admission if the restored CRDs work.
 
-    No machine is added until the sizes are written, and the refusing webhook may be waiting for one.
+    No machine is added until the sizes are written, and the rejecting webhook may be waiting for one.
     """
     try:
         install_crds(api)

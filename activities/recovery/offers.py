@@ -1,4 +1,4 @@
-"""Plans a recovery and makes its offer, without changing the cluster."""
+"""Plans a recovery and offers it for approval, without changing the cluster."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -95,7 +95,7 @@ class RecoveryOffers(ActivityGroup):
         return self._add_source_details(plan, record).model_copy(update={"sizes": sizes})
 
     def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
-        """Add the volumes on the machines that the recovery deletes. No failure delays the offer."""
+        """Add the local volumes that the recovery would delete to the plan. Errors leave them unknown."""
         ecs, held, volumes = self._clients.ecs(record.provider), list[str](), None
         with suppress(WdripError):
             retired = list_by_tags(ecs, record).retired
@@ -124,8 +124,8 @@ class RecoveryOffers(ActivityGroup):
     def _add_source_details(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
         """Add the settings taken from the backup, and whether the source cluster is still running.
 
-        Settings may differ in place too: the backup may predate a change, or a recovery of another cluster
-        onto this one.
+        Even the cluster's own backup can have other settings, if it predates a change or a recovery from
+        another cluster's backup.
         """
         try:
             source = read_backup_record(self._clients, record.provider, plan.backup)
@@ -170,7 +170,7 @@ class RecoveryOffers(ActivityGroup):
 
     @activity.defn(name="judge_consent", no_thread_cancel_exception=True)
     def check_auto_approval(self, task: PolicyApprovalTask) -> PolicyApproval:
-        """Whether the cluster's policy allows the offered recovery to begin now."""
+        """Check whether the cluster's policy allows the offered recovery to begin now."""
         found = decide_auto_approval(
             read_record(self._clients, task.cluster).config.quorum_loss,
             task.lost,
@@ -202,7 +202,7 @@ def is_responding(clients: Clients, source: ClusterRecord, secrets: SecretsBundl
             with clients.cluster(names.api_server(source.endpoints.address), secrets) as api:
                 api.check_health()
         except (PermanentError, ThrottledError, EtcdCheckError):
-            # A refusal is a response too, and a server without etcd may regain its quorum.
+            # An error response shows that the server runs, and its etcd may regain the quorum.
             return True
         except TemporaryError:
             return False

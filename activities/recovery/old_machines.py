@@ -42,9 +42,9 @@ class OldMachines(ActivityGroup):
     def stop_old_machines(self, task: StageCall) -> tuple[str, ...]:
         """Tag the replaced machines as retired and stop them, preserving their disks. Return their ids.
 
-        In place these are the other masters; a machine of unknown role may be a worker node, and is left
-        alone. Onto another cluster they are all of the target's machines. Held machines are included only
-        if a user has approved the recovery.
+        In a recovery in place, these are the other masters; a machine of unknown role may be a worker node,
+        and is left alone. With another cluster's backup, they are all of the target's machines. Held machines
+        are included only if a user has approved the recovery.
 
         Raises QuorumBackError if a lost quorum was the only reason and it has returned before the first
         machine is retired, TakenOverError if another workflow now manages the cluster.
@@ -61,7 +61,7 @@ class OldMachines(ActivityGroup):
             _require_quorum_lost(self._clients, record)
         if not ids:
             return ()
-        roles = {one.instance_id: one.tags.get(names.TAG_ROLE, "") for one in old if not _is_full_worker(one)}
+        roles = {one.instance_id: one.tags.get(names.TAG_ROLE, "") for one in old if not _lacks_tag_room(one)}
         for role in sorted(set(roles.values()) - {names.ROLE_COMING, names.ROLE_RETIRED}):
             tags = {names.TAG_RECOVERY: task.attempt_id, names.TAG_FORMER_ROLE: role}
             ecs.tag_instances([instance_id for instance_id in roles if roles[instance_id] == role], tags)
@@ -92,12 +92,12 @@ class OldMachines(ActivityGroup):
             machine
             for machine in others
             if machine.tags.get(names.TAG_RECOVERY) == task.attempt_id
-            or (_is_full_worker(machine) and not task.plan.in_place)
+            or (_lacks_tag_room(machine) and not task.plan.in_place)
         ]
         for machine in retired:
             if machine.tags.get(names.TAG_ROLE) == names.ROLE_RETIRED:
                 former = machine.tags.get(names.TAG_FORMER_ROLE, "")
-                role = names.ROLE_WORKER if _is_full_worker(machine) else former
+                role = names.ROLE_WORKER if _lacks_tag_room(machine) else former
                 ecs.tag_instances([machine.instance_id], {names.TAG_ROLE: role})
         ids, failures = [machine.instance_id for machine in retired], dict[str, str]()
 
@@ -119,9 +119,9 @@ class OldMachines(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def retire_old_machines(self, task: RetireTask) -> None:
-        """Delete those of the task's machines that are still tagged as retired, and wait for that.
+        """Delete the task's machines that are still tagged as retired, and wait until they are gone.
 
-        After an automatic recovery, those that have or may have local volumes are held instead.
+        After an automatic recovery, machines that have or may have local volumes are held instead.
         """
         record = read_record(self._clients, task.cluster, fresh=True)
         ecs = self._clients.ecs(record.provider)
@@ -135,7 +135,7 @@ class OldMachines(ActivityGroup):
             ]
             free = [machine for machine in old if not why_still_held(machine)]
             delete_retired(ecs, record, tuple(machine.instance_id for machine in free))
-            # Otherwise they look like masters that have vanished. After a failure, healing deletes them.
+            # Leftover Nodes would look like lost masters. If this fails, healing deletes them.
             with suppress(WdripError):
                 for machine in free:
                     api.delete_node(machine.node_name)
@@ -161,8 +161,8 @@ def _require_quorum_lost(clients: Clients, record: ClusterRecord) -> None:
 
 
 def _is_newer_than_backup(api: ClusterApi, machine: RetiredMachine) -> bool:
-    """True if its Node is missing although the cluster has volumes that may be local. The recovery preserves
-    the Nodes of such a cluster, so nothing shows what this machine has."""
+    """True if the backup has no Node for the machine, and the cluster may have local volumes. A recovery
+    deletes no Node of such a cluster, so the machine joined later and its volumes are unknown."""
     if not machine.node_name or api.node(machine.node_name) is not None:
         return False
     return any(volume.storage != "network" for volume in volume_states(api.list_volumes(), ()))
@@ -177,18 +177,18 @@ def _is_retired_by(instance: Instance, attempt_id: str) -> bool:
     return tags.get(names.TAG_RECOVERY) == attempt_id and tags.get(names.TAG_ROLE) == names.ROLE_RETIRED
 
 
-def _is_full_worker(instance: Instance) -> bool:
-    """True if it has no room for a recovery's two tags. The tag of its pool shows its former role instead."""
+def _lacks_tag_room(instance: Instance) -> bool:
+    """True for a worker node with no room for a recovery's two tags. Its pool tag shows its former role."""
     keys = {*instance.tags, names.TAG_RECOVERY, names.TAG_FORMER_ROLE}
     return names.TAG_NODE_POOL in keys and len(keys) > _MAX_TAGS
 
 
 def _list_other_machines(ecs: EcsClient, task: StageCall) -> list[Instance]:
-    """List the cluster's machines except the new first master, and those of sandboxes."""
+    """List the cluster's machines, except the new first master and sandbox machines."""
     found = (machine for machine in list_instances(ecs, task.record) if names.TAG_SANDBOX not in machine.tags)
     return [machine for machine in found if machine.instance_id != task.node.machine.instance_id]
 
 
 def _is_replaced(instance: Instance) -> bool:
-    """True for a master, or a machine left by an earlier recovery: a recovery in place replaces those."""
+    """True if a recovery in place replaces the machine: a master, or a leftover of an earlier recovery."""
     return instance.tags.get(names.TAG_ROLE) in (names.ROLE_MASTER, names.ROLE_COMING, names.ROLE_RETIRED)

@@ -46,7 +46,7 @@ class RecoveryWorkers(ActivityGroup):
         those again. A kubelet whose Node is not in the backup registers again. Healing handles the failures.
         """
         running = [worker for worker in self._list_workers(task) if worker.status == "Running"]
-        # This comes first: it also connects the workers' pods, including webhooks, to the new master.
+        # Restart first: this also connects the workers' pods, including webhooks, to the new master.
         failures = self._run_on(task, running, restart_services())
         if not self._replace_pods(task):
             reached = [worker for worker in running if worker.instance_id not in failures]
@@ -57,14 +57,14 @@ class RecoveryWorkers(ActivityGroup):
         return (*problems[:_MAX_LISTED], f"and {more} more") if more > 0 else problems
 
     def _replace_pods(self, task: StageCall) -> bool:
-        """Replace the pods of kube-proxy and CoreDNS; False if admission refuses that or the new pods."""
+        """Replace the pods of kube-proxy and CoreDNS. Return False if admission prevents it."""
         with cluster_api(self._clients, task.record) as api:
             if would_refuse_pods(api, PROXY):
                 return False
             try:
                 if not _bumps_revision(task.record):
                     _restart_dns(api)
-                # Spare the new master's pod: CoreDNS waits ten seconds if it starts without kube-proxy.
+                # Keep the new master's pod: CoreDNS waits ten seconds if it starts without kube-proxy.
                 api.delete_pods(SYSTEM, _PROXY_LABEL, task.machine.node_name if task.machine else "")
             except WdripError as error:
                 if not extract_refusal(error):
@@ -111,7 +111,7 @@ class RecoveryWorkers(ActivityGroup):
         ecs = self._clients.ecs(task.record.provider)
 
         def run(instance_id: str) -> tuple[str, str]:
-            # A machine that starts no command must not delay the other workers or the new masters.
+            # An unresponsive machine must not delay the other workers or the new masters.
             within = datetime.now(UTC) - activity.info().scheduled_time + DELIVERY_TIMEOUT
             try:
                 run_operation(ecs, instance_id, operation, start_within=within)
@@ -132,5 +132,5 @@ def _restart_dns(api: ClusterApi) -> None:
 
 
 def _bumps_revision(record: ClusterRecord) -> bool:
-    """True from etcd 3.6, whose restore (`--bump-revision`) ends old watches, so that clients list again."""
+    """True for etcd 3.6 or later, where a restore (`--bump-revision`) makes watching clients list again."""
     return minor((record.actual or record.asked).etcd) >= (3, 6)

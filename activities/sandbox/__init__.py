@@ -1,1 +1,1 @@
-"""Activities that restore a backup on a machine of its own, and read it."""
+"""Activities that restore a backup on a temporary machine (a sandbox), and read its objects."""

@@ -1,4 +1,4 @@
-"""Chooses and holds the backups of a sandbox, before a machine is bought, and removes what it leaves."""
+"""Chooses a sandbox's backup and protects it from retention, then cleans up the bucket afterwards."""
 
 import re
 from contextlib import suppress
@@ -31,7 +31,7 @@ from wdrip.store.keys.package_hashes import require_trusted
 class SandboxBackups(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def choose_sandbox_backup(self, task: ChooseTask) -> ChosenBackup:
-        """Check all that can be checked without a machine, and protect the backup from retention.
+        """Validate the request before a machine is launched, choose its backup, and hold the backup.
 
         Raises InvalidInput, or PermanentError if the backup's record or secrets cannot be read.
         """
@@ -53,7 +53,7 @@ class SandboxBackups(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_sandbox_leftovers(self, leftovers: Leftovers) -> None:
-        """Delete the dumps, and release the backups to retention. That deletes what the bucket protects."""
+        """Delete the sandbox's dumps and holds. Retention later deletes those that are still immutable."""
         bucket = self._clients.bucket(leftovers.provider)
         for upload in leftovers.uploads:
             bucket.abort_parts(upload.key, upload.upload_id)
@@ -63,11 +63,12 @@ class SandboxBackups(ActivityGroup):
                 bucket.delete(key)
 
     def _require_host(self, bucket: Bucket, request: DumpRequest) -> None:
+        """Raise InvalidInput unless the requested cluster exists and a sandbox can use its network."""
         key = names.cluster_key(request.cluster)
         document = bucket.get(key)
         if document is None:
-            problem = f"there is no cluster {request.cluster}, in whose network a sandbox could run"
-            raise InvalidInput("name", problem, "name a running cluster for that; see `wdrip get`")
+            problem = f"there is no cluster {request.cluster} to host the sandbox"
+            raise InvalidInput("name", problem, "name a running cluster; see `wdrip get`")
         record = read_stored(ClusterRecord, document, key)
         if mismatch := find_mismatch(request.cluster, request, record.ref(bucket.name)):
             raise mismatch

@@ -1,4 +1,4 @@
-"""A full drill: the operations of a recovery's stages, on a machine whose services have no route out."""
+"""A full drill: runs the stages of a recovery on a machine whose services are cut off from the network."""
 
 from collections import Counter
 
@@ -47,7 +47,7 @@ class FullDrillStages(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def report_full_drill(self, report: DrillReport) -> None:
-        """Store the drill's start or end, unless the cluster is deleted. A verdict stays until the next."""
+        """Record a drill's start or end, unless the cluster is deleted. Keep the latest known verdict."""
         cluster, bucket = report.cluster, self._clients.bucket(report.cluster.provider)
         record = bucket.get(names.cluster_key(cluster.name))
         if record is None or parse_uid(record) != cluster.uid:
@@ -63,11 +63,9 @@ class FullDrillStages(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def run_drill_stage(self, task: DrillStageTask) -> DrillFinding:
-        """Run the stage. A failure to build the master says nothing about the backup, and is raised."""
-        ecs, node = (
-            connect(self._clients, task.cluster, task.machine.instance_id),
-            read_node(self._clients, task),
-        )
+        """Run the stage and return any failure. Errors in building the master are raised instead."""
+        ecs = connect(self._clients, task.cluster, task.machine.instance_id)
+        node = read_node(self._clients, task)
         if task.stage is Stage.BUILD_MASTER:
             self._build_master(node, task.backup.entry)
             return DrillFinding()
@@ -90,7 +88,7 @@ class FullDrillStages(ActivityGroup):
             if problem := describe_unreadable(reader.unreadable):
                 return DrillFinding(failure=problem)
             counts = Counter(resource.name for resource, _ in reader.objects())
-        # The same objects as `events`.
+        # This resource has the same objects as `events`.
         del counts["events.events.k8s.io"]
         read = ObjectCounts(
             objects=counts.total(), secrets=counts["secrets"], unconverted=len(reader.unreadable)
@@ -98,7 +96,7 @@ class FullDrillStages(ActivityGroup):
         return DrillFinding(read=read)
 
     def _restore(self, ecs: EcsClient, node: NodeTask, entry: BackupEntry, stage: Stage) -> str:
-        """Run a stage that works on the backup. Return why the test restore rejected it, if it did."""
+        """Run a stage that uses the backup. Return why the restore test failed, or an empty string."""
         provider, instance_id = node.record.provider, node.machine.instance_id
         bucket = find_backup_bucket(self._clients, provider, entry)
         if stage is Stage.PROVE_BACKUP:

@@ -32,7 +32,8 @@ from wdrip.store.backups import BackupStore
 
 
 class SandboxRequests(ActivityGroup):
-    """They run on their workflow's own task queue, which is where a new sandbox is started."""
+    """Sends requests to the `Sandbox` workflow for other workflows, which cannot send updates themselves.
+    These activities run on the caller's task queue, where a new sandbox is started too."""
 
     @activity.defn
     async def request_dump(self, request: DumpRequest) -> ObjectDump:
@@ -48,15 +49,13 @@ class SandboxRequests(ActivityGroup):
 class SandboxDumps(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def open_backup(self, task: OpenTask) -> None:
-        """Start etcd and an API server on the backup, in place of the one that is open.
+        """Start etcd and an API server on the backup, replacing any backup that is already open.
 
         Raises InvalidInput if the backup turns out to be bad, and records that in its entry.
         """
         entry, package, provider = task.backup.entry, task.backup.package, task.cluster.provider
-        ecs, node = (
-            connect(self._clients, task.cluster, task.machine.instance_id),
-            read_node(self._clients, task),
-        )
+        ecs = connect(self._clients, task.cluster, task.machine.instance_id)
+        node = read_node(self._clients, task)
         bucket, versions = self._clients.bucket(provider), package.versions
         url = bucket.presigned_get(package.key, URL_SECONDS)
         install = operations.install_sandbox(
@@ -82,7 +81,7 @@ class SandboxDumps(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def begin_dump(self, task: OpenTask) -> Upload:
-        """Begin an upload. The workflow has it before any data is sent, so that it can always remove it."""
+        """Begin a multipart upload. This is a separate activity so that the workflow can always abort it."""
         key = names.backup_dump_key(task.backup.entry.name, task.backup.entry.date, uuid4().hex[:12])
         return Upload(key=key, upload_id=self._clients.bucket(task.cluster.provider).begin_parts(key))
 
@@ -99,9 +98,9 @@ class SandboxDumps(ActivityGroup):
 
 
 def read_node(clients: Clients, task: OpenTask) -> NodeTask:
-    """Return the machine with the cluster's record as it was at the backup, and the package that opens it."""
+    """Build the task for the sandbox's machine from the backup's cluster record and package."""
     record = read_backup_record(clients, task.cluster.provider, task.backup.entry)
-    # The provider may have had another name then.
+    # The provider may have been renamed since the backup.
     update = {"provider": task.cluster.provider, "software": task.backup.package}
     return NodeTask(record=record.model_copy(update=update), machine=task.machine)
 
@@ -116,7 +115,7 @@ def upload_dump(clients: Clients, task: DumpTask, build: Callable[[str], NodeOpe
     instance_id = task.machine.instance_id
     operation = build(bucket.presigned_part(upload.key, upload.upload_id, 1, URL_SECONDS))
     output = run_operation(connect(clients, task.cluster, instance_id), instance_id, operation)
-    with parsing_output(f"{instance_id} reported nothing about the objects"):
+    with parsing_output(f"{instance_id} did not report its dump of the objects"):
         facts, etags = parse_ciphertext_facts(output), parse_uploaded_parts(output)
     # NotFoundError means that an earlier attempt completed the upload.
     with suppress(NotFoundError):

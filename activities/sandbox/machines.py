@@ -1,9 +1,9 @@
 """Launches and releases the machine of a sandbox.
 
-It has the cluster's tags, so that a delete of the cluster removes it, and the role of a master that a
-recovery is building, which no version of wdrip reconciles. It has no RAM role.
+The machine has the cluster's tags, so deleting the cluster removes it. Its role tag is that of an unfinished
+recovery master, which no version of wdrip reconciles. It has no RAM role.
 
-Its security group is created and deleted with it, outside the stack. So a cluster of any age gets one, and a
+Its security group is created and deleted with it, outside the stack. This works for older clusters too, and a
 sandbox never competes with the cluster's workflow for an update of the stack.
 """
 
@@ -25,13 +25,13 @@ from wdrip.models.sandbox.machine import MACHINE_LIFETIME, SandboxMachine
 from wdrip.store.sandboxes import SandboxStore
 
 RELEASE_PAUSES = (2, 4, 8, 16)
-"""Seconds between tries to delete the security group, which a deleted machine leaves with a delay."""
+"""Seconds between attempts to delete the security group. A deleted machine stays in it for a while."""
 
 
 class SandboxMachines(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def launch_sandbox(self, task: SandboxTask) -> MachineRecord:
-        """Launch a machine of the masters' type, and wait until it takes commands.
+        """Launch a machine of the masters' type, and wait until it accepts commands.
 
         Raises InvalidInput if no zone has stock, or the cluster is being deleted.
         """
@@ -46,13 +46,13 @@ class SandboxMachines(ActivityGroup):
         store = self._store(task.cluster)
         store.write_machine(listed)
         name, found = names.machine_name(record.name, "sandbox", task.token), ecs.instances(tags=_tags(task))
-        # A terminated sandbox leaves its machine, which the bucket no longer lists.
+        # Delete any machine that a terminated workflow left behind. The bucket no longer lists it.
         for left in (machine for machine in found if machine.name != name):
             ecs.delete_instance(left.instance_id)
         launched = next((machine.instance_id for machine in found if machine.name == name), "")
         outputs = read_outputs(self._clients, record)
         instance_id = launched or self._run_instance(record, outputs, listed, name, task)
-        # A delete that began meanwhile may have missed the machine, and could not delete its vSwitch.
+        # Check again: a cluster deletion that began meanwhile may miss the machine and fail on its vSwitch.
         self._read_host(task.cluster)
         listed = listed.model_copy(update={"instance_id": instance_id})
         store.write_machine(listed)
@@ -63,7 +63,7 @@ class SandboxMachines(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def release_sandbox(self, task: SandboxTask) -> None:
-        """Delete the machine and its security group. Their tags find them if the launch did not answer."""
+        """Delete the machine and its security group. They are found by tags, even after a failed launch."""
         cluster, ecs = task.cluster, self._clients.ecs(task.cluster.provider)
         ids = [task.instance_id] if task.instance_id else []
         delete_instances(
@@ -73,11 +73,9 @@ class SandboxMachines(ActivityGroup):
         delete_sandbox_groups(ecs, _tags(task), RELEASE_PAUSES)
 
     def _provide_group(self, record: ClusterRecord, outputs: InfrastructureOutputs, task: SandboxTask) -> str:
-        """Return the id of the sandbox's security group, or of the cluster's if the account allows none."""
-        ecs, oss_url = (
-            self._clients.ecs(record.provider),
-            self._clients.provider(record.provider).oss_internal_endpoint,
-        )
+        """Create the sandbox's security group and return its id. If that is denied, use the cluster's."""
+        ecs = self._clients.ecs(record.provider)
+        oss_url = self._clients.provider(record.provider).oss_internal_endpoint
         groups, name = ecs.security_groups, f"wdrip-{record.name}-sandbox-{task.purpose}"
         try:
             group_id = min(groups.find(_tags(task)), default="") or groups.create(
@@ -154,13 +152,13 @@ def require_network(record: ClusterRecord) -> None:
         raise InvalidInput(
             "name",
             f"cluster {record.name} is {record.phase}, so a sandbox cannot use its network",
-            "name a running cluster for that",
+            "name a running cluster to host the sandbox",
         )
 
 
 def connect(clients: Clients, cluster: ClusterKey, instance_id: str) -> EcsClient:
-    """Return the client for commands on the machine. On a retry, raise PermanentError unless it is running:
-    the commands would otherwise be retried until the activity's deadline."""
+    """Return the ECS client for commands on the machine. On a retry, raise PermanentError if the machine is
+    not running, because the commands would otherwise be retried until the activity's timeout."""
     ecs = clients.ecs(cluster.provider)
     if activity.info().attempt > 1:
         found = ecs.instance(instance_id)

@@ -30,18 +30,18 @@ class ChosenBackup(_Task):
 
     entry: BackupEntry
     package: PackageEntry
-    """Whose etcd and API server open it."""
+    """The package whose etcd and API server open the backup."""
 
 
 class SandboxTask(_Task):
     """Launch or release the machine of a sandbox."""
 
     cluster: ClusterKey
-    """In whose network it runs."""
+    """The cluster in whose network the machine runs."""
     purpose: Purpose
     token: str
     since: AwareDatetime
-    """The machine's deadline counts from here."""
+    """The start of the machine's lifetime."""
     instance_id: str = ""
     """Empty until the launch has succeeded."""
 
@@ -71,17 +71,17 @@ class DumpTask(OpenTask):
 
 
 class Leftovers(_Task):
-    """What a sandbox has put into a provider's bucket."""
+    """The holds and uploads that a sandbox must remove from the bucket."""
 
     provider: str
     token: str
     held: tuple[tuple[str, str], ...] = ()
-    """Backups, by cluster name and date."""
+    """The held backups, as cluster name and date."""
     uploads: tuple[Upload, ...] = ()
 
 
 class DrillReport(_Task):
-    """Store the start of a full drill, or with `result` or `problem` its end."""
+    """Reports the start of a full drill, or its end if `result` or `problem` is set."""
 
     cluster: ClusterKey
     started: AwareDatetime
@@ -102,7 +102,7 @@ class RehearsalTask(OpenTask):
 
 
 class DrillFinding(_Task):
-    """What a step of a full drill found. Trouble with the cloud or the machine is raised instead."""
+    """The result of a step of a full drill. Failures of the cloud or the machine are raised instead."""
 
     failure: Text = ""
     """Why a recovery would fail here; empty if it would not."""

@@ -66,7 +66,8 @@ class Index:
 
 
 class Owners:
-    """If two workflows claim a cluster at the same time, the bucket's conditional write lets one succeed."""
+    """Records which workflow owns a cluster. A workflow must become the owner before it changes anything. If
+    two workflows try at the same time, the bucket's conditional write lets only one succeed."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
@@ -102,8 +103,8 @@ class Owners:
 
     @activity.defn(name="name_owner", no_thread_cancel_exception=True)
     def record_owner(self, task: OwnershipTask) -> None:
-        """Record the owner of a cluster from a version that recorded none. Otherwise any installation could
-        adopt it without `--take-over`."""
+        """Record the owner of a cluster whose wdrip version recorded none. Without an owner, any installation
+        could adopt the cluster without `--take-over`."""
         record = read_record(self._clients, task.cluster)
         bucket = self._clients.bucket(record.provider)
         if find_owner(bucket, record.uid) is None:
@@ -124,7 +125,7 @@ def is_own_entry(bucket: Bucket, record: ClusterRecord) -> bool:
 
 
 def _store_record(bucket: Bucket, record: ClusterRecord) -> None:
-    """See `Index.save_record`."""
+    """Write the cluster's index entry. See `Index.save_record` for the errors."""
     key = names.cluster_key(record.name)
     if (content := require_own_entry(bucket, record)) is not None:
         record = record.with_workers_of(read_stored(ClusterRecord, content, key))
@@ -153,8 +154,8 @@ def require_own_entry(bucket: Bucket, record: ClusterRecord) -> bytes | None:
 
 
 def reject_former_owner(bucket: Bucket, record: ClusterRecord) -> None:
-    """Raise TakenOverError if the bucket shows a takeover. Call it before deleting billed resources: it
-    ignores other problems of the bucket, which must not leave them running."""
+    """Raise TakenOverError if another workflow has taken the cluster over. Call this before deleting billed
+    resources. Other errors are ignored, so that a broken bucket does not leave those resources running."""
     try:
         require_own_entry(bucket, record)
     except TakenOverError:

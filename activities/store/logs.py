@@ -18,7 +18,7 @@ from wdrip.models.cluster.record import ClusterKey
 from wdrip.security.redaction import redact
 
 MAX_LOGS = 200
-"""For each cluster. The oldest are deleted first."""
+"""The number of logs kept for each cluster. The oldest are deleted first."""
 
 MAX_WRITE_SECONDS = 5.0
 """How long the report of a failure waits for its log to be written."""

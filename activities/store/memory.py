@@ -40,13 +40,13 @@ def read_memory(clients: Clients, cluster: ClusterKey) -> LoadedMemory:
 
 
 def read_held_machines(clients: Clients, record: ClusterRecord) -> set[str]:
-    """Return `Memory.held` and the ids of the retired machines, which also stay only for their local data."""
+    """Return the ids of the machines that are kept only for their local data: held and retired ones."""
     tags = {names.TAG_CLUSTER_UID: record.uid, names.TAG_ROLE: names.ROLE_RETIRED}
     retired = clients.ecs(record.provider).instances(tags=tags)
     return {*read_memory(clients, record.key).memory.held, *(machine.instance_id for machine in retired)}
 
 
 def write_memory(clients: Clients, cluster: ClusterKey, memory: StoredMemory) -> None:
-    """Raises TemporaryError if the bucket is unreachable."""
+    """Write the cluster's memory. Raises TemporaryError if the bucket is unreachable."""
     key, text = names.memory_key(cluster.name), memory.model_dump_json()
     DOCUMENTS.write(clients.bucket(cluster.provider), key, text.encode())

@@ -36,7 +36,7 @@ def find_package(record: ClusterRecord, bucket: Bucket) -> PackageEntry:
 
 
 def has_package(bucket: Bucket, package: PackageEntry) -> bool:
-    """True if the bucket has what `find_package` would return for this package."""
+    """True if the bucket has this package, or another upload of the same name."""
     if bucket.head(package.key) is not None:
         return True
     uploads = read_package_index(bucket).packages
@@ -44,16 +44,17 @@ def has_package(bucket: Bucket, package: PackageEntry) -> bool:
 
 
 def choose_worker_archive(clients: Clients, record: ClusterRecord, package: PackageEntry) -> PackageEntry:
-    """Return the worker nodes' part of a trusted package if that is signed or pinned, or else the package."""
+    """Return the package's smaller archive for worker nodes if it is trusted, or else the whole package."""
     return _choose_part(clients, record, package, package.worker_key)
 
 
 def choose_images_archive(clients: Clients, record: ClusterRecord, package: PackageEntry) -> PackageEntry:
-    """Like `choose_worker_archive`, for a machine that needs only the images of kube-proxy and CoreDNS."""
+    """Return the smallest trusted archive of the package that has the images of kube-proxy and CoreDNS."""
     return _choose_part(clients, record, package, package.images_key, package.worker_key)
 
 
 def _choose_part(clients: Clients, record: ClusterRecord, package: PackageEntry, *keys: str) -> PackageEntry:
+    """Return the first trusted partial archive among `keys`, or else the whole package."""
     provider, bucket = clients.provider(record.provider), clients.bucket(record.provider)
     parts = _find_parts(bucket, package, *keys)
     if not parts:
@@ -68,7 +69,7 @@ def _find_parts(bucket: Bucket, package: PackageEntry, *keys: str) -> list[Packa
 
 
 def hashes_to_pin(clients: Clients, record: ClusterRecord) -> tuple[str, ...]:
-    """Return the hashes that a new cluster trusts for good: those of the bucket's acceptable packages."""
+    """Return the hashes of the bucket's trusted packages, which a new cluster pins in its secrets."""
     provider, bucket = clients.provider(record.provider), clients.bucket(record.provider)
     index, signed = read_package_index(bucket), read_signed(provider, bucket)
     entries: tuple[PackageEntry | AddonEntry, ...] = (
@@ -88,7 +89,7 @@ def hashes_to_pin(clients: Clients, record: ClusterRecord) -> tuple[str, ...]:
 
 
 def read_pinned_hashes(clients: Clients, record: ClusterRecord) -> tuple[str, ...] | None:
-    """Return what `hashes_to_pin` gave the cluster. None if its secrets are lost: a recovery needs none."""
+    """Return the cluster's pinned package hashes; None if its secrets are lost, which a recovery allows."""
     try:
         return read_bundle(clients, record).packages
     except ForbiddenError:

@@ -23,7 +23,7 @@ _log = getLogger(__name__)
 
 @dataclass(frozen=True)
 class Document:
-    """A document as this worker knows it."""
+    """A small document from the bucket, as this worker has cached it."""
 
     etag: str
     """The ETag of the object that was last read or written; empty if there was none."""
@@ -72,8 +72,8 @@ class Documents:
     def write(self, bucket: Bucket, key: str, content: bytes, *, cache_on_failure: bool = True) -> None:
         """Write the document. Raises TemporaryError if the bucket is unreachable.
 
-        With `cache_on_failure`, this worker reads the new content even then, until another writes the
-        document.
+        With `cache_on_failure`, this worker reads the new content even after a failure, until another worker
+        writes the document.
         """
         cache_key = (bucket.name, key)
         cached = self._get(cache_key)
@@ -137,7 +137,7 @@ def read_record(clients: Clients, cluster: ClusterKey, *, fresh: bool = False) -
     if cluster.epoch:
         require_owner(record.epoch, cluster)
     if record.epoch < cluster.epoch or (cluster.as_of is not None and record.updated < cluster.as_of):
-        message = f"oss://{bucket.name}/{key} is older than what is known of {cluster.name}"
+        message = f"oss://{bucket.name}/{key} is older than the workflow's record of {cluster.name}"
         raise RecordGoneError(message) if document.fresh else TemporaryError(message)
     return record
 
@@ -147,7 +147,7 @@ def require_owner(epoch: int, cluster: ClusterKey | ClusterRecord) -> None:
     if epoch > cluster.epoch:
         raise TakenOverError(
             f"another workflow manages {cluster.name} now (epoch {epoch}, not {cluster.epoch}): "
-            "`wdrip status` of its installation shows it"
+            "run `wdrip status` with the installation that took it over"
         )
 
 

@@ -26,7 +26,7 @@ def read_session_bundle(clients: Clients, record: ClusterRecord) -> SecretsBundl
 
 
 def read_encrypted_bundle(clients: Clients, record: ClusterRecord) -> bytes | None:
-    """Return what `read_session_bundle` decrypts; None if the bucket has no secrets."""
+    """Return the cluster's encrypted secrets through the cache; None if the bucket has none."""
     key = names.secrets_key(record.name)
     try:
         return DOCUMENTS.read(clients.bucket(record.provider), key).content

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from temporalio.testing import ActivityEnvironment
 
 from activities.objects.live import LiveObjects
-from activities.objects.plan import _Run
+from activities.objects.plan import _PlanBuilder
 from activities.objects.writer import ObjectWriter
 from tests.objects.items import RESOURCES, item
 from tests.objects.memory_api import MemoryApi
@@ -27,7 +27,7 @@ def plan(backup, live=(), other_cluster=False, **fields):
     request, cluster = RestoreRequest(cluster="c", **fields), LiveObjects(None, ClusterApi(MemoryApi(*live)))
     dump = SimpleNamespace(resources=SERVED, objects=_reader(backup))
     steps = ActivityEnvironment().run(
-        lambda: list(_Run(request, cluster, dump, other_cluster=other_cluster).plan())
+        lambda: list(_PlanBuilder(request, cluster, dump, other_cluster=other_cluster).plan())
     )
     return {f"{step.planned.kind}/{step.planned.name}": step for step in steps}
 

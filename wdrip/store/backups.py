@@ -33,7 +33,7 @@ _MAX_REWRITES = 5
 
 class BackupStore:
     def __init__(self, bucket: Bucket, cluster: str, *, indexed: bool = True) -> None:
-        """`indexed` is False for a bucket of second copies: it has no index, as nothing is overwritten."""
+        """Open a cluster's backups. A bucket of second copies is never overwritten, so is not `indexed`."""
         self._bucket = bucket
         self._cluster = cluster
         self.indexed = indexed
@@ -189,8 +189,7 @@ class BackupStore:
     def sizes_and_busy_dates(self, now: datetime) -> tuple[dict[str, int], set[str]]:
         """Return `sizes()`, and the dates that were recently held, or claimed and have no entry yet.
 
-        Both come from one listing: a backup that starts between two listings would have objects but not be
-        busy.
+        Both come from one listing: a backup that starts between two listings would look like garbage.
         """
         listed = tuple(self._list_objects())
         sizes = {info.key: info.size for info in listed}
@@ -221,7 +220,7 @@ class BackupStore:
         for key in sorted(expected - set(keys)):
             if self._bucket.head(key) is not None:
                 raise TemporaryError(
-                    f"oss://{self._bucket.name}/{key} exists, and the bucket did not list it"
+                    f"oss://{self._bucket.name}/{key} exists, but the bucket did not list it"
                 )
 
     def delete(self, key: str) -> None:

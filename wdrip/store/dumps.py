@@ -37,12 +37,12 @@ class DumpReader:
     """A downloaded dump. Raises PermanentError wherever it finds the dump damaged or incomplete."""
 
     resources: tuple[ApiResource, ...]
-    """Every resource of the backup that can be listed, also those that the request left out."""
+    """Every resource of the backup that can be listed, including those that the request left out."""
     unreadable: Mapping[str, str]
     """The API server's error by resource name. The dump has no object of these resources."""
 
     def __init__(self, path: Path, password: str, subject: str) -> None:
-        """subject: names the dump in errors."""
+        """Read the dump's list of resources. `subject` names the dump in error messages."""
         self._path, self._password, self._subject = path, password, subject
         discovered: dict[tuple[str, str], ApiResource] = {}
         resources, unreadable = [], {}
@@ -122,7 +122,7 @@ def open_dump(provider: Provider, bucket: Bucket, dump: ObjectDump) -> Iterator[
 
 
 class _ChunkReader(io.RawIOBase):
-    """A file whose content is these chunks."""
+    """Presents an iterator of chunks as a readable file."""
 
     def __init__(self, chunks: Iterator[bytes]) -> None:
         self._chunks = filter(None, chunks)
@@ -157,13 +157,13 @@ def _parse_discovery(document: Mapping[str, Any]) -> Iterator[ApiResource]:
 def describe_answer(answer: str) -> str:
     """Return the message of a Status, or else the HTTP status and the body."""
     status, _, body = answer.strip().partition(" ")
-    # The machine cuts a long Status after its message, so the whole may not be valid JSON.
+    # The machine truncates a long Status after its message, so the body may not be valid JSON.
     found = re.search(r'"message": ?("(?:[^"\\]|\\.)*")', body)
     try:
         message: str = json.loads(found[1] if found else "")
     except ValueError:
         return truncate(f"HTTP status {status}: {body}")
-    # 1.37 first calls an object corrupt that only needs its webhook, at such length that the cause is cut.
+    # Kubernetes 1.37 starts a webhook error with a long, wrong claim that the object is corrupt. Skip it.
     message = message[max(message.find("conversion webhook for "), 0) :]
-    # Before 1.23, the error of a damaged object goes on to quote it.
+    # Before Kubernetes 1.23, the error for a damaged object ends by quoting the object.
     return truncate(message.partition(", error found in #")[0])

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket, ObjectInfo
 
 MAX_HISTORY_BYTES = 64 * 2**20
-"""For each cluster: about 200,000 events. Beyond that, the oldest files but the first are deleted."""
+"""The limit for each cluster: about 200,000 events. Beyond it, the oldest files but the first are deleted."""
 
 _SMALL_BYTES = 512 * 2**10
 _MAX_SMALL_FILES = 16
@@ -31,7 +31,7 @@ _READ_ATTEMPTS = 3
 
 @dataclass(frozen=True)
 class History:
-    """What was read."""
+    """The events that were read from the bucket."""
 
     events: list[Event]
     """In no particular order."""
@@ -40,7 +40,7 @@ class History:
 
 
 def append_events(bucket: "Bucket", cluster: str, uid: str, events: Sequence[Event]) -> None:
-    """Idempotent. Raises WdripError."""
+    """Add events to the history, merge small files and enforce the size limit. This is idempotent."""
     folder = names.history_folder(cluster, uid)
     newest = f"{max(event.at for event in events).astimezone(UTC):{_TIME}}"
     _write(bucket, folder, newest, (event.model_dump_json().encode() for event in events))
@@ -49,7 +49,7 @@ def append_events(bucket: "Bucket", cluster: str, uid: str, events: Sequence[Eve
     if len(small) > _MAX_SMALL_FILES:
         _merge(bucket, folder, small)
     excess = sum(file.size for file in files) - MAX_HISTORY_BYTES
-    # The first file has the create.
+    # Keep the first file, which records the cluster's creation.
     for file in [file for file in files if file not in small][1:]:
         if excess > 0:
             bucket.delete(file.key)
@@ -62,7 +62,7 @@ def read_history(bucket: "Bucket", cluster: str, uid: str, since: datetime | Non
     start = f"{since.astimezone(UTC):{_TIME}}" if since else ""
     for _ in range(_READ_ATTEMPTS):
         contents = [bucket.get(file.key) for file in _list(bucket, folder) if _newest(file) >= start]
-        # A file that is gone has just been merged into one that the list does not have.
+        # A missing file was merged into a new one after the listing, so list again.
         if None not in contents:
             return _parse({line for content in contents for line in (content or b"").splitlines()}, since)
     raise TemporaryError(f"the history of {cluster} changes faster than it can be read; try again")
@@ -81,7 +81,7 @@ def remove_history(bucket: "Bucket", cluster: str) -> None:
 
 
 def _merge(bucket: "Bucket", folder: str, files: "Sequence[ObjectInfo]") -> None:
-    """Lines are copied unparsed, which preserves those of other versions."""
+    """Merge the files into one. Lines are not parsed, so the events of other versions are preserved."""
     lines = dict.fromkeys(line for file in files for line in (bucket.get(file.key) or b"").splitlines())
     merged = _write(bucket, folder, max(map(_newest, files)), lines)
     for file in files:

@@ -1,4 +1,4 @@
-"""Lists of any length in the bucket, encrypted in parts, so that neither side needs a whole one in memory."""
+"""Stores lists of any length in the bucket, in encrypted parts so that no whole list is ever in memory."""
 
 import gzip
 from collections.abc import Iterable, Iterator
@@ -32,7 +32,7 @@ class StoredLists:
         self._put(prefix, number, map(_serialize, items))
 
     def read(self, stored: StoredList, model: type[Item]) -> Iterator[Item]:
-        """Raises PermanentError if a part is missing."""
+        """Yield the items of a stored list. Raises PermanentError if a part is missing."""
         for number in range(stored.parts):
             yield from self.read_part(stored.prefix, number, model)
 

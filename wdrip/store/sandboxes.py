@@ -1,4 +1,4 @@
-"""What the bucket says about a cluster's sandboxes: their machines, and the latest full drill."""
+"""Stores the records of a cluster's sandbox machines and of its latest full drill in the bucket."""
 
 from contextlib import suppress
 from datetime import datetime
@@ -12,14 +12,14 @@ from wdrip.models.sandbox.machine import Purpose, SandboxMachine
 
 
 class SandboxStore:
-    """Documents of an earlier cluster with the same name are ignored, and so are unreadable ones: they only
-    inform users, and the next sandbox replaces them."""
+    """Reads and writes the records. Unreadable ones, and those of an earlier cluster with the same name, are
+    ignored: they only inform users, and the next sandbox replaces them."""
 
     def __init__(self, bucket: Bucket, cluster: str, uid: str) -> None:
         self._bucket, self._cluster, self._uid = bucket, cluster, uid
 
     def machines(self, now: datetime) -> list[SandboxMachine]:
-        """Return the machines that neither wdrip nor, by their deadline, ECS has released."""
+        """Return the sandbox machines that wdrip has not deleted and whose lifetime has not ended."""
         found = (self._read(SandboxMachine, names.sandbox_key(self._cluster, purpose)) for purpose in Purpose)
         return [
             machine

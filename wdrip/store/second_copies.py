@@ -35,7 +35,7 @@ def require_second_bucket(provider: Provider, policy: BackupPolicy) -> None:
 
 
 def select_source_bucket(entry: BackupEntry, first: Bucket, second: Callable[[SecondCopy], Bucket]) -> Bucket:
-    """Return `first`, unless the snapshot is missing or truncated there and complete in the second copy."""
+    """Return the bucket to read the backup from: `first`, unless only the second copy is complete."""
     copy = entry.second_copy
     if copy is None or copy.copied_at is None or not _describe_mismatch(first, entry):
         return first

@@ -1,4 +1,4 @@
-"""What the backup workflows share."""
+"""Timeouts and helpers that the backup workflows share."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -38,7 +38,7 @@ async def find_cluster(request: BackupRequest) -> OwnedRef:
 
 
 async def find_epoch(request: BackupRequest) -> int:
-    """Return the cluster's epoch, with which a later takeover ends this workflow. Also show its region."""
+    """Return the cluster's epoch, which detects a later takeover. Also set the region search attribute."""
     cluster = await find_cluster(request)
     workflow.upsert_search_attributes([_REGION.value_set(cluster.region)])
     return cluster.epoch
@@ -46,7 +46,7 @@ async def find_epoch(request: BackupRequest) -> int:
 
 @contextmanager
 def show_work(request: BackupRequest, subject: str) -> Iterator[None]:
-    """Show the body as started in the Web UI. If it fails, show why, and raise the root cause."""
+    """Show in the Web UI that the work has started. If it fails, show why, and raise the root cause."""
     show_start(request, f"{subject}: started")
     try:
         yield

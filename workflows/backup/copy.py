@@ -29,7 +29,7 @@ class CopyBackup:
 
     @workflow.run
     async def run(self, request: CopyRequest) -> None:
-        """Fails with PermanentError if the backup could not be copied. The next backup is still copied."""
+        """Copy the backup, or fail with PermanentError. A failure does not affect later copies."""
         subject = f"Copy of backup {request.date} of {request.cluster}"
         with show_work(request, subject):
             task = CopyTask(cluster=request.key, date=request.date)

@@ -43,7 +43,7 @@ class VerifyBackup:
         if result.mended:
             outcome += f"; {result.mended}, and was repaired"
         show_text(f"{_describe_drill(request, result.entry.date)}: {outcome}")
-        # The condition `BackedUp` reports the scheduled ones.
+        # The condition `BackedUp` reports the scheduled drills.
         if request.reason != "on schedule":
             subject, failure = f"backup {result.entry.date}", result.entry.rejection
             await record_operation(request.key, "drill", subject, request.reason, started, failure)

@@ -29,7 +29,7 @@ class FindObjects:
 
     @workflow.run
     async def run(self, request: FindRequest) -> FoundBackup:
-        """Fails with ApplicationError: InvalidInput if no backup has them, or as the sandbox does."""
+        """Find the backup. Fails with InvalidInput if none has the objects, or with the sandbox's error."""
         with self._run.start(request, "export"):
             found = await self._run.find_backup(request)
         show_text(f"Backup {found.dump.date} of {found.dump.source} has the objects")
@@ -49,7 +49,7 @@ class DiffBackup:
 
     @workflow.run
     async def run(self, request: DiffRequest) -> BackupDiff:
-        """Fails with ApplicationError: InvalidInput if no backup has the namespace, or as a sandbox does."""
+        """Compare. Fails with InvalidInput if no backup has the namespace, or with the sandbox's error."""
         with self._run.start(request, "diff"):
             await run_check(ObjectSearches.check_diff, request, f"Check {request.cluster}", CHECK_DEADLINE)
             wanted = FindRequest.of(request)

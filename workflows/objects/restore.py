@@ -1,4 +1,4 @@
-"""The `RestoreObjects` workflow: plan, wait for approval, and put a backup's objects back."""
+"""The `RestoreObjects` workflow: it plans a restore, waits for approval, and writes the objects."""
 
 import asyncio
 from contextlib import suppress
@@ -46,13 +46,13 @@ from workflows.objects.search import CHECK_DEADLINE, READ_DEADLINE, ObjectsRun, 
 APPROVAL_DEADLINE = timedelta(minutes=30)
 
 GRACE_SECONDS = 5.0
-"""How long a restore that does not wait gives controllers to start pods, or to say why they cannot."""
+"""Without `--wait`, how long controllers get to start pods or to report why they cannot."""
 
 _APPLY_DEADLINE = timedelta(hours=6)
-"""Like a plan's parts in the bucket, it outlasts an outage of the worker or the API server."""
+"""Long enough to outlast an outage of the worker or the API server, as the stored plan does."""
 
 _BACKUP_WAITS = (1, 2, 4, 8, 15, *[30] * 4, *[120] * 20)
-"""Seconds between attempts to start a backup while another one runs: longer in all than that can take."""
+"""Seconds between attempts to start a backup while another one runs. The sum exceeds a backup's timeout."""
 
 
 @workflow.defn(name=RESTORE_WORKFLOW)
@@ -68,7 +68,7 @@ class RestoreObjects:
 
     @workflow.run
     async def run(self, request: RestoreRequest) -> RestoreResult:
-        """Return the plan and what became of it. An object that the server refuses is a result, not an error.
+        """Return the plan and its outcome. A rejected object is part of the result, not an error.
 
         Fails with ApplicationError. After an InvalidInput from before the approval, nothing was changed.
         """
@@ -91,7 +91,7 @@ class RestoreObjects:
 
     @workflow.update(name=UPDATE_APPROVE)
     def approve(self, decision: RestoreDecision) -> ObjectsState:
-        """Carry out the plan."""
+        """Approve the plan, so that the restore begins."""
         self._by = decision.decided_by or self._by
         return self._decide(approved=True)
 
@@ -101,7 +101,7 @@ class RestoreObjects:
 
     @workflow.update(name=UPDATE_WITHDRAW)
     def withdraw(self, decision: RestoreDecision) -> ObjectsState:
-        """End without a change."""
+        """Withdraw the plan, so that the workflow ends without changing anything."""
         del decision
         return self._decide(approved=False)
 
@@ -116,6 +116,7 @@ class RestoreObjects:
         return self._run.state
 
     def _validate(self, decision: RestoreDecision, *, approved: bool) -> None:
+        """Reject a decision about another plan, or a late one. Repeating a decision is allowed."""
         name, state = self._request.cluster, self._run.state
         reject_if(find_missing_field(name, decision) or find_mismatch(name, decision, self._request))
         if state.plan is None or decision.plan != state.plan.id:
@@ -135,6 +136,7 @@ class RestoreObjects:
             raise
 
     async def _restore(self, stored: StoredPlan) -> RestoreResult:
+        """Wait for approval if the plan needs it, apply the plan, and record the outcome in the history."""
         request, plan = self._request, stored.plan
         self._run.show("the plan", plan=plan)
         if request.dry_run:
@@ -181,10 +183,10 @@ class RestoreObjects:
         return RestoreResult(plan=stored.plan, applied=applied, backup_before=before, workloads=workloads)
 
     async def _check_workloads(self, stored: StoredPlan, applied: AppliedPlan) -> Readiness | None:
-        """Return None if the check fails. The objects are restored all the same."""
+        """Check whether the workloads are Ready. Return None if the check fails; the restore stands."""
         if not workflow.patched("check-restored-workloads"):
             return None
-        # The user should hear of a refusal at once, and it may be why a workload never gets Ready.
+        # Do not wait if an object was rejected: report it at once, as workloads may never become Ready.
         seconds = 0 if applied.counts[Outcome.REFUSED] else self._request.wait_seconds
         self._run.show("the workloads to be " + ("Ready" if seconds else "checked"))
         seconds = seconds or (GRACE_SECONDS if applied.counts[Outcome.RESTORED] else 0)
@@ -199,7 +201,7 @@ class RestoreObjects:
         return None
 
     async def _back_up(self) -> BackupEntry:
-        """Take a backup. One that is already running may lack the latest changes, so it does not count."""
+        """Take a new backup. A running backup may lack the latest changes, so wait for it to end first."""
         name = self._request.cluster
         self._run.show(f"a backup of {name}, before objects are overwritten")
         for seconds in _BACKUP_WAITS:
@@ -215,11 +217,11 @@ class RestoreObjects:
                 await workflow.sleep(seconds)
             else:
                 return await wait_for_completion(handle)
-        problem = f"another backup of {name} does not end, so nothing was overwritten"
+        problem = f"another backup of {name} is still running, so nothing was overwritten"
         raise invalid_request("--overwrite", problem, f"see `wdrip status {name}`")
 
     async def _discard_plan(self) -> None:
-        """After a failure, the encrypted content stays until it expires."""
+        """Delete the plan's encrypted content from the bucket. If that fails, the content expires later."""
         with suppress(FailureError):
             await run_check(RestorePlans.discard_plan, self._request, "Delete the plan's content")
 

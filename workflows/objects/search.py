@@ -1,4 +1,4 @@
-"""What the workflows of this folder share: the search for a backup, and the query `state`."""
+"""Searches backups in a sandbox and reports the progress, for all workflows of this folder."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -26,7 +26,7 @@ from workflows.common.run_activity import run_activity, run_check
 
 CHECK_DEADLINE = timedelta(minutes=5)
 READ_DEADLINE = timedelta(minutes=30)
-"""For reading all objects of a backup and of the cluster."""
+"""The timeout for reading all objects of a backup and of the cluster."""
 _CLOSE_DEADLINE = timedelta(minutes=15)
 
 _CLUSTER = SearchAttributeKey.for_keyword(names.SEARCH_CLUSTER)
@@ -34,7 +34,7 @@ _OPERATION = SearchAttributeKey.for_keyword(names.SEARCH_OPERATION)
 
 
 class ObjectsRun:
-    """The state of one run."""
+    """The progress of one workflow run, as the query `state` returns it."""
 
     def __init__(self) -> None:
         self.state = ObjectsState(waiting_for="a worker")
@@ -45,7 +45,7 @@ class ObjectsRun:
 
     @contextmanager
     def start(self, request: DiffRequest, operation: str) -> Iterator[None]:
-        """Reject a malformed request. If the body fails, show why, and raise the root cause."""
+        """Validate the request. If the `with` block fails, show why, and raise the root cause."""
         workflow.upsert_search_attributes(
             [_CLUSTER.value_set(request.cluster), _OPERATION.value_set(operation)]
         )
@@ -61,7 +61,7 @@ class ObjectsRun:
             raise unwrap(error) from error
 
     async def find_backup(self, request: FindRequest, *, namespace_only: bool = False) -> FoundBackup:
-        """Open backups, newest first, until one has the selected objects. If none has, close the sandbox."""
+        """Return the newest backup that has the selected objects. If none has, close the sandbox."""
         search = await run_check(
             ObjectSearches.list_backups_to_search, request, "List the backups", CHECK_DEADLINE
         )
@@ -98,6 +98,7 @@ async def close_sandbox(cluster: str) -> None:
 async def _inspect(
     request: FindRequest, wanted: DumpRequest, namespace_only: bool
 ) -> tuple[ObjectDump, Inspection]:
+    """Dump a backup in the sandbox, and check whether it has the selected objects."""
     dump = await _request_dump(wanted)
     task = InspectTask(
         request=request, dump=dump, cluster_resources=wanted.cluster_resources, namespace_only=namespace_only
@@ -108,7 +109,7 @@ async def _inspect(
     )
     if not inspection.missing_resources:
         return dump, inspection
-    # Only the backup knows which of the selected kinds have no namespace.
+    # Dump again with the selected cluster-scoped kinds, which only the first dump could identify.
     more = (*wanted.cluster_resources, *inspection.missing_resources)
     return await _inspect(request, wanted.model_copy(update={"cluster_resources": more}), namespace_only)
 
@@ -119,7 +120,7 @@ def _is_bad_backup(error: ActivityError) -> bool:
 
 
 async def _request_dump(request: DumpRequest) -> ObjectDump:
-    """Return a dump of a backup's objects. Raises ActivityError; the sandbox's machine is gone then."""
+    """Return a dump of a backup's objects. Raises ActivityError, after the sandbox's machine is deleted."""
     backup = f"backup {request.date}" if request.date else "the newest good backup"
     summary = f"Read {backup} of {request.source or request.cluster} in a sandbox"
     return await run_activity(SandboxRequests.request_dump, request, summary, MACHINE_LIFETIME)

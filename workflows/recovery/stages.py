@@ -51,7 +51,7 @@ class Rollback:
     @property
     def step(self) -> StepInfo:
         deadline = timedelta(minutes=self.minutes)
-        return StepInfo(self.name, self.title, self.waiting_for, deadline, "the message says what is left")
+        return StepInfo(self.name, self.title, self.waiting_for, deadline, "the error lists what is left")
 
 
 def _make_backup_task(task: RecoverTask) -> BackupTask:
@@ -73,16 +73,16 @@ class StageSpec:
     summary: str
     """May contain `{source}`, `{target}` and the backup's `{date}`."""
     minutes: float
-    """The deadline."""
+    """The stage's timeout."""
     then: str = _ROLLED_BACK
-    """What happens when the deadline passes."""
+    """What happens at the timeout."""
     task: Callable[[RecoverTask], Any] = lambda task: task
     """Returns the activity's input."""
     rollback: Rollback | None = None
     skipped_if_cancelled: bool = False
-    """True if a recovery that is cancelled after its switch can skip it. The others must still run."""
+    """True if the stage is skipped when the recovery is cancelled after the load balancer's switch."""
     retried: bool = False
-    """True if the reconcile loop retries it, for as long as it `may_succeed_later`."""
+    """True if the reconcile loop retries the stage after errors for which `may_succeed_later` holds."""
 
 
 STAGE_SPECS: Mapping[Stage, StageSpec] = {
@@ -119,7 +119,7 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
             RecoveryIdentity.roll_back_identity,
             "Restore the previous identity",
             "the bucket to answer",
-            # With another cluster's secrets, wdrip can never reach this one again.
+            # Retry for long: wdrip cannot reach this cluster while it has another cluster's secrets.
             minutes=60,
         ),
     ),
@@ -169,7 +169,7 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
             OldMachines.restart_old_machines,
             "Start the old machines again",
             "the old machines to run",
-            # They have the cluster's latest state, and nothing else brings them back.
+            # Retry for long: the old machines have the latest state, and nothing else restarts them.
             minutes=60,
         ),
     ),
@@ -298,7 +298,7 @@ RETIRE_OLD_MACHINES = StepInfo(
 
 
 def may_succeed_later(error: FailureError) -> bool:
-    """True if the cluster refused the stage, or did not answer in time."""
+    """True if a retry may help: admission rejected the stage, or the cluster did not respond in time."""
     return failure_type(error) != PERMANENT or find_refusal(describe_failure(error)) is not None
 
 

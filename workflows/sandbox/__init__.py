@@ -1,1 +1,1 @@
-"""Workflows that restore a backup on a machine of its own: to read its objects, or as a full drill."""
+"""Workflows that restore a backup on a temporary machine: to read its objects, or as a full drill."""

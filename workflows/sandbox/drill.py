@@ -1,4 +1,4 @@
-"""The `FullDrill` workflow: a recovery up to the switch on a sandbox's machine, then every object is read."""
+"""The `FullDrill` workflow: it rehearses a recovery on a sandbox's machine, and then reads every object."""
 
 import asyncio
 from contextlib import suppress
@@ -31,7 +31,7 @@ STAGES = (
     Stage.CLEAN_STALE,
     Stage.CHECK_API,
 )
-"""A recovery's stages before the switch, except those that change the cluster or its secrets."""
+"""The recovery stages before the load balancer's switch that change neither the cluster nor its secrets."""
 
 _READ_TITLE = "Read every object"
 _READ_DEADLINE = timedelta(minutes=30)
@@ -40,7 +40,7 @@ _TIME_LIMIT = MACHINE_LIFETIME - timedelta(minutes=10)
 
 @workflow.defn(name="FullDrill")
 class FullDrill:
-    """Changes nothing in the cluster, and works while its masters are down."""
+    """Tests a recovery. It changes nothing in the cluster, and works while the masters are down."""
 
     @workflow.init
     def __init__(self, request: FullDrillRequest) -> None:
@@ -51,7 +51,7 @@ class FullDrill:
 
     @workflow.run
     async def run(self, request: FullDrillRequest) -> FullDrillResult:
-        """Return the verdict, good or bad, once the machine is gone.
+        """Run the drill, delete its machine, and return whether the drill passed.
 
         Fails with ApplicationError if there is no verdict (InvalidInput: no such cluster or backup, no
         package, no stock; PermanentError: the machine or the cloud failed).
@@ -102,10 +102,10 @@ class FullDrill:
         )
 
     def _begin_step(self, title: str, deadline: timedelta) -> timedelta:
-        """Show the step, and return its deadline. It ends before ECS releases the machine."""
+        """Show the step, and return its timeout, shortened to end before ECS releases the machine."""
         left = self._started + _TIME_LIMIT - workflow.now()
         if left < timedelta(minutes=1):
-            message = f"the drill has used its {_TIME_LIMIT.total_seconds() / 60:.0f} minutes"
+            message = f"the drill timed out after {_TIME_LIMIT.total_seconds() / 60:.0f} minutes"
             raise ApplicationError(message, type=PERMANENT, non_retryable=True)
         show_text(f"Full drill: {title}")
         return min(deadline, left)
@@ -119,7 +119,7 @@ class FullDrill:
             await self._resources.release_machine()
         except FailureError as error:
             note = f"its machine stays until ECS releases it: {describe_failure(error)}"
-        # A hold expires by itself, and a dump goes with its backup.
+        # A failure is harmless: a hold expires, and a dump is deleted with its backup.
         with suppress(FailureError):
             await remove_leftovers(self._resources.leftovers)
         failure = result.reason if result else f"no verdict: {problem}"

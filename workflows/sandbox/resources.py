@@ -1,4 +1,4 @@
-"""The machine, holds and uploads of one sandbox. Each is recorded before its use, so that it is removed."""
+"""Tracks the machine, holds and uploads of one sandbox, so that they are removed even after a failure."""
 
 from datetime import timedelta
 
@@ -33,7 +33,7 @@ _REMOVAL_DEADLINE = timedelta(minutes=10)
 
 class SandboxResources:
     def __init__(self, purpose: Purpose, request: DumpRequest) -> None:
-        """request: names the cluster in whose network the machine runs."""
+        """Start with no resources. `request` names the cluster in whose network the machine runs."""
         self.cluster = ClusterKey(name=request.cluster, uid=request.uid, provider=request.provider)
         self.leftovers = Leftovers(provider=request.provider, token=workflow.uuid4().hex[:12])
         self.machine: MachineRecord | None = None
@@ -41,7 +41,7 @@ class SandboxResources:
         self._launch: SandboxTask | None = None
 
     async def choose(self, request: DumpRequest) -> ChosenBackup:
-        """Check the request, and hold its backup."""
+        """Validate the request, choose its backup, and protect the backup from retention."""
         reject_if(find_missing_field(request.cluster, request))
         task = ChooseTask(request=request, token=self.leftovers.token)
         backup = await run_activity(
@@ -56,7 +56,7 @@ class SandboxResources:
         return backup
 
     async def provide_machine(self, backup: ChosenBackup) -> OpenTask:
-        """Launch the machine, unless it runs."""
+        """Launch the machine unless it is already running, and return the task that opens the backup."""
         if self.machine is None:
             self._launch = SandboxTask(
                 cluster=self.cluster, purpose=self._purpose, token=self.leftovers.token, since=workflow.now()

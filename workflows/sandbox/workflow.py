@@ -45,7 +45,7 @@ class Sandbox:
         self._resources: SandboxResources | None = None
         self._open: ChosenBackup | None = None
         self._dumps: dict[str, ObjectDump] = {}
-        """By request, with its backup filled in."""
+        """The finished dumps, by their request with the backup's name and date filled in."""
 
     @workflow.update
     async def dump(self, request: DumpRequest) -> ObjectDump:
@@ -66,18 +66,18 @@ class Sandbox:
     def validate_dump(self, request: DumpRequest) -> None:
         if names.sandbox_workflow_id(request.cluster) != workflow.info().workflow_id:
             remedy = f"send it to the workflow {request.cluster}/sandbox"
-            raise invalid_request("cluster", f"{request.cluster} is not this sandbox's", remedy)
+            raise invalid_request("cluster", f"this sandbox does not belong to {request.cluster}", remedy)
         if self._closing or self._accepted >= machine.MAX_REQUESTS:
             raise _closed()
 
     @workflow.signal
     def close(self) -> None:
-        """Close after the accepted requests."""
+        """Close the sandbox after it has answered the requests that it has accepted."""
         self._closing = True
 
     @workflow.run
     async def run(self, cluster: str) -> None:
-        """Fails with ApplicationError if the machine could not be deleted. ECS then does so later."""
+        """Serve requests, then delete the machine. If that fails, so does the run; ECS deletes it later."""
         show_operation(cluster, "sandbox")
         try:
             failure = await self._serve()
@@ -96,7 +96,7 @@ class Sandbox:
                 machine.Purpose.OBJECTS, job.request
             )
             if (job.request.uid, job.request.provider) != (resources.cluster.uid, resources.cluster.provider):
-                # Another cluster of that name has another network.
+                # The request is for another cluster of the same name, which needs a sandbox in its network.
                 return None
             try:
                 job.answer = await self._answer(resources, job.request)
@@ -107,16 +107,19 @@ class Sandbox:
         return None
 
     async def _await_request(self) -> bool:
+        """Wait up to `MAX_IDLE` for a request. Return False if the sandbox should close."""
+
         def is_last() -> bool:
             return self._closing or self._accepted >= machine.MAX_REQUESTS
 
         if not self._jobs and not is_last():
-            show_text(f"Waits for a request until {workflow.now() + machine.MAX_IDLE:%H:%M:%S} UTC")
+            show_text(f"Waiting for a request until {workflow.now() + machine.MAX_IDLE:%H:%M:%S} UTC")
             with suppress(TimeoutError):
                 await workflow.wait_condition(lambda: bool(self._jobs) or is_last(), timeout=machine.MAX_IDLE)
         return bool(self._jobs)
 
     async def _answer(self, resources: SandboxResources, request: DumpRequest) -> ObjectDump:
+        """Return the request's dump, reusing the machine, the open backup and earlier dumps."""
         backup = await resources.choose(request)
         entry = backup.entry
         exact = request.model_copy(update={"source": entry.name, "date": entry.date}).model_dump_json()
@@ -140,7 +143,7 @@ class Sandbox:
         return self._dumps[exact]
 
     async def _close(self, failures: list[ApplicationError]) -> None:
-        """Remove everything. Then fail the waiting requests: the first with `failures`, others as closed."""
+        """Clean up, then fail the waiting requests with `failures`, and any others with SandboxClosed."""
         self._closing, problem = True, None
         show_text("Closing")
         if self._resources is not None:
@@ -166,7 +169,7 @@ class Sandbox:
                 parent_close_policy=ParentClosePolicy.ABANDON,
             )
             return
-        # A hold expires by itself.
+        # A failure is harmless, because a hold expires.
         with suppress(FailureError):
             await remove_leftovers(leftovers)
 
@@ -177,7 +180,7 @@ class ExpireDumps:
 
     @workflow.run
     async def run(self, leftovers: Leftovers) -> None:
-        """A cancellation deletes them at once."""
+        """Delete the dumps after `DUMP_LIFETIME`, or at once if the workflow is cancelled."""
         with suppress(asyncio.CancelledError):
             await workflow.sleep(DUMP_LIFETIME)
         await remove_leftovers(leftovers)

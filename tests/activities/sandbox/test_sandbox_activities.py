@@ -140,7 +140,7 @@ def test_retention_spares_the_backup_until_the_sandbox_lets_go(recovery):
 def test_a_deleted_clusters_backup_opens_in_another_clusters_network(recovery):
     recovery.back_up(of=recovery.old)
     assert choose(recovery, source=OLD).entry.name == OLD
-    with pytest.raises(InvalidInput, match="no cluster old, in whose network"):
+    with pytest.raises(InvalidInput, match="no cluster old to host the sandbox"):
         choose(recovery, cluster=OLD)
 
 

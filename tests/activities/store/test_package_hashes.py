@@ -19,7 +19,7 @@ from wdrip.models.package import PackageIndex
 from wdrip.store.keys.package_hashes import package_hash, require_trusted, sign_package
 
 OTHER = PACKAGE.model_copy(update={"sha256": "cd" * 32})
-REFUSED = r"^package: .*not uploaded with the encryption key.*wdrip build --upload --kubernetes 1\.20\.2"
+REFUSED = r"^package: .*not signed with your encryption key.*wdrip build --upload --kubernetes 1\.20\.2"
 
 
 def put_in_index(cloud, entry):

@@ -101,7 +101,7 @@ class BackupEntry(SnapshotFacts):
     kubernetes_version: str
     """e.g. `v1.20.2`."""
     taken_at: AwareDatetime
-    """By the clock of that time, which may have been wrong."""
+    """When the snapshot was taken. The clock may have been wrong."""
     member: str
     """Name of the etcd member that it was taken from."""
     ciphertext: ObjectFacts | None = None
@@ -124,7 +124,7 @@ class BackupEntry(SnapshotFacts):
 
     @property
     def quality(self) -> Quality:
-        """BAD if the latest verification of either kind failed: a structure check cannot outweigh a drill."""
+        """The overall result: BAD if the latest structure check or the latest drill failed."""
         newest = {result.kind: result.ok for result in self.verdicts}
         if not all(newest.values()):
             return Quality.BAD

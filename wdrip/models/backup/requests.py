@@ -16,7 +16,7 @@ class OwnedRef(ClusterRef):
     """A reference to a managed cluster, with its owner's epoch."""
 
     epoch: int = Field(0, exclude_if=lambda epoch: not epoch)
-    """As far as the sender knows it; 0 if unknown, as in schedules written by 0.3.0."""
+    """The epoch that the sender knows; 0 if unknown, as in schedules written by 0.3.0."""
 
 
 class BackupRequest(OwnedRef):
@@ -29,11 +29,11 @@ class BackupRequest(OwnedRef):
     provider: str
     """Provider key in the worker's own configuration."""
     reason: Text
-    """Why now, e.g. `on schedule`."""
+    """Why the backup is taken, e.g. `on schedule`."""
     requested_by: Text = Field("", exclude_if=lambda user: not user)
-    """For the cluster's history."""
+    """Who requested the backup, for the cluster's history."""
     full_drills: bool = Field(False, exclude_if=lambda wanted: not wanted)
-    """Set in a schedule whose policy has full drills, so that other clusters do not pay for the check."""
+    """True if the schedule must check for due full drills. Clusters without them skip that activity."""
 
     @property
     def key(self) -> ClusterKey:
@@ -49,14 +49,14 @@ class VerifyRequest(BackupRequest):
     model_config = ConfigDict(extra="allow")
 
     date: str = ""
-    """Of the backup to verify; empty for the newest."""
+    """The date of the backup to verify; empty for the newest."""
 
 
 class CopyRequest(BackupRequest):
     """Input of the `CopyBackup` workflow."""
 
     date: str
-    """Of the backup to copy."""
+    """The date of the backup to copy."""
 
 
 class VerifyResult(BaseModel):
@@ -65,7 +65,7 @@ class VerifyResult(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     entry: BackupEntry
-    """Includes the new verification."""
+    """The backup's entry, with the new verification."""
     mended: str = ""
     """If the index had to be rebuilt, what was wrong with it."""
 
@@ -76,11 +76,11 @@ class RetentionResult(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     removed: tuple[str, ...] = ()
-    """No longer needed."""
+    """Backups that the policy no longer needs."""
     lost: tuple[str, ...] = ()
-    """Their snapshots were gone from the bucket."""
+    """Backups whose snapshots were missing from the bucket."""
     not_understood: tuple[str, ...] = ()
-    """This version cannot read their entries, so they were preserved."""
+    """Backups that were preserved because this version cannot read their entries."""
 
 
 class UploadedSnapshot(Stored):
@@ -96,13 +96,13 @@ class UploadedSnapshot(Stored):
     ciphertext: ObjectFacts | None = None
     """The encrypted file, if the snapshot was encrypted."""
     etags: dict[int, str]
-    """By part number."""
+    """The ETag of each part, by part number."""
     spec: str = Field("", exclude_if=lambda spec: not spec)
     """The `names.TAG_SPEC` of the member's machine."""
 
     @property
     def stored(self) -> ObjectFacts:
-        """The object that the parts make up."""
+        """The hash and size of the uploaded object."""
         return self.ciphertext or self.facts
 
 
@@ -119,7 +119,7 @@ class BackupClaim(Stored):
     upload_id: str = ""
     """The multipart upload of that machine's snapshot."""
     sent: UploadedSnapshot | None = None
-    """Once set, the machine is no longer needed."""
+    """Set when all parts are uploaded. The machine is then no longer needed."""
 
 
 Verified, Retained, Sent = VerifyResult, RetentionResult, UploadedSnapshot  # Their names in 0.3.0.

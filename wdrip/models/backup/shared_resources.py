@@ -40,7 +40,7 @@ class SharedResources(Stored):
 
     @property
     def may_conflict(self) -> bool:
-        """False only if the backup is known to have no load balancers or volumes to compete for."""
+        """True unless the backup is known to have no load balancers and no cloud volumes."""
         return any(sample is None or sample.count for sample in (self.load_balancers, self.volumes))
 
     def describe(self) -> str:

@@ -1,1 +1,1 @@
-"""Single objects of a backup: comparing, exporting and restoring them."""
+"""Models for comparing, exporting and restoring individual objects of a backup."""

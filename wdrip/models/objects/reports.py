@@ -12,7 +12,7 @@ from wdrip.models.recovery.plan import ALLOW_SHARED_RESOURCES
 from wdrip.models.sandbox.dump import ObjectDump
 
 MAX_SAMPLES = 20
-"""Objects that a plan or a result names itself, for those who cannot read the bucket."""
+"""How many objects a plan or a result names inline, for clients that cannot read the bucket."""
 
 
 class _Model(BaseModel):
@@ -50,7 +50,7 @@ class Change(StrEnum):
 
 
 class ListedObject(_Model):
-    """One line of a plan, a result or a comparison. It has nothing of the object's content."""
+    """One line of a plan, a result or a comparison. It never includes the object's content."""
 
     namespace: str = ""
     group: str = ""
@@ -72,9 +72,9 @@ class ListedObject(_Model):
 class PlannedObject(ListedObject):
     action: Action
     routine: bool = False
-    """True if it is skipped for a reason that needs no attention: it exists, or a controller makes it."""
+    """True if the object is skipped for a harmless reason: it exists, or a controller recreates it."""
     warnings: tuple[str, ...] = ()
-    """What the user should know of it before approving the plan."""
+    """What the user should know about the object before approving the plan."""
 
 
 class RestoredObject(ListedObject):
@@ -124,7 +124,7 @@ class RestorePlan(_Report):
     source_answers: bool = False
     """True if the backup is another cluster's, whose API server responded when this was planned."""
     shared_resources: SharedResources | None = None
-    """For another cluster's backup: those of the planned objects that both clusters would act on."""
+    """For another cluster's backup: the planned objects that both clusters would act on."""
     warnings: tuple[Text, ...] = ()
     """The first warnings, each with the objects to which it applies."""
 
@@ -146,7 +146,7 @@ class RestorePlan(_Report):
 
 
 class AppliedPlan(_Model):
-    """What became of the planned objects. `objects` lists `RestoredObject`s."""
+    """The outcome of the planned objects. `objects` lists `RestoredObject`s."""
 
     counts: dict[Outcome, int]
     refusals: tuple[Text, ...] = ()
@@ -160,7 +160,7 @@ class Readiness(_Model):
     total: int
     ready: int
     samples: tuple[Text, ...] = ()
-    """The names of the first that are not Ready. Their reasons may quote them, so only the list has those."""
+    """The first workloads that are not Ready. The reasons may quote content, so only `objects` has them."""
     objects: StoredList
 
     def describe(self) -> str:
@@ -190,7 +190,7 @@ class ObjectsState(_Model):
     """The response of the query `state`."""
 
     waiting_for: str
-    """Completes "waits for …"."""
+    """What the workflow is waiting for, e.g. `the plan`."""
     plan: RestorePlan | None = None
     needs_approval: bool = False
 
@@ -201,7 +201,7 @@ def describe_counts(counts: Mapping[Change, int] | Mapping[Outcome, int]) -> str
 
 
 def group_warnings(objects: Iterable[PlannedObject], limit: int = 3) -> list[str]:
-    """Return each warning once, after the names of its first `limit` objects."""
+    """Return one line for each distinct warning, with the names of up to `limit` affected objects."""
     names: dict[str, list[str]] = {}
     for found in objects:
         for warning in found.warnings:

@@ -10,10 +10,10 @@ from wdrip.models.cluster.reference import ClusterRef
 FIND_WORKFLOW, DIFF_WORKFLOW, RESTORE_WORKFLOW = "FindObjects", "DiffBackup", "RestoreObjects"
 
 MAX_WAIT_SECONDS = 6 * 3600
-"""A restore must end within the day for which its lists stay in the bucket."""
+"""A restore must finish before its lists in the bucket expire, which takes a day."""
 
 KIND_FIELD = "KIND[/NAME]"
-"""How errors name `FindRequest.resources`."""
+"""The name of `FindRequest.resources` in error messages."""
 
 QUERY_STATE, UPDATE_APPROVE, UPDATE_WITHDRAW = "state", "approve", "withdraw"
 
@@ -26,9 +26,9 @@ class DiffRequest(OwnedRef):
 
     cluster: str
     date: str = ""
-    """Of the backup; empty for the newest good one that has the selected objects."""
+    """The date of the backup; empty for the newest good one that has the selected objects."""
     namespace: str = ""
-    """Empty for all namespaces, and the objects that have none."""
+    """Empty selects all namespaces and the cluster-scoped objects."""
 
     @property
     def key(self) -> ClusterKey:
@@ -69,13 +69,13 @@ class RestoreRequest(FindRequest):
     overwrite: bool = False
     """Also replace the objects that exist and differ, after a backup of the cluster."""
     dry_run: bool = False
-    """End with the plan."""
+    """Only return the plan, without changing anything."""
     consented: bool = False
     """Approved in advance (`--yes`). Otherwise the workflow waits for the update `approve`."""
     allow_shared_resources: bool = False
     """Restore load balancers and cloud volumes of a `source` that still runs."""
     requested_by: Text = ""
-    # It is sent only if it is set, because an older worker rejects unknown fields.
+    # Omitted when unset, because an older worker rejects unknown fields.
     wait_seconds: float = Field(0, exclude_if=lambda seconds: not seconds)
     """How long to wait for the selected workloads to become Ready. With 0, they are only checked."""
 

@@ -20,11 +20,11 @@ class Owner(_Model):
     reference: dict[str, Any]
     """The owner reference, with the old uid."""
     path: str
-    """Where the owner is now if it exists; empty if its kind is unknown."""
+    """The owner's API path in the target cluster; empty if its kind is unknown."""
 
 
 class Binding(_Model):
-    """The volume that a claim gets again."""
+    """The PersistentVolume to which a restored claim is bound again."""
 
     path: str
     storage: str
@@ -32,12 +32,12 @@ class Binding(_Model):
 
 
 class Expectation(_Model):
-    """When a restored workload counts as Ready, beyond what its own spec says."""
+    """The conditions for a restored workload to count as Ready, in addition to its own spec."""
 
     pods: int = 0
     """For a custom resource: how many Ready pods it owned at the backup."""
     rolled_out: bool = True
-    """False if its pods need not have the newest template, because they did not at the backup."""
+    """False if a rollout was unfinished at the backup, so that pods may have an older template."""
 
 
 class RestoreStep(_Model):
@@ -48,22 +48,22 @@ class RestoreStep(_Model):
     path: str = ""
     content: dict[str, Any] = {}
     notes: tuple[str, ...] = ()
-    """What the result says of the object once it is restored."""
+    """Notes to show in the result once the object is restored."""
     shown_digest: str = ""
-    """The digest of the object that the plan overwrites. No other is overwritten."""
+    """The digest of the live object at planning time. An object that changed since is not overwritten."""
     owners: tuple[Owner, ...] = ()
     managed_fields: tuple[dict[str, Any], ...] = ()
-    """Who had written which fields."""
+    """The object's `metadata.managedFields` at the backup."""
     binding: Binding | None = None
     allocations: tuple[str | int, ...] = ()
     """The cluster IPs and node ports that a Service had."""
     account: str = ""
-    """The ServiceAccount that must exist before a token Secret does."""
+    """The ServiceAccount that must exist before this token Secret is created."""
     first_spec: dict[str, Any] | None = None
-    """A spec without replicas that the workload's controller must see before it gets the real one."""
+    """A temporary spec with zero replicas, which the controller must observe before the real spec."""
     status: dict[str, Any] | None = None
     """What to write to the status subresource as soon as the object exists."""
     is_autoscaled: bool = False
-    """True if overwriting keeps the number of replicas, whatever it is by then."""
+    """True if an autoscaler manages the workload, so that overwriting keeps its current replica count."""
     expected: Expectation | None = None
     """Set for a workload whose readiness is checked."""

@@ -11,7 +11,7 @@ from wdrip.models.objects.requests import KIND_FIELD, FindRequest, RestoreReques
 from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
 
 MAX_SEARCHED_BACKUPS = 10
-"""Each takes some seconds to open, and minutes if etcd is large."""
+"""A backup takes some seconds to open, or minutes if etcd is large."""
 
 
 class _Model(BaseModel):
@@ -25,12 +25,12 @@ class BackupSearch(_Model):
     passed_over: dict[str, str] = {}
     """Why other backups are not opened, by date."""
     unsearched: tuple[str, ...] = ()
-    """The first and the last of the older backups, if there are any."""
+    """The oldest and newest dates of the backups beyond the search limit, if there are any."""
     dump: DumpRequest
-    """What to read of each."""
+    """The request for the objects to read from each backup."""
 
     def not_found_error(self, request: FindRequest, problems: Mapping[str, str]) -> InvalidInput:
-        """problems: what each backup lacks, by date."""
+        """Return the error for a search that found nothing. problems: what each backup lacks, by date."""
         dates: dict[str, list[str]] = {}
         for date, problem in problems.items():
             dates.setdefault(problem, []).append(date)
@@ -56,16 +56,16 @@ class InspectTask(_Model):
     request: FindRequest
     dump: ObjectDump
     cluster_resources: tuple[str, ...]
-    """Those that the dump was requested with."""
+    """The cluster-scoped resources that the dump includes."""
     namespace_only: bool = False
-    """True if the backup need only have the request's namespace."""
+    """True to check only that the backup has the request's namespace."""
 
 
 class Inspection(_Model):
     lack: Text = ""
     """Why the backup does not have the selected objects; empty if it has them."""
     missing_resources: tuple[str, ...] = ()
-    """Selected cluster-scoped resources, with which the dump must be requested again."""
+    """Selected cluster-scoped resources that the dump lacks. It must be requested again with them."""
     notes: tuple[Text, ...] = ()
 
 

@@ -108,11 +108,11 @@ class RecoveredSettings(_Model):
     addons: Addons
     addon_packages: tuple[str, ...]
     template: Template | None = Field(None, exclude_if=lambda template: template is None)
-    """Applied first: the package and configuration, if a change has left the record with others."""
+    """The package and configuration to recover with, if they may differ from the record. Applied first."""
     follow_up: tuple[ChangeStage, ...] = Field((), exclude_if=lambda stages: not stages)
-    """The stages of a change that run after the recovery, because the backup is from before them."""
+    """The stages of a change that must run after the recovery, because the backup predates them."""
     written: Template | None = Field(None, exclude_if=lambda template: template is None)
-    """That change's `origin`, if the restored ConfigMaps were written for other settings."""
+    """The `origin` of the follow-up change, if the restored ConfigMaps were written for other settings."""
 
     def applied_to(self, record: ClusterRecord) -> ClusterRecord:
         """Return the record with these settings."""
@@ -201,10 +201,10 @@ class RecoverRequest(_Model, ClusterRef):
     """Input of the `recover` update, which makes a recovery offer. The `approve` update starts it."""
 
     source: str = ""
-    """The cluster whose backup is restored; empty for a recovery in place. With a date, the backup decides
-    which cluster of that name is meant, so the cluster's own name selects an earlier cluster."""
+    """The cluster whose backup is restored; empty for a recovery in place. The cluster's own name, together
+    with `date`, selects a backup of an earlier cluster that had this name."""
     date: Date | None = None
-    """Of the backup; None for the newest good one, or a surviving etcd member's data if that is newer."""
+    """The backup's date; None for the newest good backup, or a surviving etcd member's data if newer."""
     sizes: SizesChoice = SizesChoice.NOW
     consented: bool = False
     """Approved in advance (`--yes`): start at once, with the first good backup that can be restored."""

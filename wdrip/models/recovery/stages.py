@@ -13,11 +13,11 @@ class StageTraits:
     needs: frozenset[Stage] = frozenset()
     """Stages that must have finished before this one begins."""
     disruptive: bool = False
-    """It affects what is still running, and can be rolled back."""
+    """True if the stage affects what is still running, but can be rolled back."""
     destructive: bool = False
-    """It cannot be rolled back: afterwards the old data exists only in backups."""
+    """True if the stage cannot be rolled back: afterwards the old data exists only in backups."""
     later: bool = False
-    """It may take long, so it runs after the cluster serves and is reconciled again."""
+    """True if the stage may take long, and so runs after the cluster is serving and reconciled again."""
 
 
 _RESTORED = frozenset({Stage.BUILD_MASTER, Stage.PROVE_BACKUP, Stage.RESTORE_ETCD})
@@ -62,9 +62,9 @@ def list_stages(
 
     only_while_lost: confirm that the quorum is still lost just before the first disruptive stage.
 
-    In place, the old masters are stopped before the new control plane starts to act on the same Nodes. Onto
-    another cluster, the target's masters serve until just before the switch, but no longer: a machine still
-    in service afterwards would be mistaken for one of the recovered cluster.
+    In a recovery in place, the old masters are stopped before the new control plane acts on the same Nodes.
+    With another cluster's backup, they are stopped just before the switch: a machine still in service
+    afterwards would be mistaken for one of the recovered cluster.
     """
     stages: list[tuple[Stage, bool]] = [
         (Stage.PAUSE_AUTOMATION, True),

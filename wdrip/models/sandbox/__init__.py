@@ -1,1 +1,1 @@
-"""A sandbox: a backup that is restored on a machine of its own."""
+"""A sandbox: a temporary machine on which a backup is restored."""

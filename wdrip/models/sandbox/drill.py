@@ -29,7 +29,7 @@ class FullDrillResult(Stored):
     model_config = ConfigDict(frozen=True)
 
     date: str
-    """Of the backup."""
+    """The date of the backup."""
     finished_at: AwareDatetime
     ok: bool
     reason: Text = ""
@@ -49,4 +49,4 @@ class FullDrills(Stored):
     result: FullDrillResult | None = None
     """The latest verdict."""
     problem: Text = ""
-    """Why a later drill ended without a verdict, e.g. no stock; empty if none did."""
+    """Why a later drill ended without a verdict, e.g. machines were out of stock; empty if none did."""

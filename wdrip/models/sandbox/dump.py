@@ -18,7 +18,7 @@ class DumpRequest(ClusterRef):
     source: str = ""
     """The cluster whose backup is opened, which may be deleted; empty for `cluster`."""
     date: str = ""
-    """Of the backup; empty for the newest good one."""
+    """The date of the backup; empty for the newest good one."""
     namespace: str = ""
     """Empty for all namespaces and all cluster-scoped resources."""
     cluster_resources: tuple[str, ...] = ()
@@ -34,14 +34,14 @@ class ObjectDump(BaseModel):
 
     provider: str
     source: str
-    """The cluster whose backup it is from."""
+    """The cluster whose backup was dumped."""
     date: str
     taken_at: AwareDatetime
     kubernetes_version: str
     key: str
-    """In the provider's bucket."""
+    """The dump's key in the provider's bucket."""
     sha256: str
-    """Of the encrypted object. It authenticates the content, which the cipher does not."""
+    """The hash of the encrypted dump. It authenticates the content, because the cipher does not."""
     size: int
 
 
@@ -61,7 +61,7 @@ class ApiResource(BaseModel):
 
     @property
     def name(self) -> str:
-        """As kubectl writes it, e.g. `secrets` or `deployments.apps`."""
+        """The resource's name as kubectl writes it, e.g. `secrets` or `deployments.apps`."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
     @property

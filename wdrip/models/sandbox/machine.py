@@ -1,4 +1,4 @@
-"""The machine of a sandbox, as the bucket lists it while it is billed."""
+"""The limits of a sandbox's machine, and its record in the bucket."""
 
 from datetime import timedelta
 
@@ -7,14 +7,14 @@ from pydantic import AwareDatetime, ConfigDict, Field
 from wdrip.models.base.stored import Stored, StoredEnum
 
 MACHINE_LIFETIME = timedelta(hours=2)
-"""ECS itself releases the machine after this time, so it goes even if its workflow or Temporal is lost."""
+"""ECS releases the machine after this time, even if its workflow or Temporal is lost."""
 
 MAX_IDLE = timedelta(minutes=5)
 """How long a sandbox waits for another request."""
 
 MAX_AGE = timedelta(minutes=40)
 MAX_REQUESTS = 100
-"""After either, the next request gets a new sandbox."""
+"""When a sandbox reaches either limit, the next request gets a new sandbox."""
 
 
 class Purpose(StoredEnum):
@@ -31,13 +31,13 @@ class SandboxMachine(Stored):
     model_config = ConfigDict(frozen=True)
 
     cluster_uid: str
-    """Of the cluster in whose network it runs."""
+    """The uid of the cluster in whose network the machine runs."""
     purpose: Purpose
     instance_type: str
     instance_id: str = ""
     """Empty while it is being launched."""
     since: AwareDatetime
     release_at: AwareDatetime
-    """When ECS releases it, if wdrip has not."""
+    """When ECS releases the machine, unless wdrip has deleted it before."""
     shares_security_group: bool = Field(default=False, exclude_if=lambda shares: not shares)
-    """True if it is in the cluster's security group, because it could not get one of its own."""
+    """True if the machine uses the cluster's security group, because no other could be created."""

@@ -100,7 +100,7 @@ def find_due_backup(
 
 
 def uncopied_since(index: BackupIndex) -> datetime | None:
-    """Return since when backups lack their second copy; None if the newest has one, or none needs one."""
+    """Return the time since which no backup was copied to the second bucket; None if no copy is pending."""
     wanted = [(entry, entry.second_copy) for entry in index.entries if entry.second_copy is not None]
     waiting = list(takewhile(lambda pair: pair[1].copied_at is None, wanted))
     if not waiting:
@@ -156,7 +156,7 @@ def _max_age(policy: BackupPolicy, now: datetime) -> timedelta:
 
 
 def _age_after_two_missed_backups(policy: BackupPolicy, now: datetime) -> timedelta:
-    """Return the age of the newest backup at which two in a row have been missed."""
+    """Return the age that the newest backup reaches when two scheduled backups in a row are missed."""
     if policy.cron is None:
         return 2 * policy.interval + _GRACE
     cron = Cron(policy.cron)

@@ -1,7 +1,7 @@
-"""Which software a backup's data needs, while a cluster's masters may run two packages.
+"""Decides which package can restore a backup, when an upgrade has left masters on two versions.
 
-A backup counts as of the master that it was taken from. etcd raises the format of its data only when the last
-old member is removed, so the old package can restore whatever an old master gave.
+A backup has the version of the master that it was taken from. etcd upgrades its data format only when the
+last old member is removed, so the old package can restore any backup of an old master.
 """
 
 from collections.abc import Iterable, Mapping
@@ -20,7 +20,7 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.models.package import PackageEntry
 
 _HELD_BACKUPS = 2
-"""The last backup of the old masters, and the one before it in case that does not restore."""
+"""Backups kept for a rollback: the last one of the old masters, and a spare in case it does not restore."""
 
 
 class Minors(NamedTuple):
@@ -39,31 +39,32 @@ class Minors(NamedTuple):
 
 
 def can_read(version: str, written_by: str) -> bool:
-    """True if the data is of this minor version or the previous one: etcd and Kubernetes read no other."""
+    """True if etcd or Kubernetes `version` can read the data: that of its own or the previous minor."""
     (major, own), (other_major, other) = minor(version), minor(written_by)
     return major == other_major and own - other in (0, 1)
 
 
-def changes_format(way: WayBack) -> bool:
-    """True if old masters can no longer join once the last of them is gone."""
-    return Minors.of_package(way.old.software) != Minors.of_package(way.new.software)
+def changes_format(rollback: WayBack) -> bool:
+    """True if the upgrade changes the minor version of Kubernetes or etcd, and so the data format."""
+    return Minors.of_package(rollback.old.software) != Minors.of_package(rollback.new.software)
 
 
 def runs(record: ClusterRecord, machine: MachineState, release: Release) -> bool:
+    """True if the machine was installed from the release's package."""
     return runs_package(record, machine.spec, machine.role, release.software)
 
 
-def are_workers_old(record: ClusterRecord, way: WayBack, machines: Iterable[MachineState]) -> bool:
+def are_workers_old(record: ClusterRecord, rollback: WayBack, machines: Iterable[MachineState]) -> bool:
     """True if no worker node has the new package, and none would be launched with it."""
     workers = (machine for machine in machines if machine.role == names.ROLE_WORKER)
-    return (record.worker_software or record.software) != way.new.software and not any(
-        runs(record, worker, way.new) and not runs(record, worker, way.old) for worker in workers
+    return (record.worker_software or record.software) != rollback.new.software and not any(
+        runs(record, worker, rollback.new) and not runs(record, worker, rollback.old) for worker in workers
     )
 
 
-def template_of(record: ClusterRecord, way: WayBack, release: Release) -> Template:
-    """Return what the masters of one side of the upgrade are made from. Later changes are preserved."""
-    other = way.new if release is way.old else way.old
+def template_of(record: ClusterRecord, rollback: WayBack, release: Release) -> Template:
+    """Return the masters' template for the upgrade's old or new release, keeping later config changes."""
+    other = rollback.new if release is rollback.old else rollback.old
     present, start, end = (
         config.model_dump(mode="json", by_alias=True)
         for config in (record.config, other.config, release.config)
@@ -75,33 +76,33 @@ def template_of(record: ClusterRecord, way: WayBack, release: Release) -> Templa
 
 def record_of_master(record: ClusterRecord, spec: str) -> ClusterRecord:
     """Return the record with the package and configuration of the master that has this `names.TAG_SPEC`."""
-    found, way = made_from(record, spec), record.way_back
-    if way is None:
+    found, rollback = made_from(record, spec), record.way_back
+    if rollback is None:
         return found
-    for release in (way.old, way.new):
+    for release in (rollback.old, rollback.new):
         if runs_package(record, spec, names.ROLE_MASTER, release.software):
             is_known = found.software == release.software
-            return found if is_known else record.with_template(template_of(record, way, release))
+            return found if is_known else record.with_template(template_of(record, rollback, release))
     return found
 
 
 def list_old_members(record: ClusterRecord, machines: Iterable[MachineState]) -> set[str]:
-    """Return the etcd member names of the machines whose backups either package can restore."""
-    way = record.way_back
-    return {machine.node_name for machine in machines if way and runs(record, machine, way.old)}
+    """Return the etcd member names of the machines that still run the package from before the upgrade."""
+    rollback = record.way_back
+    return {machine.node_name for machine in machines if rollback and runs(record, machine, rollback.old)}
 
 
 def list_held_backups(record: ClusterRecord, index: BackupIndex, now: datetime) -> list[BackupEntry]:
-    """Return the backups with which the control plane can go back, newest first."""
-    way = record.way_back
-    if way is None or not way.is_open(now) or not changes_format(way):
+    """Return the backups that are kept for a rollback of the control plane, newest first."""
+    rollback = record.way_back
+    if rollback is None or not rollback.is_open(now) or not changes_format(rollback):
         return []
-    old, own = Minors.of_package(way.old.software), index.of_cluster(record.uid).entries
+    old, own = Minors.of_package(rollback.old.software), index.of_cluster(record.uid).entries
     return [entry for entry in own if entry.good and Minors.of_backup(entry) == old][:_HELD_BACKUPS]
 
 
 def _merge(present: Any, start: Any, end: Any) -> Any:
-    """Apply the difference from `start` to `end` wherever `present` still has the value of `start`."""
+    """Merge three ways: apply the changes from `start` to `end`, except where `present` has its own."""
     if present == start:
         return end
     if not all(isinstance(value, Mapping) for value in (present, start, end)):

@@ -25,7 +25,7 @@ def is_compared(resource: ApiResource, namespace: str) -> bool:
 
 
 def digest(resource: str, cleaned: Json) -> str:
-    """Return a digest of all that overwriting can change in a cleaned object."""
+    """Return a digest of the fields of a cleaned object that overwriting can change."""
     content = without_last_applied(cleaned)
     content["metadata"].pop("finalizers", None)
     if resource in (kinds.CLAIMS, kinds.VOLUMES):
@@ -72,7 +72,7 @@ class Comparison:
         return not (is_namespace and self._namespace) or item["metadata"]["name"] == self._namespace
 
     def _fingerprint(self, item: Json) -> Fingerprint | None:
-        """Return None for an object whose changes are noise."""
+        """Return the object's fingerprint; None for leases and generated objects, which are not compared."""
         is_noise = is_lease(item) or describe_controller(self._resource.name, item)
         return None if is_noise else self._digest_fields(item)
 

@@ -21,7 +21,7 @@ _GENERATED_ANNOTATIONS = frozenset(
         "autoscaling.alpha.kubernetes.io/conditions",
         "autoscaling.alpha.kubernetes.io/current-metrics",
         "batch.kubernetes.io/job-tracking",
-        # With this one, a new claim would count as having lost its volume.
+        # With this annotation, a new claim would be marked as Lost.
         "pv.kubernetes.io/bind-completed",
         "pv.kubernetes.io/bound-by-controller",
         "volume.kubernetes.io/selected-node",
@@ -44,14 +44,14 @@ _GENERATED_FINALIZERS = frozenset(
 )
 
 _MIN_SECRET_LENGTH = 4
-"""A shorter value would also hide ordinary words."""
+"""Shorter Secret values are not redacted, because they would match ordinary words."""
 
 _QUOTE_FOLLOWS = re.compile(
     r"(Invalid|Unsupported|Duplicate) value|: Not found|denied (the )?request|cannot be handled"
     r"|Internal error occurred(: failed calling webhook \"[^\"]*\")?|(?=[{\n])"
 )
-"""Validation prints the value of a field, such as a pod template with its environment, or a diff on further
-lines. Webhooks, policies and decoders print what they like."""
+"""Matches the point after which an API error may quote the object. Validation prints a field's value (such as
+a pod's environment) or a diff, and webhooks, policies and decoders can print anything."""
 
 
 def clean(resource: str, item: Json) -> Json:
@@ -80,7 +80,7 @@ def without_last_applied(item: Json) -> Json:
 
 
 def move(resource: str, item: Json, old: str, new: str) -> Json:
-    """Return a cleaned object of namespace `old` as it must be in `new`."""
+    """Return a cleaned object moved from namespace `old` to `new`, including a RoleBinding's subjects."""
     metadata = item["metadata"]
     if resource == kinds.NAMESPACES:
         return item | {"metadata": metadata | {"name": new}}
@@ -100,7 +100,7 @@ def _move_subject(subject: Json, old: str, new: str) -> Json:
 
 
 def build_replacement(resource: str, content: Json, live: Json) -> Json:
-    """Return a cleaned object with what the cluster has added to the existing one, or does not let change."""
+    """Build the object that overwrites `live`: the backup's content plus generated and immutable fields."""
     current = live["metadata"]
     generated = {
         key: value for key, value in kinds.annotations_of(live).items() if key in _GENERATED_ANNOTATIONS
@@ -114,10 +114,10 @@ def build_replacement(resource: str, content: Json, live: Json) -> Json:
 def plan_owner_patch(
     step: RestoreStep, live: Json, owners: Sequence[Json | None]
 ) -> tuple[Json | None, list[str]]:
-    """Return the merge patch, if any, that gives a restored object its owners and field managers, and notes.
+    """Return a merge patch (or None) that restores owners and field managers, and notes for the user.
 
-    owners: those of the step as they are now. A reference to one that is missing or terminating is left out,
-    because the garbage collector would delete the object.
+    owners: the live objects of `step.owners`. An owner that is missing or terminating is left out, because
+    the garbage collector would delete the object.
     """
     references, notes = list(kinds.owners_of(live)), []
     for owner, found in zip(step.owners, owners, strict=True):
@@ -126,14 +126,14 @@ def plan_owner_patch(
         elif all(reference["uid"] != found["metadata"]["uid"] for reference in references):
             references.append(owner.reference | {"uid": found["metadata"]["uid"]})
     changes: Json = {"ownerReferences": references} if references != kinds.owners_of(live) else {}
-    # Until it has its owners, the restore's own entry must stay: the next restore looks for it.
+    # While an owner is missing, keep the restore's managedFields entry: the next restore looks for it.
     if step.managed_fields and not notes:
         changes["managedFields"] = [*step.managed_fields, *_list_later_managers(step, live)]
     return {"metadata": changes | pick(live["metadata"], "resourceVersion")} if changes else None, notes
 
 
 def _list_later_managers(step: RestoreStep, live: Json) -> list[Json]:
-    """Return the entries of the controllers that write the object's status or scale."""
+    """Return the managedFields entries of the controllers that write the object's status or scale."""
     known = {FIELD_MANAGER, *(one.get("manager") for one in step.managed_fields if one.get("subresource"))}
     entries = live["metadata"].get("managedFields") or ()
     return [entry for entry in entries if entry.get("subresource") and entry.get("manager") not in known]
@@ -144,7 +144,7 @@ def _describe_owner(owner: Owner) -> str:
 
 
 def hide_values(step: RestoreStep, message: str) -> str:
-    """Remove a Secret's values from what a server has said about it."""
+    """Redact a Secret's values in a message from the API server."""
     data = step.content.get("data") if step.resource == kinds.SECRETS else None
     encoded = [value for value in (data or {}).values() if value]
     plain = [base64.b64decode(value).decode(errors="replace").strip() for value in encoded]
@@ -156,6 +156,6 @@ def hide_values(step: RestoreStep, message: str) -> str:
 
 
 def truncate_before_values(message: str) -> str:
-    """Return the message up to where it may quote the object: the field, or who has refused it."""
+    """Cut an API error off before it may quote the object, keeping the field or webhook that it names."""
     found = _QUOTE_FOLLOWS.search(message)
     return f"{message[: found.end()]} …" if found and message[found.end() :] else message

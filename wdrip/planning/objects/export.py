@@ -1,4 +1,4 @@
-"""Decides which objects an export has, and prepares them with the rules of a restore."""
+"""Selects the objects of an export, and prepares them with the same rules as a restore."""
 
 from collections.abc import Iterator, Sequence
 
@@ -17,12 +17,12 @@ from wdrip.planning.objects.volumes import Volume
 def plan_export(
     selection: Selection, served: Sequence[ApiResource], read: ReadObjects
 ) -> Iterator[tuple[ApiResource, Draft]]:
-    """Yield the selected objects in the order in which to apply them, also those that are left out."""
+    """Yield the selected objects in apply order. Those that are left out have `omission` set."""
     scan = scan_objects(selection, served, read)
     volumes = {item["metadata"]["name"]: Volume.of(item) for _, item in read([kinds.VOLUMES])}
     claims = {name: key for key, name in scan.claims.items() if Ref(kinds.VOLUMES, "", name) in scan.selected}
     context = Context(scan.backup, volumes, claims_by_volume=claims)
-    # Other needed objects are not added, because applying the file would overwrite them if they exist.
+    # Add no other dependencies, because applying the file would overwrite them if they exist.
     added = {ref for ref in scan.needs if ref.resource == kinds.REPLICA_SETS}
     for resources in group_by_rank(scan.resources | {ref.resource for ref in added}, with_status=False):
         for resource, item in read(resources):
@@ -42,7 +42,7 @@ def plan_export(
 
 def _describe_omission(selection: Selection, scan: BackupScan, resource: str, item: Json) -> str:
     if describe_controller(resource, item):
-        return "a controller makes it"
+        return "a controller recreates it"
     if scan.namespaces.get(kinds.key_of(item)[0]):
         return "its namespace was being deleted at the backup"
     return describe_omission(selection, scan.backup, resource, item)

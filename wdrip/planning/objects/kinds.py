@@ -1,4 +1,4 @@
-"""The resources that need special treatment, by the names that kubectl gives them, and access to metadata."""
+"""Resource names as kubectl writes them, accessors for objects, and the order in which they are restored."""
 
 from collections.abc import Collection, Iterable, Mapping
 from functools import partial
@@ -14,7 +14,7 @@ Key = tuple[str, str]
 
 
 class Ref(NamedTuple):
-    """An object by its place in the backup."""
+    """Identifies an object in the backup."""
 
     resource: str
     namespace: str
@@ -87,7 +87,7 @@ def without(source: Mapping[str, Any] | None, fields: Collection[str]) -> Json:
 
 
 def drop_metadata(content: Json, field: str, keys: Collection[str]) -> None:
-    """Remove `labels` or `annotations` from a cleaned object."""
+    """Remove these keys from a cleaned object. field: `labels` or `annotations`."""
     if remaining := without(content["metadata"].pop(field, None), keys):
         content["metadata"][field] = remaining
 
@@ -123,7 +123,7 @@ def true_conditions(item: Json) -> set[str]:
 
 
 def is_observed(workload: Json) -> bool:
-    """True if the workload's status describes its present spec."""
+    """True if the workload's controller has observed its current generation."""
     observed: int = nested(workload, "status").get("observedGeneration", 0)
     return observed >= int(workload["metadata"].get("generation", 1))
 
@@ -161,8 +161,8 @@ _BEFORE = (
     (NAMESPACES,),
     # Kubernetes deletes a token Secret whose ServiceAccount does not exist.
     (VOLUMES, *CLASSES, "limitranges", ACCOUNTS),
-    # These two groups precede the controllers that would make empty claims and new passwords. The claims are
-    # first, because other rules ask whether they get their data.
+    # These two groups come before the workloads, whose controllers would create empty claims and new
+    # passwords. Claims come first, because other rules depend on whether they get their data back.
     (CLAIMS,),
     (
         SECRETS,
@@ -180,7 +180,7 @@ _CUSTOM, _ADOPTED, _OTHERS, _LAST = range(len(_BEFORE), len(_BEFORE) + 4)
 
 
 def rank(resource: str, *, with_status: bool = True) -> int:
-    """Return the resource's place in the order. Objects of one rank can be created at the same time.
+    """Return the resource's position in the restore order. Objects of one rank are created in parallel.
 
     with_status: custom resources get their status back, which must happen before their operator starts.
     """
@@ -191,7 +191,7 @@ def rank(resource: str, *, with_status: bool = True) -> int:
         return _CUSTOM
     if resource == REPLICA_SETS:
         return _ADOPTED
-    # These would refuse the others: a new quota until it has been counted, a webhook until its pods run.
+    # These go last: a new quota rejects objects until its usage is counted, a webhook until its pods run.
     is_last = resource in ("resourcequotas", "apiservices.apiregistration.k8s.io")
     return _LAST if is_last or resource.endswith(".admissionregistration.k8s.io") else _OTHERS
 

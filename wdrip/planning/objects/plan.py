@@ -39,7 +39,7 @@ class LiveObject:
     digest: str
     terminating: bool
     is_placeholder: bool
-    """True if a controller made it in place of the backup's."""
+    """True if a controller created it as a default, which the backup's object replaces."""
     restored_owners: tuple[tuple[str, str], ...] | None
     """Kind and name of its owners if a restore wrote it, else None."""
     spec: Json
@@ -85,7 +85,7 @@ class Planner:
         *,
         other_cluster: bool,
     ) -> None:
-        """served, old_volumes: the backup's resources and PersistentVolumes."""
+        """Prepare the plan. `served` and `old_volumes` are the backup's resources and PersistentVolumes."""
         self._request, self._selection, self._scan = request, selection, scan
         self._cluster, self._other_cluster = cluster, other_cluster
         self._by_kind = {(resource.group, resource.kind): resource for resource in served}
@@ -108,7 +108,7 @@ class Planner:
 
     @property
     def shared_resources(self) -> SharedResources:
-        """Those of the objects planned so far that act on something outside the cluster."""
+        """The objects planned so far that use resources outside the cluster."""
         balancers, volumes, cron_jobs = map(ObjectSample.of, self._shared.values())
         return SharedResources(load_balancers=balancers, volumes=volumes, cron_jobs=cron_jobs)
 
@@ -117,7 +117,7 @@ class Planner:
         return self._selection.includes(resource, item) or self._is_needed(resource, item)
 
     def target_key(self, resource: ApiResource, item: Json) -> Key:
-        """Return where the object will be."""
+        """Return the namespace and name that the object will have in the cluster."""
         key = kinds.key_of(item)
         return (
             ("", self._request.to_namespace or key[1])
@@ -128,18 +128,18 @@ class Planner:
     def decide(
         self, resource: ApiResource, item: Json, live: LiveObject | None, unknown: str = ""
     ) -> RestoreStep | None:
-        """Plan an object that the planner `wants`. Return None for one that is only needed, and exists.
+        """Plan the step for one object. Return None for an unselected dependency that needs no write.
 
-        unknown: why it is not known whether the object exists.
+        unknown: the error message, if the live object could not be read.
         """
         key = self.target_key(resource, item)
         if live and not live.terminating and not self._selection.includes(resource, item):
             return None
-        maker = describe_controller(resource.name, item)
-        if maker and (live or not self._is_needed(resource, item)):
-            return _omit(resource, key, Action.SKIP, maker, routine=True)
+        controller = describe_controller(resource.name, item)
+        if controller and (live or not self._is_needed(resource, item)):
+            return _omit(resource, key, Action.SKIP, controller, routine=True)
         if reason := self._describe_exclusion(resource, item, live):
-            # A claim says what became of its volume.
+            # An unselected volume is not listed, because its claim reports what happened to it.
             return (
                 _omit(resource, key, Action.SKIP, reason)
                 if self._selection.includes(resource, item)
@@ -150,10 +150,8 @@ class Planner:
         content = clean(resource.name, item)
         if self._request.to_namespace:
             content = move(resource.name, content, self._request.namespace, self._request.to_namespace)
-        is_selected, is_named = (
-            self._selection.includes(resource, item),
-            self._selection.is_named(resource.name, item),
-        )
+        is_selected = self._selection.includes(resource, item)
+        is_named = self._selection.is_named(resource.name, item)
         draft = Draft(resource.name, item, content, is_selected=is_selected, is_named=is_named)
         if live is None or live.is_placeholder or self._is_unfinished(draft, live):
             step = self._plan_write(resource, draft)
@@ -165,6 +163,7 @@ class Planner:
         return step
 
     def _decide_existing(self, resource: ApiResource, draft: Draft, live: LiveObject) -> RestoreStep:
+        """Plan an object that exists in the cluster: skip it, overwrite it, or add its missing owners."""
         item, key = draft.item, draft.key
         if live.terminating:
             return _omit(resource, key, Action.REFUSE, TERMINATING)
@@ -172,7 +171,7 @@ class Planner:
         if volume and volume == live.spec.get("volumeName"):
             self._context.has_data[key[0]] = True
         elif volume and live.restored_owners is not None:
-            # An earlier restore gave it a new volume. What that one left out must stay out.
+            # An earlier restore gave the claim an empty volume, so keep skipping state that needs the data.
             self._context.has_data.setdefault(key[0], False)
         # An autoscaler does not scale up from zero.
         if (resource.kind, key) in self._cluster.autoscaled and (replicas := live.spec.get("replicas")):
@@ -196,6 +195,7 @@ class Planner:
         return _omit(resource, key, Action.SKIP, "it exists", routine=True)
 
     def _plan_write(self, resource: ApiResource, draft: Draft, live: LiveObject | None = None) -> RestoreStep:
+        """Return the step that creates or overwrites the object, unless its rule leaves it out."""
         key, name = draft.key, resource.name
         self._apply_rule(draft, live)
         if draft.omission:
@@ -203,10 +203,8 @@ class Planner:
             return RestoreStep(resource=name, planned=planned)
         if self._other_cluster and _is_shared(name, draft.content):
             self._shared[name].append("/".join(filter(None, key)))
-        action, message = (
-            Action.OVERWRITE if live else Action.CREATE,
-            "; ".join(draft.notes or draft.warnings),
-        )
+        action = Action.OVERWRITE if live else Action.CREATE
+        message = "; ".join(draft.notes or draft.warnings)
         return RestoreStep(
             resource=name,
             planned=describe_object(resource, key, action, message, warnings=draft.warnings),
@@ -220,6 +218,7 @@ class Planner:
         )
 
     def _apply_rule(self, draft: Draft, live: LiveObject | None) -> None:
+        """Let the kind's rule adjust the draft. Skip a risky object unless the user named its kind."""
         rule = rule_for(draft.resource)
         harm = "" if live else rule.describe_rerun_risk(draft.item, self._scan.backup)
         if self._context.is_copy and draft.key[0]:
@@ -243,6 +242,7 @@ class Planner:
         return describe_exclusion(resource.name, item, is_named=is_named, other_cluster=self._other_cluster)
 
     def _is_needed(self, resource: ApiResource, item: Json) -> bool:
+        """True if a selected object depends on this one, such as its namespace, CRD or volume."""
         namespace, name = kinds.key_of(item)
         if Ref(resource.name, namespace, name) in self._scan.needs:
             return rule_for(resource.name).can_be_added(item, self._context)
@@ -256,14 +256,14 @@ class Planner:
         return is_missing and name in needed.get(resource.name, ())
 
     def _is_unfinished(self, draft: Draft, live: LiveObject) -> bool:
-        """True if an earlier restore wrote only the object's first spec, and nobody has changed it since."""
+        """True if an earlier restore wrote only the temporary `first_spec`, and it is unchanged since."""
         if live.terminating or live.restored_owners is None or live.generation != 1:
             return False
         specs = rule_for(draft.resource).list_unfinished_specs(draft, self._context)
         return any(digest(draft.resource, draft.content | {"spec": spec}) == live.digest for spec in specs)
 
     def _lacks_owners(self, item: Json, live: LiveObject) -> bool:
-        """True if an earlier restore was interrupted, or could not create an owner."""
+        """True if an earlier restore created the object, but did not set all of its owner references."""
         return live.restored_owners is not None and any(
             owner["uid"] in self._scan.restorable
             and (owner["kind"], owner["name"]) not in live.restored_owners
@@ -279,6 +279,7 @@ class Planner:
         return tuple(owners)
 
     def _move(self, key: Key) -> Key:
+        """Return the key in the target namespace. A cluster-scoped object keeps its key."""
         return (key[0] and (self._request.to_namespace or key[0])), key[1]
 
 
@@ -312,6 +313,7 @@ def _omit(
 
 
 def _is_shared(resource: str, content: Json) -> bool:
+    """True for a load balancer, cloud volume or active CronJob, which two clusters would both act on."""
     if resource == kinds.SERVICES:
         return is_balancer(content["spec"])
     if resource == kinds.VOLUMES:
@@ -320,7 +322,7 @@ def _is_shared(resource: str, content: Json) -> bool:
 
 
 def _list_managers(draft: Draft, *, overwrites: bool) -> tuple[Json, ...]:
-    """Return the field managers to put back, so that a server-side apply does not conflict with the restore.
+    """Return the field managers to restore, so that a server-side apply does not conflict with the restore.
 
     That takes another request, so a new object gets them only if one of them has used server-side apply.
     """

@@ -10,12 +10,12 @@ _STARTING = ("ContainerCreating", "PodInitializing")
 
 
 def needs_pods(resource: str, expected: Expectation) -> bool:
-    """True if the workload's own status does not say whether it is Ready."""
+    """True if the workload's readiness must be read from its pods, because its status does not show it."""
     return resource == kinds.JOBS or bool(expected.pods)
 
 
 def describe_unready(resource: str, expected: Expectation, live: Json | None, pods: Sequence[Json]) -> str:
-    """Return what a workload lacks; empty if it is Ready. pods: its namespace's, if it `needs_pods`."""
+    """Return why a workload is not Ready; empty if it is. pods: those of its namespace, if `needs_pods`."""
     if live is None or kinds.is_terminating(live):
         # Kubernetes deletes a Job after its ttlSecondsAfterFinished.
         return "" if resource == kinds.JOBS else "it has been deleted"

@@ -21,7 +21,7 @@ ReadObjects = Callable[[Collection[str]], Iterable[tuple[ApiResource, Json]]]
 
 @dataclass
 class BackupScan:
-    """What a backup has of a selection. It grows with the number of objects by their uids only."""
+    """A summary of the selected objects in a backup. It holds references, not content, to save memory."""
 
     backup: BackupFacts
     namespaces: dict[str, bool] = field(default_factory=dict)
@@ -29,30 +29,31 @@ class BackupScan:
     resources: set[str] = field(default_factory=set)
     """The resources of the selected objects."""
     present: set[tuple[str, str]] = field(default_factory=set)
-    """Those of the named objects that exist and are not terminating."""
+    """The objects given as `KIND/NAME` that exist and are not terminating."""
     restorable: set[str] = field(default_factory=set)
     """The uids of the selected objects that can be restored."""
     has_content: bool = False
-    """True if one of those is not a Namespace."""
+    """True if a restorable object is not a Namespace."""
     needed_namespaces: set[str] = field(default_factory=set)
     needed_resources: set[str] = field(default_factory=set)
-    """The namespaces and resources of those."""
+    """The namespaces and resources of the restorable objects."""
     claims: dict[Key, str] = field(default_factory=dict)
-    """The claims among them, with the names of their volumes."""
+    """The restorable claims, with the names of their volumes."""
     selected: set[Ref] = field(default_factory=set)
-    """Those among them that have no namespace."""
+    """The restorable cluster-scoped objects."""
     needs: set[Ref] = field(default_factory=set)
     related: set[Ref] = field(default_factory=set)
-    """What their rules want to have restored with them, and to have read from the cluster."""
+    """The results of `Rule.list_needs` and `Rule.list_related` for the restorable objects."""
     release_resources: set[str] = field(default_factory=set)
-    """The resources of those that record a Helm release."""
+    """The resources in which restorable objects record a Helm release."""
     withheld: int = 0
-    """How many objects match, but would have to be named."""
+    """How many objects match, but are restored only if the user names them."""
     excluded: str = ""
-    """Why the first selected object that cannot be restored is not."""
+    """The first selected object that cannot be restored, with the reason."""
 
 
 def scan_objects(selection: Selection, served: Sequence[ApiResource], read: ReadObjects) -> BackupScan:
+    """Read the backup, and summarize the selected objects and their dependencies."""
     scan = BackupScan(_gather_facts(served, read))
     others = {resource.name for resource in served if selection.covers(resource)} - {kinds.NAMESPACES}
     for resource, item in chain(read([kinds.NAMESPACES]), read(others)):
@@ -88,7 +89,7 @@ def scan_objects(selection: Selection, served: Sequence[ApiResource], read: Read
 
 
 def describe_omission(selection: Selection, backup: BackupFacts, resource: str, item: Json) -> str:
-    """Return why a selected object is not created in any cluster; empty if it can be."""
+    """Return why a selected object is skipped regardless of the cluster's state; empty if it is not."""
     return (
         describe_controller(resource, item)
         or describe_exclusion(resource, item, is_named=selection.is_named(resource, item))
@@ -115,13 +116,13 @@ def describe_missing_objects(selection: Selection, scan: BackupScan, unreadable:
     if scan.has_content or scan.present or (scan.restorable and selection.resources):
         return ""
     if scan.withheld:
-        return "nothing is selected but objects that are restored only when named"
+        return "all matching objects are restored only when named"
     is_explained = scan.excluded and (selection.resources or selection.selector.requirements)
     return "nothing is selected" + (f" that can be restored ({scan.excluded})" if is_explained else "")
 
 
 def describe_missing_namespace(namespace: str, namespaces: Mapping[str, bool]) -> str:
-    """namespaces: as in `BackupScan`."""
+    """Return a message if the namespace is missing or terminating in `BackupScan.namespaces`; else empty."""
     if namespace and namespace not in namespaces:
         return f"there is no namespace {namespace}"
     return f"namespace {namespace} is terminating" if namespaces.get(namespace) else ""
@@ -140,10 +141,10 @@ def list_missing_resources(
 def choose_dates(
     source: str, entries: Sequence[BackupEntry], overwritten: Sequence[BackupEntry]
 ) -> tuple[list[str], dict[str, str]]:
-    """Return the dates to search, newest first, and why each other one is passed over.
+    """Return the dates to search, newest first, and why each of the other backups is skipped.
 
-    overwritten: the backups that were taken before a restore overwrote objects. They hold what a user wanted
-    to be rid of, and a repeated restore must not bring that back. Raises InvalidInput if no backup is left.
+    overwritten: the backups that were taken before a restore overwrote objects. They hold the state that the
+    user replaced, and a repeated restore must not bring that back. Raises InvalidInput if no backup is left.
     """
     reasons = {entry.date: "it was taken before a restore overwrote objects" for entry in overwritten}
     reasons |= {entry.date: f"it is {entry.quality}" for entry in entries if not entry.good}

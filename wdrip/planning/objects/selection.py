@@ -59,7 +59,7 @@ NEVER = frozenset(
         "storageversions.internal.apiserver.k8s.io",
     }
 )
-"""Resources that describe the present state of machines and processes."""
+"""Resources that are never restored, because they describe the current state of machines and processes."""
 
 _SYSTEM_NAMESPACES = frozenset({"kube-system", "kube-public", "kube-node-lease"})
 
@@ -82,8 +82,8 @@ _REPLICATED = frozenset(
         "resourceclaims.resource.k8s.io",
     }
 )
-"""Resources that any controller makes again from its own spec. Whatever else an operator owns may hold data,
-such as a generated password, and is restored."""
+"""Resources that their controller recreates from its own spec. Other objects with an owner are restored,
+because they may hold data such as a generated password."""
 
 _PUBLISHED = frozenset(
     {
@@ -95,14 +95,14 @@ _PUBLISHED = frozenset(
         ("endpointslices.discovery.k8s.io", ("default", "kubernetes")),
     }
 )
-"""Objects in which the control plane describes itself."""
+"""Objects that the control plane publishes about itself."""
 
 _IDENTITY = frozenset({("kube-system", "kubeadm-config"), ("kube-system", "kube-proxy")})
 """ConfigMaps with the address of the cluster's API server."""
 
 
 class UnknownKindError(LookupError):
-    """A backup lacks a kind; an older one may have it. The message says so."""
+    """The backup does not have a requested kind. An older backup may have it."""
 
 
 @dataclass(frozen=True)
@@ -158,7 +158,7 @@ class Selection:
 
 
 def check_request(request: FindRequest) -> None:
-    """Raise InvalidInput for what is wrong with a request whatever the backups contain."""
+    """Validate a request without opening a backup. Raises InvalidInput."""
     if request.date and not re.fullmatch(names.BACKUP_DATE, request.date):
         remedy = "write it as `wdrip get -r backup` does: 20211002-1024"
         raise InvalidInput("--backup", f"`{request.date}` is not a date", remedy)
@@ -182,12 +182,12 @@ def _check_restore(request: RestoreRequest) -> None:
     if request.to_namespace and not request.namespace:
         raise InvalidInput("--to-namespace", "needs the namespace to restore", "add --namespace")
     if request.all_namespaces and request.namespace:
-        raise InvalidInput("--all-namespaces", "contradicts --namespace", "leave one of them out")
+        raise InvalidInput("--all-namespaces", "conflicts with --namespace", "leave one of them out")
     if not (request.namespace or request.resources or request.selector.strip() or request.all_namespaces):
         raise InvalidInput(
             "--namespace",
             "nothing is selected",
-            "name a namespace, kinds or labels, or add --all-namespaces; to turn the whole cluster back, use "
+            "name a namespace, kinds or labels, or add --all-namespaces; to roll the whole cluster back, use "
             "`wdrip recover`",
         )
     if not 0 <= request.wait_seconds <= MAX_WAIT_SECONDS:
@@ -213,7 +213,7 @@ def _parse_requirement(text: str) -> Requirement:
     found = _REQUIREMENT.fullmatch(text)
     if found is None:
         remedy = "write e.g. app=web, tier!=db, 'env in (a,b)' or '!canary'"
-        raise InvalidInput("--selector", f"`{text}` is not a requirement on labels", remedy)
+        raise InvalidInput("--selector", f"`{text}` is not a valid label selector", remedy)
     key = found["key"]
     if found["sign"]:
         return Requirement(
@@ -251,7 +251,8 @@ def _resolve_kind(written: str, served: Sequence[ApiResource]) -> str:
     resource = spellings.get(written.lower())
     if resource is None:
         near = get_close_matches(written.lower(), spellings, n=1, cutoff=0.8)
-        raise UnknownKindError(f"there is no kind `{written}`" + (f" (but `{near[0]}`)" if near else ""))
+        hint = f" (but `{near[0]}`)" if near else ""
+        raise UnknownKindError(f"there is no kind `{written}`{hint}")
     if resource in NEVER:
         problem = f"{resource} describe the present state of the cluster, and are never restored"
         raise InvalidInput(KIND_FIELD, problem, "leave them out")
@@ -265,15 +266,15 @@ def _list_spellings(resource: ApiResource) -> list[str]:
 
 
 def _must_be_named(resource: str, name: str) -> bool:
-    """True if the object can buy or delete machines, or break every request, so that it is restored only if
-    the user names it or its kind."""
+    """True if the object is restored only when the user names it or its kind. Such objects can launch or
+    delete machines, or break every API request."""
     own_crd = resource == kinds.CRDS and name in _ONLY_WHEN_NAMED
     is_listed = resource in _ONLY_WHEN_NAMED or resource.endswith(_ADMISSION)
     return own_crd or is_listed or rule_for(resource).only_when_named
 
 
 def describe_controller(resource: str, item: Json) -> str:
-    """Return which controller makes this object again by itself; empty if none does."""
+    """Return `left to CONTROLLER` if a controller recreates this object, or else an empty string."""
     for owner in owners_of(item):
         # An ACME challenge owns the Service and the Ingress that answer it.
         is_transient = owner["kind"] in ("Pod", "Node") or owner["apiVersion"].startswith(
@@ -281,16 +282,16 @@ def describe_controller(resource: str, item: Json) -> str:
         )
         if is_transient or (resource in _REPLICATED and owner.get("controller")):
             return f"left to {owner['kind']} {owner['name']}"
-    maker = (
+    controller = (
         "Kubernetes"
         if (resource, key_of(item)) in _PUBLISHED
         else rule_for(resource).describe_controller(item)
     )
-    return maker and f"left to {maker}"
+    return controller and f"left to {controller}"
 
 
 def describe_exclusion(resource: str, item: Json, *, is_named: bool, other_cluster: bool = False) -> str:
-    """Return why an object that no controller makes is not restored either; empty if it is."""
+    """Return why an object is skipped although no controller recreates it; empty if it is restored."""
     if kinds.is_terminating(item):
         return "it was being deleted at the backup"
     if other_cluster and resource == kinds.CONFIG_MAPS and key_of(item) in _IDENTITY:

@@ -40,14 +40,14 @@ def give_up(service: Json, taken: Collection[Allocation]) -> Json:
 
 
 def find_rejected(service: Json, fields: Iterable[str], message: str) -> list[Allocation]:
-    """Return the allocations that an API server has rejected. fields: those that it has named as invalid."""
+    """Return the IPs and ports that the API server rejected. fields: the invalid fields in its error."""
     spec, allocations, rejected = service["spec"], list_allocations(service), set[Allocation | None]()
     for field in fields:
         if re.match(r"spec\.clusterIP", field, re.IGNORECASE):
             rejected.update(found for found in allocations if isinstance(found, str))
         elif port := re.fullmatch(r"spec\.ports\[(\d+)\]\.nodePort", field):
             rejected.add(spec["ports"][int(port[1])].get("nodePort"))
-    # This one is reported as an internal error, without a field.
+    # A health check port that is in use is reported as an internal error, without a field.
     if "HealthCheck NodePort" in message:
         rejected.add(spec.get(_HEALTH_PORT))
     return [found for found in allocations if found in rejected]
@@ -62,7 +62,7 @@ def keep_addresses(service: Json, live: Json) -> Json:
 
 
 def describe_given_up(allocations: Iterable[Allocation], live: Json) -> list[str]:
-    """Name what the backup's Service had and the restored one has not."""
+    """Return a note for each cluster IP and node port that the restored Service did not get back."""
     now = list_allocations(live)
     notes = []
     for found in allocations:

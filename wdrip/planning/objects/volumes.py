@@ -1,4 +1,4 @@
-"""Whether a restored claim can have its volume again. A volume is never taken from another claim."""
+"""Decides whether a restored claim gets its old volume. A volume is never taken from another claim."""
 
 import json
 from collections.abc import Mapping
@@ -31,7 +31,7 @@ class Volume:
 
     name: str
     storage: str
-    """Equal for two volumes if they have the same data."""
+    """Identifies the underlying storage. It is equal for two volumes with the same data."""
     is_local: bool
     policy: str
     phase: str
@@ -60,7 +60,7 @@ class Volume:
 
 
 def describe_lost_storage(old: Volume, live: Mapping[str, Volume], *, other_cluster: bool) -> str:
-    """Return why a PersistentVolume that no longer exists is not created again; empty if it is."""
+    """Return why a deleted PersistentVolume cannot be recreated; empty if it can."""
     if other_cluster and old.is_local:
         return f"volume {old.name} is on a machine of the other cluster"
     if not other_cluster and (old.terminating or (old.policy != _RETAIN and old.was_bound)):
@@ -70,9 +70,9 @@ def describe_lost_storage(old: Volume, live: Mapping[str, Volume], *, other_clus
 
 
 def describe_unavailable(live: Volume, storage: str, old_claim: Key, new_claim: Key) -> str:
-    """Return why an existing volume cannot be given to `new_claim`, which does not exist; empty if it can.
+    """Return why an existing volume cannot be bound to the new claim; empty if it can.
 
-    storage: that of the backup's volume of this name. old_claim: the backup's claim.
+    storage, old_claim: the volume's `Volume.storage` and its claim at the backup.
     """
     is_released = live.phase in ("Released", "Failed")
     if live.storage != storage:
@@ -94,8 +94,8 @@ def reserve(volume: Json, claim: Key) -> Json:
 
 
 def prepare_volume(volume: Json, claim: Key | None) -> Json:
-    """Return a cleaned volume as it is created again. It is retained whatever its policy was: its storage may
-    be another cluster's."""
+    """Return a cleaned volume, reserved for the claim and with reclaim policy Retain. The policy is forced
+    because the storage may belong to another cluster."""
     return volume | {
         "spec": volume["spec"] | {_POLICY: _RETAIN} | ({"claimRef": _refer_to(claim)} if claim else {})
     }

@@ -13,7 +13,7 @@ from wdrip.models.observation.addon import AddonHealth
 
 
 class BlockedKind(Enum):
-    """The kind of object that was refused in a dry run."""
+    """The kind of object that was rejected in a dry run."""
 
     POD = "pod"
     NODE = "Node"
@@ -37,7 +37,7 @@ class Webhook:
 
 @dataclass(frozen=True)
 class RefusedDryRun:
-    """A dry-run request that admission refused."""
+    """A dry-run request that admission rejected."""
 
     blocked: BlockedKind
     refusal: Refusal
@@ -78,7 +78,7 @@ def list_webhooks(kind: str, configurations: Iterable[Mapping[str, Any]]) -> lis
 def find_worst_blockage(
     webhooks: Sequence[Webhook], dry_runs: Iterable[RefusedDryRun], essential: Collection[str]
 ) -> Blockage | None:
-    """Return the most serious refusal with its fix; None if the cluster can unblock itself.
+    """Return the most serious blocker with its fix; None if the cluster can unblock itself.
 
     essential: namespaces of the pods that every Node needs.
     """
@@ -95,7 +95,7 @@ def find_worst_blockage(
 
 
 def _is_in_cycle(namespace: str, waits_for: Mapping[str, str]) -> bool:
-    """Detect a cycle. waits_for: for each namespace, that of the unreachable webhook that blocks its pods."""
+    """True if the namespace's pods wait for themselves. waits_for: the blocking webhook's namespace."""
     reached = namespace
     for _ in waits_for:
         reached = waits_for.get(reached, "")
@@ -107,7 +107,7 @@ def _is_in_cycle(namespace: str, waits_for: Mapping[str, str]) -> bool:
 def _describe(
     dry_run: RefusedDryRun, webhook: Webhook | None, waits_for: Mapping[str, str], essential: Collection[str]
 ) -> Blockage | None:
-    """Return what the refusal blocks; None if it does not deadlock the cluster.
+    """Return the blocker that a rejected dry run reveals; None if it does not deadlock the cluster.
 
     A denied pod or CSINode proves nothing: a rule may deny the dry run's object and admit real ones.
     """

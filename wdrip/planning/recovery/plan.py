@@ -36,13 +36,13 @@ class RecoveryTarget:
     kubernetes_version: str
     """The version in the package that its machines run, e.g. `v1.20.2`."""
     etcd_version: str
-    """From the same package."""
+    """The etcd version in the same package."""
     masters: int
     """How many masters it has after the recovery."""
     was_changed: bool = False
     """True if its version may have changed. Its own backups may then be of the previous minor version."""
     upgrade: Collection[Minors] = ()
-    """Both sides of its last upgrade. Its own backups of either are restored with a fitting package."""
+    """The versions before and after its last upgrade. Its own backups of both can be restored."""
 
 
 @dataclass(frozen=True)
@@ -65,9 +65,9 @@ def resolve_source(
 ) -> RecoverySource:
     """Determine which cluster the request refers to.
 
-    uid: of the cluster that now has the source's name; empty if unknown. Only a request with both `--from`
-    and `--backup` can select an earlier cluster with that name. Raises InvalidInput if `--from` names the
-    target itself.
+    uid: that of the cluster that now has the source's name; empty if unknown. Only a request with both
+    `--from` and `--backup` can select an earlier cluster with that name. Raises InvalidInput if `--from`
+    names the target itself.
     """
     if not request.source:
         return RecoverySource(target.name, uid, key_id)
@@ -255,7 +255,7 @@ def describe_loss(backup: BackupEntry, now: datetime, last_revision: int | None)
 def with_local_volumes(
     plan: RecoveryPlan, volumes: Mapping[str, Sequence[LocalVolume]] | None, held: Collection[str]
 ) -> RecoveryPlan:
-    """Return the plan with the data that is deleted with the old machines.
+    """Add the local volumes that are deleted with the old machines to the plan, and return it.
 
     volumes: by instance id; None if they could not be read. held: the instance ids of the held machines.
     """
@@ -264,7 +264,7 @@ def with_local_volumes(
     found += [f"{volume.describe()} on {machine}" for machine in sorted(known) for volume in known[machine]]
     if more := len(found[MAX_LISTED_VOLUMES:]):
         found[MAX_LISTED_VOLUMES:] = [f"{more} more volumes"]
-    # Not a field of its own, which an earlier client would reject in every plan after a lost quorum.
+    # This is text in `loss`: earlier clients would reject a new field in every plan after a lost quorum.
     unknown = ", and any local volumes of the old machines (unknown)" if volumes is None else ""
     return plan.model_copy(update={"local_volumes": tuple(found), "loss": plan.loss + unknown})
 

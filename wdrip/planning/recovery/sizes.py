@@ -71,7 +71,7 @@ def plan_sizes(
     restored_set, restored_pools: from the recovered API server. stored: the target's last known objects.
     machines: the target's number of worker nodes, by pool. masters: its number of masters.
 
-    In place, the sizes in `stored` are written. Onto another cluster the larger of the two sizes is used,
+    A recovery in place writes the sizes in `stored`. With another cluster's backup, the larger size wins,
     because neither cluster was asked to shrink. Without `stored`, nothing gets fewer machines than it has.
     """
     pools = [
@@ -126,7 +126,7 @@ def _choose_target(
 
 
 def _target_on_other_cluster(name: str, stored: StoredObjects) -> _PoolTarget:
-    """Return the target of a pool restored onto another cluster, whose objects are `stored`."""
+    """Return the size of a pool from another cluster's backup. stored: the target cluster's objects."""
     if name in stored.deleted:
         return _PoolTarget()
     desired, known = stored.desired.get(name, 0), stored.pool(name)
@@ -136,6 +136,7 @@ def _target_on_other_cluster(name: str, stored: StoredObjects) -> _PoolTarget:
 
 
 def _target_in_place(restored: Json, stored: StoredObjects, existing: int) -> _PoolTarget:
+    """Return the size of a pool from the cluster's own backup. existing: its number of machines."""
     name = restored["metadata"]["name"]
     now = stored.pool(name)
     if name in stored.deleted:
@@ -178,6 +179,7 @@ class _PoolChange:
 
 
 def _plan_pool(restored: Json, target: _PoolTarget) -> _PoolChange:
+    """Decide whether to patch, recreate or delete a restored NodePool so that it has the target size."""
     name, spec = restored["metadata"]["name"], restored["spec"]
     deleting = "deletionTimestamp" in restored["metadata"]
     if target.deleted:
@@ -201,7 +203,7 @@ def _plan_pool(restored: Json, target: _PoolTarget) -> _PoolChange:
 def _patch_to_match(spec: Json, wanted: Json) -> Json:
     """Return the patch that sets the size, autoscaling bounds and deletion protection of `wanted`.
 
-    With a `strategy`, also what its machines are made from: the backup's spec would replace them all.
+    With a `strategy`, also set the machines' settings, or the backup's spec would replace every machine.
     """
     changes: Json = {}
     if "strategy" in spec or "strategy" in wanted:

@@ -24,23 +24,25 @@ _FINISH = (FINISH_CONTROL_PLANE, UPDATE_ADDONS)
 
 
 def without_rollout(record: ClusterRecord) -> ClusterRecord:
-    """Return the record from before a rollout that has not ended: its new machines may be the cause of the
-    outage. A rollout that goes back is no suspect."""
-    way, change = record.way_back, record.change
+    """Return the record as it was before an unfinished rollout, whose new machines may have caused the
+    outage. If the rollout is itself a rollback, return the record unchanged."""
+    rollback, change = record.way_back, record.change
     previous = change.previous if change else None
-    if previous and way:
+    if previous and rollback:
         workers = record.worker_software or record.software
         steps = (previous.software, record.software), (previous.worker_software, workers)
-        if any(before == way.new.software != after for before, after in steps):
+        if any(before == rollback.new.software != after for before, after in steps):
             return record
     return record.with_template(previous)
 
 
 def describe_target(record: ClusterRecord, masters: int) -> RecoveryTarget:
     """Return the versions with which the cluster can be recovered."""
-    base, way = without_rollout(record), record.way_back
+    base, rollback = without_rollout(record), record.way_back
     versions = base.actual or base.asked
-    upgrade = [Minors.of_package(release.software) for release in (way.old, way.new)] if way else []
+    upgrade = (
+        [Minors.of_package(release.software) for release in (rollback.old, rollback.new)] if rollback else []
+    )
     was_changed = record.change is not None
     return RecoveryTarget(record.name, versions.kubernetes, versions.etcd, masters, was_changed, upgrade)
 
@@ -50,28 +52,30 @@ def choose_in_place(
 ) -> ClusterRecord:
     """Return the record with the package and configuration that restore one of the cluster's own backups.
 
-    The masters return to the old package only if all worker nodes have it: no kubelet may be newer than the
-    API server. Otherwise the new package starts on the old data, as in an upgrade.
+    The masters roll back to the old package only if all worker nodes have it: no kubelet may be newer than
+    the API server. Otherwise the new package starts on the old data, as in an upgrade.
     """
-    base, way = without_rollout(record), record.way_back
-    if way is None or base.software is None:
+    base, rollback = without_rollout(record), record.way_back
+    if rollback is None or base.software is None:
         return base
     needed, old, new = (
         Minors.of_backup(backup),
-        Minors.of_package(way.old.software),
-        Minors.of_package(way.new.software),
+        Minors.of_package(rollback.old.software),
+        Minors.of_package(rollback.new.software),
     )
     if old == new or needed not in (old, new):
         return base
-    release = way.old if needed == old and are_workers_old(record, way, machines) else way.new
+    release = rollback.old if needed == old and are_workers_old(record, rollback, machines) else rollback.new
     if release.software == base.software:
         return base
     workers = base.worker_software or base.software
-    return base.with_template(template_of(base, way, release).model_copy(update={"worker_software": workers}))
+    return base.with_template(
+        template_of(base, rollback, release).model_copy(update={"worker_software": workers})
+    )
 
 
 def choose_for_transfer(record: ClusterRecord) -> ClusterRecord:
-    """Return the record for another cluster's backup. All machines are replaced, so none stays behind."""
+    """Return the record for restoring another cluster's backup. All nodes get the masters' package."""
     base = without_rollout(record)
     return base.with_template(Template(worker_software=base.software))
 
@@ -116,7 +120,7 @@ def was_encrypting(at_backup: ClusterRecord, *, has_key: bool) -> bool:
 def list_version_differences(
     record: ClusterRecord, chosen: ClusterRecord, backup: BackupEntry
 ) -> tuple[Difference, ...]:
-    """List the versions in which a backup differs from the cluster, and whose applies."""
+    """List the versions in which the backup and the cluster differ, and which of the two applies."""
     now, result = record.actual or record.asked, chosen.actual or chosen.asked
     rows = (
         ("kubernetes.version", backup.kubernetes_version, now.kubernetes, result.kubernetes),
@@ -131,8 +135,8 @@ def list_version_differences(
 
 
 def _choose_settings_source(chosen: ClusterRecord, at_backup: ClusterRecord) -> ClusterRecord:
-    """Return the record whose arguments the restored data gets. Those of another minor version would not
-    do: one removed feature gate stops the API server."""
+    """Return the record to take the component arguments from: the backup's, unless it has another minor
+    version. A single removed feature gate would stop the API server."""
     if minor(chosen.kubernetes_version) == minor(at_backup.kubernetes_version):
         return at_backup
     config = at_backup.config.model_copy(update={"kubernetes": chosen.config.kubernetes})
@@ -142,7 +146,7 @@ def _choose_settings_source(chosen: ClusterRecord, at_backup: ClusterRecord) -> 
 def _plan_template(
     record: ClusterRecord, chosen: ClusterRecord, source: ClusterRecord, *, reads_encrypted: bool
 ) -> Template | None:
-    """Return what the recovered cluster's machines are made from; None if the record says so already.
+    """Return the template for the recovered cluster's machines; None if the record already has it.
 
     Tokens of the issuers that the backup accepted stay valid.
     """
@@ -155,8 +159,8 @@ def _plan_template(
 
 
 def _find_written_template(recovered: ClusterRecord, at_backup: ClusterRecord) -> Template | None:
-    """Return the template with the kubelet fields of the restored ConfigMap kubelet-config, if those may not
-    be the recovered cluster's. A change writes it before it replaces the master that gave the backup."""
+    """Return a template with the kubelet settings that the restored ConfigMap kubelet-config may have; None
+    if they are the recovered cluster's. A change writes that ConfigMap before it replaces any master."""
     change, own = at_backup.change, recovered.config.kubernetes
     begun = [stage.template for stage in change.stages[: change.index + 1]] if change else []
     templates = [*reversed(begun), change.previous if change else None, at_backup.template]
@@ -172,12 +176,12 @@ def _find_written_template(recovered: ClusterRecord, at_backup: ClusterRecord) -
 def _list_pending_stages(
     chosen: ClusterRecord, at_backup: ClusterRecord, *, encrypted: bool
 ) -> tuple[ChangeStage, ...]:
-    """Return the stages that a change does once for a cluster, and that the restored data still lacks."""
-    pending, way = at_backup.change.remaining if at_backup.change else [], at_backup.way_back
+    """Return the cluster-wide stages of a change that had not run yet when the backup was taken."""
+    pending, rollback = at_backup.change.remaining if at_backup.change else [], at_backup.way_back
     is_older = minor(at_backup.kubernetes_version) < minor(chosen.kubernetes_version)
     is_unfinished = (
-        way is not None
-        and at_backup.software == way.new.software
+        rollback is not None
+        and at_backup.software == rollback.new.software
         and at_backup.worker_software is not None
         and any(stage.kind is StageKind.UPDATE_ADDONS for stage in pending)
     )

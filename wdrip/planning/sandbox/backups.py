@@ -9,7 +9,7 @@ from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.sandbox.drill import FullDrills
 
 RETRY_AFTER = timedelta(hours=6)
-"""The pause after a drill that did not pass, unless the policy's is shorter. Each drill buys a machine."""
+"""The wait after a failed drill, unless the policy's interval is shorter. Each drill launches a machine."""
 
 
 def _list_usable_backups(index: BackupIndex, uid: str) -> list[BackupEntry]:
@@ -20,7 +20,7 @@ def _list_usable_backups(index: BackupIndex, uid: str) -> list[BackupEntry]:
 def choose_backup(index: BackupIndex, name: str, uid: str, date: str) -> BackupEntry:
     """Return the backup of `date`, or else the newest good one. Raises InvalidInput if it cannot be opened.
 
-    uid: of the cluster that has the name now; empty if it is deleted. A date can select the backup of an
+    uid: that of the cluster that has the name now; empty if it is deleted. A date can select the backup of an
     earlier cluster of that name.
     """
     usable = _list_usable_backups(index, uid)
@@ -54,7 +54,7 @@ def bad_backup_error(index: BackupIndex, bad: BackupEntry, reason: str) -> Inval
 
 
 def is_full_drill_due(policy: BackupPolicy, drills: FullDrills | None, now: datetime) -> bool:
-    """True if the policy asks for full drills, and the latest began long enough ago, or in the future."""
+    """True if the policy's interval has passed since the last full drill, or that drill is future-dated."""
     if policy.full_drill_every_seconds is None:
         return False
     if drills is None:
@@ -66,7 +66,7 @@ def is_full_drill_due(policy: BackupPolicy, drills: FullDrills | None, now: date
 
 
 def describe_unreadable(unreadable: Mapping[str, str]) -> str:
-    """Describe the lists that failed, by resource name; empty if the backup is not to blame for any.
+    """Describe the resources that cannot be listed because the backup is damaged; empty if none.
 
     A custom resource that is stored in two versions needs its conversion webhook, which cannot run here.
     """

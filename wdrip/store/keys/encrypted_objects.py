@@ -44,7 +44,7 @@ class EncryptedObject:
 
     @property
     def purpose(self) -> str:
-        """The bucket key that the encryption is bound to. A copy is bound to the key of its original."""
+        """The object key that the ciphertext is bound to. A copy is bound to that of its original."""
         return self.key if self.key.endswith(".staged.sealed") else names.secrets_key(self.cluster)
 
 

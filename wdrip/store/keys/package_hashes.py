@@ -1,8 +1,8 @@
-"""The hashes of the packages that machines may install, stored so that only the key's holder can add one.
+"""Signs packages with the encryption key, and checks them before a machine installs one.
 
-The package index is plain, so whoever can replace a package can also replace its hash there. Two encrypted
-lists prevent that: the bucket's, to which each upload adds, and a cluster's own, which its create puts into
-its secrets. The second cannot be deleted to make a package look like one from before these lists existed.
+The package index is not encrypted, so whoever can replace a package can also replace its hash there. Two
+encrypted lists of hashes prevent that. Each upload adds to the bucket's list, and each new cluster pins a
+list in its secrets. The pinned list cannot be deleted to make a package look older than signing.
 """
 
 import json
@@ -18,18 +18,18 @@ from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
 from wdrip.store.keys.master_key import require_key
 
 MAX_SIGNED = 1000
-"""Uploads that the bucket's list remembers."""
+"""How many uploads the bucket's list of signed packages keeps."""
 
 _log = getLogger(__name__)
 
 
 def package_hash(entry: PackageEntry | AddonEntry) -> str:
-    """Return the item of a list. It has the name, so that one package cannot pass for another."""
+    """Return `NAME@sha256:HASH`. The name is included so that one package cannot pass for another."""
     return f"{entry.name}@sha256:{entry.sha256}"
 
 
 def sign_package(provider: Provider, bucket: Bucket, entry: PackageEntry | AddonEntry) -> None:
-    """Add the package to the bucket's list. Raises InvalidInput if the key file is not the bucket's."""
+    """Add the package to the bucket's signed list. Raises InvalidInput if the key is not the bucket's."""
     key, item = require_key(provider, bucket), package_hash(entry)
     signed = [*(other for other in read_signed(provider, bucket) if other != item), item][-MAX_SIGNED:]
     content = json.dumps({"packages": signed}).encode()
@@ -37,7 +37,7 @@ def sign_package(provider: Provider, bucket: Bucket, entry: PackageEntry | Addon
 
 
 def read_signed(provider: Provider, bucket: Bucket) -> list[str]:
-    """Return the bucket's list. One that cannot be decrypted counts as empty, like one that was deleted."""
+    """Return the hashes of the signed packages; empty if the list is missing or cannot be decrypted."""
     encrypted = bucket.get(names.PACKAGE_HASHES_KEY)
     if encrypted is None:
         return []
@@ -50,7 +50,7 @@ def read_signed(provider: Provider, bucket: Bucket) -> list[str]:
 
 
 def is_trusted(entry: PackageEntry | AddonEntry, signed: Collection[str], *, unsigned: bool) -> bool:
-    """True if the package is signed. With `unsigned`, also if no package of its name ever was."""
+    """True if the package is signed, or if `unsigned` is set and no package of its name is signed."""
     namesakes = [item for item in signed if item.startswith(f"{entry.name}@")]
     return package_hash(entry) in namesakes or (unsigned and not namesakes)
 
@@ -68,7 +68,7 @@ def require_trusted(
     """
     unsigned = not (pinned or provider.require_signed_packages)
     if unsigned and original is not None:
-        # A cluster from before these lists stays on its package when another of that name is uploaded.
+        # A cluster that predates signing keeps trusting its package when another of that name is signed.
         pinned = (package_hash(original),)
     for entry in entries:
         if package_hash(entry) in pinned or is_trusted(
@@ -81,6 +81,6 @@ def require_trusted(
             option = f"--kubernetes {entry.versions.kubernetes}"
         raise InvalidInput(
             "package",
-            f"oss://{bucket.name}/{entry.key} was not uploaded with the encryption key, so it may be forged",
+            f"oss://{bucket.name}/{entry.key} is not signed with your encryption key, so it may be forged",
             f"delete it, and run `wdrip build --upload {option}` where the key file is",
         )

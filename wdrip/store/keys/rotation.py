@@ -43,7 +43,7 @@ from wdrip.store.keys.secrets_lock import LEASE, Lock, LockedError, rotation_loc
 PAUSE_SECONDS = 1.0
 
 _BUCKET_LOCK = "_bucket"
-"""No cluster can have this name."""
+"""The subject of the lock on the whole bucket. No cluster can have this name."""
 
 ListWorkers = Callable[[], dict[str, bool]]
 """Identities of the workers that Temporal has seen lately, and whether each may still be running."""
@@ -72,7 +72,7 @@ class Rotation:
 
     def __post_init__(self) -> None:
         self._path = self.provider.encryption_key_file
-        # Derived from host and path: a run that holds the file's lock knows that such a marker is stale.
+        # The holder depends only on host and path, so a new run can take over a killed run's lock.
         self._holder = hashlib.sha256(f"{socket.gethostname()}:{self._path}".encode()).hexdigest()[:16]
         self._lock = rotation_lock(self.bucket, _BUCKET_LOCK, self._holder)
 
@@ -94,7 +94,7 @@ class Rotation:
         if before.rotating_to:
             return before.rotating_to, False
         new = MasterKey.generate()
-        # The file first: the bucket must never name a key that exists nowhere.
+        # Write the file first: the bucket must never name a key that exists nowhere.
         replace_file(self._path, keys.with_key(new))
 
         def with_new_key(latest: KeyIndex | None) -> KeyIndex:
@@ -161,7 +161,7 @@ class Rotation:
         with rotation_lock(self.bucket, cluster, self._holder).hold() as lock:
             for encrypted in cluster_secrets(self.bucket, cluster):
                 self._reencrypt_object(encrypted, keys, result, lock)
-        # Read before the listing: a backup that gets this far later copies the re-encrypted original.
+        # Read this before listing: any backup that finishes later copies the re-encrypted secrets.
         copying = BackupStore(self.bucket, cluster).finishing_dates(datetime.now(UTC))
         for encrypted in backup_secrets(self.bucket, cluster):
             if encrypted.date not in copying:
@@ -169,7 +169,7 @@ class Rotation:
         if copying:
             raise TemporaryError(f"backup {copying[0]} is being finished")
         for name, region in copy_locations(self.bucket, cluster):
-            # Proves that no worker is between reading a backup's old secrets and writing their copy.
+            # Taking the lock proves that no worker is still copying a backup's old secrets.
             with rotation_lock(self.bucket, cluster, self._holder).hold():
                 pass
             try:
@@ -213,6 +213,7 @@ class Rotation:
         result.count += 1
 
     def _require_keys(self) -> tuple[MasterKey, KeyIndex]:
+        """Return the keys and their index. Raises InvalidInput if the file lacks a required key."""
         keys, index = load_key(self.provider), resolve_key_index(self.bucket)
         if index is None:
             problem = f"bucket {self.bucket.name} has no key to rotate"

@@ -45,7 +45,7 @@ class Lock:
             self._acquire()
             yield self
         finally:
-            # It expires if it cannot be removed.
+            # If the marker cannot be deleted, its lease expires.
             with suppress(WdripError):
                 self._bucket.delete(self._prefix + self._holder)
 
@@ -55,15 +55,16 @@ class Lock:
             self._acquire()
 
     def require_fresh(self) -> None:
-        """Raise LockedError if so much time has passed that what was read under the lock may be outdated."""
+        """Raise LockedError if the lease is too old to trust what was read under the lock."""
         if not self._is_fresh():
             raise LockedError(f"the lock on the secrets of {self._subject} is about to expire")
 
     def _is_fresh(self) -> bool:
-        # The wall clock, since the monotonic one stops while a laptop sleeps.
+        # Use the wall clock, because the monotonic clock stops while a laptop sleeps.
         return 0 <= time.time() - self._renewed < _RENEW_SECONDS
 
     def _acquire(self) -> None:
+        """Write this holder's marker. Raises LockedError if a conflicting marker has not expired."""
         own, began = self._prefix + self._holder, time.time()
         # A cluster whose bucket is gone can still be deleted.
         with suppress(NotFoundError):

@@ -1,4 +1,4 @@
-"""A worker checks that it has the encryption key of each bucket, and reports its keys during a rotation."""
+"""Checks that a worker has the encryption key of each bucket, and reports its keys during a rotation."""
 
 import asyncio
 from collections.abc import Mapping
@@ -45,13 +45,13 @@ class KeyWatch:
         self._environment = environment
         self._identity = identity
         self._confirmed = set[str]()
-        # Not the loop's default executor: a stopping worker must not wait for an unreachable bucket.
+        # Avoid the loop's default executor: a stopping worker must not wait for an unreachable bucket.
         self._threads = ThreadPoolExecutor(thread_name_prefix="keys")
 
     async def require(self) -> None:
-        """Raise PermanentError if the worker lacks the key of a bucket, and has that of no other.
+        """Check the keys at startup. Raises PermanentError if one is missing and none is confirmed.
 
-        One bucket's key must not stop the healing of another bucket's clusters. Raises InvalidInput if
+        One missing key must not stop the healing of another bucket's clusters. Raises InvalidInput if
         placeholders leave the worker without any provider.
         """
         config = WdripConfig.load(self._environment)
@@ -72,7 +72,7 @@ class KeyWatch:
             _log.warning("%s", _describe(key, error))
 
     async def watch(self) -> None:
-        """Log each new problem. Raises PermanentError once the worker has the key of none of its buckets.
+        """Check the keys periodically, and log new problems. Raises PermanentError if no key is usable.
 
         A key file that disappears does not stop the worker: taking backups needs no key.
         """
@@ -92,7 +92,7 @@ class KeyWatch:
                 raise _not_ready_error(needed[0].key, problems[needed[0].key])
             lines = {key: _describe(key, error) for key, error in problems.items()}
             lines |= {warning: warning for warning in config.warnings()}
-            # By subject: the text of a bucket's error differs with each request.
+            # Deduplicate by subject, because the text of a bucket's error differs with each request.
             current = {
                 f"{subject}/{_is_key_error(problems.get(subject))}": line for subject, line in lines.items()
             }
@@ -108,7 +108,7 @@ class KeyWatch:
             only = config.current_provider_key if config.environment.get(ENV_CONTEXT) else None
         needed, others = list[Provider](), list[Provider]()
         for entry in config.file.providers:
-            # The worker cannot serve it without an access key, or with a key file below an unknown `~user`.
+            # Skip a provider that has no access key, or whose key file is below an unknown `~user`.
             with suppress(InvalidInput, RuntimeError):
                 provider = config.provider(entry.name)
                 if only in (None, entry.name):
@@ -134,6 +134,7 @@ class KeyWatch:
         return {provider.key: error for provider, error in zip(providers, found, strict=True) if error}
 
     def _check(self, provider: Provider) -> None:
+        """Raise InvalidInput unless the key file has the bucket's active key. Report keys to a rotation."""
         bucket, path = _bucket(provider), provider.encryption_key_file
         if not is_missing(path):
             # A damaged file is rejected even if the bucket is unreachable.

@@ -192,7 +192,7 @@ CLAIM = item("PersistentVolumeClaim", "data", metadata=BOUND, spec={"volumeName"
             volume(),
             [volume(phase="Released")],
             {"to_namespace": "copy"},
-            "with its volume v; a later restore of shop does not get it",
+            "with its volume v; a later restore of shop cannot use that volume",
         ),
         (volume(), [], {}, "with its volume v, which was gone"),
         (volume(policy="Delete"), [], {"other_cluster": True}, "with its volume v, which was gone"),

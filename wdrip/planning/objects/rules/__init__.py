@@ -1,1 +1,1 @@
-"""One rule for each kind that needs care in a restore or an export. `table.py` lists them."""
+"""One rule for each kind that needs special handling in a restore or an export. `table.py` lists them."""

@@ -1,4 +1,4 @@
-"""What a rule can decide, and what it knows of the backup and the cluster."""
+"""The base class of the restore rules, and the facts about the backup and the cluster that they use."""
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
@@ -26,16 +26,16 @@ class BackupFacts:
     workload_owners: set[str] = field(default_factory=set)
     """The uids of the objects that own a Deployment, StatefulSet, DaemonSet or CronJob."""
     ready_pods: Counter[str] = field(default_factory=Counter)
-    """By the uid of their owner."""
+    """The number of Ready pods, by the uid of their owner."""
     replica_sets: dict[str, list[Ref]] = field(default_factory=dict)
-    """Those that have pods, by the uid of their Deployment."""
+    """The ReplicaSets that have pods, by the uid of their Deployment."""
     held_templates: dict[Key, Json | None] = field(default_factory=dict)
-    """The pod templates on which partitions hold pods, by their ControllerRevision."""
+    """The old pod templates of partitioned StatefulSets, by their ControllerRevision."""
 
 
 @dataclass(frozen=True)
 class LiveCluster:
-    """What else in the cluster affects the selected objects."""
+    """The state of the running cluster that affects how the selected objects are restored."""
 
     terminating_namespaces: Collection[str] = ()
     volumes: Mapping[str, Volume] = field(default_factory=dict)
@@ -57,23 +57,23 @@ class LiveCluster:
 
 @dataclass(frozen=True)
 class Context:
-    """One restore or export. An export knows nothing of the cluster."""
+    """What the rules know during one restore or export. In an export, `cluster` is empty."""
 
     backup: BackupFacts
     old_volumes: Mapping[str, Volume]
     cluster: LiveCluster = field(default_factory=LiveCluster)
     selected: Collection[Ref] = ()
-    """The selected objects that have no namespace."""
+    """The selected cluster-scoped objects."""
     other_cluster: bool = False
     is_copy: bool = False
-    """True if the objects go to another namespace while their own still exists."""
+    """True if the objects are restored into another namespace while the original still exists."""
     claims_by_volume: Mapping[str, Key] = field(default_factory=dict)
     """The claims to be created. In an export, only those whose volumes are exported too."""
     has_data: dict[str, bool] = field(default_factory=dict)
     """For each namespace with claims in the plan so far: whether any of them has its old volume."""
 
     def starts_empty(self, namespace: str) -> bool:
-        """True if records of the applications' earlier state would not be true in this namespace."""
+        """True if the namespace's applications start without their data, so their saved state is invalid."""
         return self.is_copy or not self.has_data.get(namespace, True)
 
 
@@ -83,21 +83,21 @@ class Draft:
 
     resource: str
     item: Json
-    """As it is in the backup."""
+    """The object as it is in the backup."""
     content: Json
-    """As it will be written. It shares parts with `item`, so replace a part instead of changing it."""
+    """The object to write. It shares nested values with `item`, so replace them instead of mutating them."""
     is_selected: bool = True
     """False if it is written only because a selected object needs it."""
     is_named: bool = False
     """True if it was selected as `KIND/NAME`."""
     notes: list[str] = field(default_factory=list)
-    """What the plan and the result say beside the object."""
+    """Notes that the plan and the result show next to the object."""
     warnings: list[str] = field(default_factory=list)
-    """What the user should know before approving. Workflow histories have them: never quote a value."""
+    """Warnings shown before the approval. They enter the workflow history, so never quote a value."""
     step: dict[str, Any] = field(default_factory=dict)
     """Further fields of the `RestoreStep`."""
     omission: tuple[Action, str] | None = None
-    """Set if the object must not be written after all."""
+    """The action and its reason, if a rule decides that the object must not be written."""
 
     @property
     def key(self) -> Key:
@@ -111,7 +111,7 @@ class Draft:
 
 
 class Rule:
-    """The treatment of a kind that needs no care. Other rules override only what differs.
+    """The default handling of a kind. Subclasses override only what differs.
 
     `item` is always the backup's object. A `describe_` method returns an empty string if it does not apply.
     """
@@ -126,19 +126,19 @@ class Rule:
         """Remove what the cluster generated. Comparisons ignore it too."""
 
     def describe_controller(self, item: Json) -> str:
-        """Return who makes the object again, so that it is not restored."""
+        """Return the controller that recreates the object. Such an object is not restored."""
         return ""
 
     def describe_exclusion(self, item: Json, *, is_named: bool) -> str:
-        """Return why the object is not restored, although nothing makes it again."""
+        """Return why the object is skipped although no controller recreates it."""
         return ""
 
     def describe_rerun_risk(self, item: Json, backup: BackupFacts) -> str:
-        """Return what would happen a second time if the object were created. It then has to be named."""
+        """Return what would run again if the object were created. It is then restored only if named."""
         return ""
 
     def describe_copy_conflict(self, item: Json) -> str:
-        """Return how a copy would interfere with its original. It then has to be named."""
+        """Return how a copy would conflict with the original. It is then restored only if named."""
         return ""
 
     def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
@@ -150,24 +150,24 @@ class Rule:
         return ()
 
     def can_be_added(self, item: Json, context: Context) -> bool:
-        """True if the object may be restored because another one needs it."""
+        """True if the object may be restored as a dependency of a selected object."""
         return True
 
     def create(self, draft: Draft, context: Context) -> None:
-        """Prepare an object that does not exist."""
+        """Adjust the draft of an object that does not exist in the cluster."""
 
     def list_unfinished_specs(self, draft: Draft, context: Context) -> Iterable[Json]:
-        """Return the specs that the object can have if `create` takes two writes, and the second failed."""
+        """Return the temporary specs that an interrupted restore may have left on the object."""
         return ()
 
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
-        """Prepare an object that exists and differs. live_spec: see `LiveObject.spec`."""
+        """Adjust the draft of an object that exists and differs. live_spec: see `LiveObject.spec`."""
 
     def export(self, draft: Draft, context: Context) -> None:
         """Prepare an object for `kubectl apply`."""
 
     def keep(self, replacement: Json, live: Json) -> Json:
-        """Return the replacement with those parts of the existing object that must not change."""
+        """Copy the fields that must not change from the live object into its replacement, and return it."""
         return replacement
 
     def expect(self, item: Json, backup: BackupFacts) -> Expectation | None:

@@ -1,4 +1,4 @@
-"""Namespaces, classes and RBAC: how the objects of a namespace depend on those of the whole cluster."""
+"""Rules for Namespaces, RBAC, and classes such as StorageClass and PriorityClass."""
 
 from collections.abc import Iterable
 
@@ -14,7 +14,7 @@ class Namespace(Rule):
 
 
 class Class(Rule):
-    """A class that is added for a few objects must not become the default for all others."""
+    """Keeps a class that is restored only as a dependency from becoming the cluster's default."""
 
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
         backup.classes.add(Ref(resource, *kinds.key_of(item)))
@@ -71,7 +71,7 @@ class ClusterRoleBinding(RoleBinding):
 
 
 class ClusterRole(Rule):
-    """A controller fills in the rules of an aggregated role."""
+    """Ignores the rules of an aggregated ClusterRole, because a controller fills them in."""
 
     def clean(self, content: Json) -> None:
         if "aggregationRule" in content:
@@ -82,9 +82,9 @@ class ClusterRole(Rule):
 
 
 def warn_of_lost_bindings(draft: Draft, account: str, context: Context) -> None:
-    """Name the ClusterRoleBindings that a ServiceAccount in the draft's namespace had, and will not have.
+    """Warn about the ClusterRoleBindings that a ServiceAccount had at the backup, but will now lack.
 
-    They are never added unasked, because they may have been revoked on purpose.
+    They are restored only if selected, because they may have been revoked on purpose.
     """
     for ref in context.backup.cluster_bindings.get((kinds.key_of(draft.item)[0], account), ()):
         live, binding = context.cluster.related.get(ref), f"clusterrolebinding/{ref.name}"
@@ -95,7 +95,7 @@ def warn_of_lost_bindings(draft: Draft, account: str, context: Context) -> None:
 
 
 def is_plain_default_account(resource: str, item: Json) -> bool:
-    """True for the ServiceAccount `default` as its controller makes it."""
+    """True for an unmodified ServiceAccount `default`, as Kubernetes creates it."""
     return (
         resource == kinds.ACCOUNTS
         and item["metadata"]["name"] == "default"

@@ -1,4 +1,4 @@
-"""Services, routes, and the addresses of a pod network."""
+"""Rules for Services, routes, and the address allocations of a pod network."""
 
 import json
 import re
@@ -24,7 +24,8 @@ _DNS_NAME = re.compile(r"external-dns\.(alpha\.)?kubernetes\.io/(internal-)?host
 
 
 class Service(Rule):
-    """Alibaba's controller manager neither creates nor updates a load balancer while its hash is current."""
+    """Drops IPs and ports that are in use, and the hash label with which Alibaba's controller manager would
+    consider the load balancer up to date."""
 
     def clean(self, content: Json) -> None:
         kinds.drop_metadata(content, "labels", _BALANCER_LABELS)
@@ -46,10 +47,10 @@ class Service(Rule):
         ports: list[Allocation] = [one for one in list_allocations(draft.content) if isinstance(one, int)]
         _give_up_taken(draft, ports, context)
         if is_balancer(live_spec) and not is_balancer(draft.content["spec"]):
-            draft.warnings.append("loses its load balancer and that address")
+            draft.warnings.append("it loses its load balancer and its external address")
 
     def export(self, draft: Draft, context: Context) -> None:
-        # The API server allocates after it has recorded who wrote which field.
+        # Keep node ports that a user chose. Ports that the API server allocated are not in managedFields.
         is_chosen = 'nodeport"' in json.dumps(draft.item["metadata"].get("managedFields")).lower()
         own = list_allocations(draft.content)
         draft.content = give_up(
@@ -64,7 +65,7 @@ class Service(Rule):
 
 
 class Route(Rule):
-    """An object that claims a host name. Its controller computes the status again."""
+    """An object that routes a host name. Its status is not restored, because its controller rebuilds it."""
 
     def describe_copy_conflict(self, item: Json) -> str:
         return "it would compete for the original's requests"
@@ -100,6 +101,7 @@ def _has_address(service: Json) -> bool:
 
 
 def _give_up_taken(draft: Draft, own: list[Allocation], context: Context) -> None:
+    """Remove the cluster IPs and node ports that another Service uses, with a warning for each."""
     users = context.cluster.allocations
     taken = [found for found in own if users.get(found, draft.key) != draft.key]
     draft.warnings += [f"gives up {describe_allocation(one)}: {'/'.join(users[one])} has it" for one in taken]

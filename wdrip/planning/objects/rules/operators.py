@@ -1,4 +1,4 @@
-"""Custom resources, whose operators wdrip does not know, and those of cert-manager."""
+"""Rules for custom resources in general, and for those of cert-manager."""
 
 import re
 
@@ -24,17 +24,17 @@ class Definition(Rule):
 
 
 class CustomResource(Rule):
-    """The status may be the only record of what an operator has done, such as initializing a database."""
+    """Restores the status too: it may be the only record that an operator has, say, set up a database."""
 
     def describe_rerun_risk(self, item: Json, backup: BackupFacts) -> str:
         status, uid = nested(item, "status"), item["metadata"]["uid"]
         if any(isinstance(time, str) and time for time in pick(status, *_END_TIMES).values()):
             return _RUNS_AGAIN
         # Some operators use the same words for a database that is installed, or for a schedule's last run.
-        lasts = (
+        is_long_running = (
             uid in backup.workload_owners or backup.ready_pods[uid] or nested(item, "spec").get("schedule")
         )
-        if _says_finished(item) and not lasts:
+        if _says_finished(item) and not is_long_running:
             return _RUNS_AGAIN
         if status and _RESTORE_KIND.fullmatch(item["kind"]):
             return "its operator may restore old data over the present data"
@@ -48,20 +48,23 @@ class CustomResource(Rule):
 
     def create(self, draft: Draft, context: Context) -> None:
         if context.is_copy and draft.content["metadata"].get("finalizers"):
-            draft.warnings.append("it has a finalizer; check that it manages nothing that the original does")
+            draft.warnings.append("it has a finalizer; check that it shares no resources with the original")
         if not (status := draft.item.get("status")):
             return
         if draft.resource not in context.backup.status_subresources:
             draft.content["status"] = status
         elif context.is_copy:
-            draft.warnings.append("its status is left out, because that describes the original")
+            draft.warnings.append("its status is left out, because the status describes the original")
         elif context.starts_empty(draft.key[0]) and not draft.is_named:
-            draft.warnings.append("its status is left out, because no claim has its data; name it to keep it")
+            draft.warnings.append(
+                "its status is left out, because the namespace's volumes start empty; "
+                "name the object to keep it"
+            )
         else:
             draft.step["status"] = _as_unobserved(nested(draft.item, "status"))
             draft.notes.append("its status is restored too")
             draft.warnings.append(
-                "a running operator may act on it before its status is back; to rule that out, scale the "
+                "a running operator may act on it before its status is restored; to rule that out, scale the "
                 "operator to 0 until the restore has ended"
             )
 
@@ -70,13 +73,13 @@ class CustomResource(Rule):
             draft.warnings.append("its status is left out; if its operator needs it, use `wdrip restore`")
 
     def expect(self, item: Json, backup: BackupFacts) -> Expectation | None:
-        """Count its pods, because a restored status says nothing about the present."""
+        """Expect as many Ready pods as at the backup, because the restored status is out of date."""
         pods = backup.ready_pods[item["metadata"]["uid"]]
         return Expectation(pods=pods) if pods else None
 
 
 class Issuance(Rule):
-    """One of cert-manager's steps towards a certificate. An old one can block the next renewal."""
+    """Skips cert-manager's requests, orders and challenges, because an old one can block a renewal."""
 
     def describe_controller(self, item: Json) -> str:
         is_managed = kinds.owners_of(item) or "cert-manager.io/certificate-name" in kinds.annotations_of(item)
@@ -94,7 +97,7 @@ def _says_finished(item: Json) -> bool:
 
 
 def _as_unobserved(status: Json) -> Json:
-    """Reset the observed generation. The new object counts from 1, and its operator must not skip it."""
+    """Reset `observedGeneration`. A new object starts at generation 1, which its operator must not skip."""
     reset: Json = {"observedGeneration": 0} if isinstance(status.get("observedGeneration"), int) else {}
     if isinstance(conditions := status.get("conditions"), list):
         reset["conditions"] = [_as_unobserved(one) if isinstance(one, dict) else one for one in conditions]

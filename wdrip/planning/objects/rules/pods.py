@@ -1,4 +1,4 @@
-"""Pods, Jobs and CronJobs, and what all kinds with a pod template share."""
+"""Rules for Pods, Jobs and CronJobs, and the base rule for all kinds with a pod template."""
 
 import re
 from collections.abc import Collection, Iterable
@@ -21,7 +21,7 @@ _RUNS_TWICE = "it would run in both namespaces"
 
 
 class Workload(Rule):
-    """Admission rejects a pod whose PriorityClass or RuntimeClass is missing."""
+    """Adds a workload's PriorityClass and RuntimeClass, without which admission rejects its pods."""
 
     pod_spec: tuple[str, ...] = ("spec", "template", "spec")
 
@@ -53,7 +53,7 @@ class Workload(Rule):
 
 
 class Pod(Workload):
-    """A pod is scheduled again, and admission gives it its priority and a token."""
+    """Removes a pod's node, priority and token volume, which the scheduler and admission set again."""
 
     pod_spec = ("spec",)
 
@@ -81,7 +81,7 @@ class Pod(Workload):
 
 
 class Job(Workload):
-    """A generated selector names the Job's old uid, which the API server rejects."""
+    """Removes a Job's generated selector. It contains the old uid, so the API server would reject it."""
 
     def clean(self, content: Json) -> None:
         spec = content["spec"]

@@ -1,4 +1,4 @@
-"""Deployments, StatefulSets and DaemonSets. During a rollout, their template is not what their pods run."""
+"""Rules for Deployments, StatefulSets and DaemonSets, which may have been backed up during a rollout."""
 
 from collections.abc import Iterable
 
@@ -15,9 +15,9 @@ _NEWEST_TEMPLATE = "some of its pods ran an earlier template, but all new pods g
 
 
 class Deployment(Workload):
-    """A paused Deployment makes no ReplicaSet, and one in a rollout makes only the newest.
+    """Restores the ReplicaSets of a paused or rolling Deployment first, so that it adopts them.
 
-    So its ReplicaSets are created first, and it adopts them.
+    A paused Deployment would create no ReplicaSet, and one in a rollout only the newest.
     """
 
     def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
@@ -48,7 +48,7 @@ class ReplicaSet(Workload):
             backup.replica_sets.setdefault(owner["uid"], []).append(Ref(resource, *kinds.key_of(item)))
 
     def can_be_added(self, item: Json, context: Context) -> bool:
-        """A Deployment that still exists may have finished its rollout since the backup."""
+        """True if the Deployment is missing. One that exists may have finished its rollout since."""
         owner = Ref(kinds.DEPLOYMENTS, kinds.key_of(item)[0], kinds.controller_of(item)["name"])
         return context.cluster.lacks(owner)
 
@@ -69,10 +69,10 @@ class ReplicaSet(Workload):
 
 
 class StatefulSet(Workload):
-    """The pods below a partition get the first template that the controller has seen.
+    """Restores a partitioned StatefulSet so that each pod gets the template that it had at the backup.
 
-    So the StatefulSet is created with their template and no replicas, and gets its real spec afterwards. No
-    pod ever starts on its data with another image than it had.
+    Pods below the partition get the first template that the controller observes. So the StatefulSet is
+    created with the old template and zero replicas, and gets its real spec afterwards.
     """
 
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
@@ -138,9 +138,9 @@ class DaemonSet(Workload):
 
 
 def describe_missing_claim(stateful_set: Json, refused_claims: Iterable[Key]) -> str:
-    """Return why a StatefulSet must wait for one of these claims; empty if none is its own.
+    """Return why the StatefulSet cannot be restored if one of its claims was rejected; otherwise empty.
 
-    Its controller would make an empty claim of that name, which no later restore replaces.
+    Its controller would create an empty claim of that name, which no later restore replaces.
     """
     namespace, name = kinds.key_of(stateful_set)
     templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
@@ -153,6 +153,7 @@ def describe_missing_claim(stateful_set: Json, refused_claims: Iterable[Key]) ->
 
 
 def _list_held_replica_sets(deployment: Json, backup: BackupFacts) -> list[Ref]:
+    """Return the ReplicaSets with pods, if the Deployment was paused or in a rollout at the backup."""
     active = backup.replica_sets.get(deployment["metadata"]["uid"], [])
     return active if nested(deployment, "spec").get("paused") or len(active) > 1 else []
 
@@ -164,15 +165,17 @@ def _has_outdated_pods(stateful_set: Json) -> bool:
 
 
 def _find_held_revision(stateful_set: Json) -> Key | None:
+    """Return the ControllerRevision of the pods that a partition keeps on an old template, if any."""
     if kinds.partition_of(stateful_set) and _has_outdated_pods(stateful_set):
         return kinds.key_of(stateful_set)[0], stateful_set["status"].get("currentRevision", "")
     return None
 
 
 def _build_first_spec(draft: Draft, context: Context) -> Json | None:
+    """Return a temporary spec with the old template and zero replicas; None if none is needed or safe."""
     revision = _find_held_revision(draft.item)
     template = context.backup.held_templates.get(revision) if revision else None
-    # Without replicas, it would delete the pods that `kubectl delete --cascade=orphan` has left.
+    # With zero replicas, the controller would delete pods left by `kubectl delete --cascade=orphan`.
     if template and all(_is_gone(pod, context) for pod in _list_pods(draft.item)):
         return without(draft.content["spec"], (_RETENTION,)) | {"template": template, "replicas": 0}
     return None

@@ -1,4 +1,4 @@
-"""Secrets, ConfigMaps and Endpoints, in which programs also store tokens, locks and Helm's releases."""
+"""Rules for Secrets, ConfigMaps and Endpoints, which may also hold tokens, locks and Helm releases."""
 
 import re
 from collections.abc import Iterable
@@ -22,8 +22,8 @@ _ORIGINAL_PODS = "it would send requests to the original's pods"
 
 
 class Secret(Rule):
-    """A token is valid only for its ServiceAccount's old uid. Kubernetes puts a new one into an empty Secret,
-    and deletes the Secret if the account does not exist."""
+    """Restores a token Secret empty, because the token is bound to its ServiceAccount's old uid. Kubernetes
+    fills in a new token, but deletes the Secret if the ServiceAccount does not exist."""
 
     def clean(self, content: Json) -> None:
         if _is_token(content):
@@ -79,7 +79,7 @@ class Secret(Rule):
 
 
 class _Lockable(Rule):
-    """Flink and Patroni store their state in the objects with which they elect a leader."""
+    """Handles objects used for leader election, in which Flink and Patroni also store their state."""
 
     def describe_exclusion(self, item: Json, *, is_named: bool) -> str:
         return "it is only a lease; name it to restore it" if is_lease(item) and not is_named else ""
@@ -110,7 +110,7 @@ class ConfigMap(_Lockable):
 
 
 class Endpoints(_Lockable):
-    """Endpoints have no owner. Users and programs write those of a Service without a selector."""
+    """Restores only Endpoints that Kubernetes does not manage, as for a Service without a selector."""
 
     def describe_controller(self, item: Json) -> str:
         is_generated = (
@@ -121,11 +121,11 @@ class Endpoints(_Lockable):
         return "Kubernetes" if is_generated and not _is_lock(item) else ""
 
     def describe_copy_conflict(self, item: Json) -> str:
-        return _ORIGINAL_PODS if _names_pods(item) else ""
+        return _ORIGINAL_PODS if _refers_to_pods(item) else ""
 
     def create(self, draft: Draft, context: Context) -> None:
         super().create(draft, context)
-        if _names_pods(draft.item) and not draft.omission:
+        if _refers_to_pods(draft.item) and not draft.omission:
             draft.warnings.append("it has the addresses that its pods had at the backup")
 
 
@@ -177,23 +177,25 @@ def _account_of(secret: Json) -> str:
 
 
 def _is_generated_token(secret: Json) -> bool:
-    """Before Kubernetes 1.24, every ServiceAccount got one. A generated suffix has no vowels."""
+    """True for a token Secret that Kubernetes generated before 1.24. Its random suffix has no vowels."""
     prefix = f"{_account_of(secret)}-token-"[:58]
     is_random = re.fullmatch(rf"{re.escape(prefix)}[^aeiou.-]{{5}}", secret["metadata"]["name"])
     return bool(is_random) and kinds.managers_of(secret) <= _CONTROL_PLANE
 
 
 def _is_lock(item: Json) -> bool:
-    """The keys without a prefix are Patroni's."""
+    """True if the object has a leader election annotation of Kubernetes or Patroni."""
     return bool(annotations_of(item).keys() & {LEADER, "initialize", "renewTime", "sync_standby"})
 
 
 def _has_state(item: Json) -> bool:
+    """True if the object has data, or annotations other than those of Kubernetes."""
     has_data = item.get("data") or item.get("binaryData")
     return bool(has_data) or not all(map(_KUBERNETES_KEY.fullmatch, annotations_of(item)))
 
 
-def _names_pods(item: Json) -> bool:
+def _refers_to_pods(item: Json) -> bool:
+    """True if an address of the Endpoints or EndpointSlice refers to a pod."""
     addresses = list(item.get("endpoints") or ())
     for subset in item.get("subsets") or ():
         for found in pick(kinds.nested(subset), "addresses", "notReadyAddresses").values():

@@ -1,4 +1,4 @@
-"""Claims, volumes and snapshots."""
+"""Rules for PersistentVolumeClaims, PersistentVolumes and VolumeSnapshots."""
 
 from collections.abc import Iterable
 
@@ -12,7 +12,7 @@ _SOURCES = ("dataSourceRef", "dataSource")
 
 
 class Claim(Rule):
-    """A claim stays Pending if it names a volume or a data source that is gone."""
+    """Binds a claim to its old volume, or drops references to missing objects, which keep it Pending."""
 
     def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
         if name := item["spec"].get("storageClassName"):
@@ -46,7 +46,7 @@ class Claim(Rule):
         old = context.old_volumes.get(name)
         if old is None or describe_lost_storage(old, {}, other_cluster=False):
             _drop(draft, "volumeName", *_SOURCES)
-            draft.warnings.append("it gets an empty volume, because its own is not retained")
+            draft.warnings.append("it gets an empty volume, because its old volume is not retained")
         else:
             draft.warnings.append("if its volume is Released, remove the uid from that volume's claimRef")
 
@@ -85,7 +85,7 @@ class VolumeSnapshot(Rule):
 
 
 def _bind(draft: Draft, name: str, context: Context) -> str:
-    """Give a claim its old volume, or return why it cannot have it."""
+    """Plan to bind a claim to its old volume. Return why that is impossible, or an empty string."""
     volumes, old_key = context.cluster.volumes, kinds.key_of(draft.item)
     live = volumes.get(name)
     known = context.old_volumes.get(name) or live
@@ -100,7 +100,7 @@ def _bind(draft: Draft, name: str, context: Context) -> str:
         draft.step["binding"] = Binding(path=path, storage=known.storage, old_claim=old_key)
         draft.notes.append(f"with its volume {name}" + ("" if live else ", which was gone"))
         if draft.key != old_key and not context.other_cluster:
-            draft.notes.append(f"a later restore of {old_key[0]} does not get it")
+            draft.notes.append(f"a later restore of {old_key[0]} cannot use that volume")
     return problem
 
 

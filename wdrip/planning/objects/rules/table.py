@@ -66,12 +66,12 @@ _RULES: Mapping[str, Rule] = {
     kinds.CRDS: operators.Definition(),
     "certificaterequests.cert-manager.io": operators.Issuance(),
     "*.acme.cert-manager.io": operators.Issuance(),
-    # The controllers of these compute the whole status again.
+    # These get the default rule, because their controllers rebuild the whole status.
     "*.cert-manager.io": Rule(),
     f"mastersets.{GROUP}": Rule(),
     f"nodepools.{GROUP}": Rule(),
 }
-"""By the resource's name or a pattern for it. The first match applies."""
+"""The rules by resource name or pattern. The first match applies."""
 
 REMEMBERED = (
     (
@@ -87,7 +87,7 @@ REMEMBERED = (
     ),
     (kinds.REVISIONS,),
 )
-"""The resources whose rules `remember` something. A group can use what the earlier ones have recorded."""
+"""The resources for which `Rule.remember` is called. A group can use what earlier groups recorded."""
 
 
 @lru_cache(maxsize=1024)

@@ -146,7 +146,7 @@ def read_api(
 ) -> ApiView:
     """Read what decisions depend on. Failed reads are recorded; only a failing API server raises an error.
 
-    machines: None to read only Nodes and wdrip's own objects. failed_removals: see `read_loads`. check_joins:
+    machines: None to read only Nodes and wdrip's own objects. failed_removals: see `_read_loads`. check_joins:
     check what joins need even if no machine is about to join or to be replaced.
     """
     with ApiReads(api) as reads:
@@ -175,7 +175,7 @@ def read_api(
             view = _with_pods(api, reads, view)
         elif machines is not None:
             arguments = node_pools or (), machines, nodes or (), failed_removals
-            view = replace(view, loads=reads.get(ApiRead.PODS, lambda: read_loads(api, *arguments)) or {})
+            view = replace(view, loads=reads.get(ApiRead.PODS, lambda: _read_loads(api, *arguments)) or {})
         if machines is not None:
             view = _with_control_plane(api, reads, view, machines, check_joins=check_joins)
         # Last, because the age of a lease matters, and any earlier read may hang.
@@ -321,7 +321,7 @@ def _find_terminating_pools(crds: Sequence[CrdState], pools: Sequence[Json]) -> 
     )
 
 
-def read_loads(
+def _read_loads(
     api: ClusterApi,
     pools: Sequence[NodePoolState],
     machines: Sequence[MachineState],

@@ -26,7 +26,11 @@ from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.events.problems import list_actions_needed, list_problems, list_unknown
-from wdrip.planning.facts.blockers import may_have_been_slow, select_write_blockers, write_blockers
+from wdrip.planning.facts.blockers import (
+    FailedWrite,
+    select_write_blockers,
+    write_blockers,
+)
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
@@ -202,10 +206,11 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
     written, failed = digest(status, plan.chosen), select_write_blockers(memory.obstacles)
     if written == memory.reported and not (status.done or status.events or draining or failed):
         return True
-    if isinstance(task, PassTask) and isinstance(plan.chosen, Act) and any(map(may_have_been_slow, failed)):
+    may_be_slow = any(not blocker.denied for blocker in failed)
+    if isinstance(task, PassTask) and isinstance(plan.chosen, Act) and may_be_slow:
         # Do not delay the step with writes that are likely to time out again.
         return False
-    errors: list[str] = []
+    errors: list[FailedWrite] = []
     try:
         context.access.write_status(status)
     except WdripError as error:

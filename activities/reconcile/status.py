@@ -24,7 +24,6 @@ from wdrip.models.api import resources
 from wdrip.models.api.conditions import Condition
 from wdrip.models.api.resources import API_VERSION, MASTER_SET_NAME, POOL_FINALIZER, REVISION
 from wdrip.models.backup.health import BackupHealth
-from wdrip.models.base.refusal import find_refusal
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.events.event import Event
 from wdrip.models.observation.addon import AddonHealth
@@ -35,6 +34,7 @@ from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, pool_group
 from wdrip.planning.change.sequencer import change_conditions
 from wdrip.planning.etcd.space import describe_database_size
 from wdrip.planning.facts.blockers import (
+    FailedWrite,
     blocker_conditions,
     observed_blockers,
     select_write_blockers,
@@ -70,16 +70,16 @@ _MAX_POD_NAME_LENGTH = 230
 class IncompleteStatusError(TemporaryError):
     """Some writes of a status report were not made; all others were."""
 
-    def __init__(self, errors: list[str]) -> None:
-        super().__init__("; ".join(errors) or "some writes are left for the next pass")
+    def __init__(self, errors: list[FailedWrite]) -> None:
+        super().__init__("; ".join(one.message for one in errors) or "some writes are left for the next pass")
         self.errors = errors
 
 
-class ApiWrites:
+class _ApiWrites:
     """Records failed writes instead of raising."""
 
     def __init__(self) -> None:
-        self.errors: list[str] = []
+        self.errors: list[FailedWrite] = []
         self._complete = True
         self._skipped_kinds: set[str] = set()
         self._deadline = time.monotonic() + MAX_SECONDS
@@ -103,8 +103,8 @@ class ApiWrites:
             # Another writer changed the object since it was read, which is routine.
             self._complete = False
         except WdripError as error:
-            self.errors.append(str(error))
             refusal = extract_refusal(error)
+            self.errors.append(FailedWrite(str(error), refusal))
             if fail_fast or (refusal.unreachable if refusal else isinstance(error, TemporaryError)):
                 self._skipped_kinds.add(kind)
 
@@ -184,7 +184,7 @@ def write_status(clients: Clients, task: StatusTask) -> None:
 
     A failed write does not stop the others. Raises IncompleteStatusError at the end if any failed.
     """
-    observation, writes = task.observed.observation, ApiWrites()
+    observation, writes = task.observed.observation, _ApiWrites()
     with cluster_api(clients, task.record) as api:
         # What the observation could not read would most likely fail again, perhaps slowly.
         master_set = api.master_set() if observation.master_set is not None else None
@@ -198,7 +198,7 @@ def write_status(clients: Clients, task: StatusTask) -> None:
             uids["MasterSet", MASTER_SET_NAME] = master_set["metadata"]["uid"]
         for event in build_cluster_events(task.done, task.events, uids):
             writes.attempt("events", partial(api.add_event, event), fail_fast=True)
-        for event in build_pod_events(task.scaling, observation.at):
+        for event in _build_pod_events(task.scaling, observation.at):
             writes.attempt("events", partial(_add_pod_event, api, event))
         _write_nodes(api, writes, task)
         if master_set is not None:
@@ -208,7 +208,22 @@ def write_status(clients: Clients, task: StatusTask) -> None:
     writes.finish()
 
 
-def _write_nodes(api: ClusterApi, writes: ApiWrites, task: StatusTask) -> None:
+def upgrade_crds(api: ClusterApi) -> None:
+    """Apply each CRD whose revision is lower than this version's. Raises the client's errors.
+
+    A newer one stays, because an older schema would drop fields that users have set. One that is missing or
+    being deleted is left to `RestoreDefinitions`.
+    """
+    for crd in (resources.master_set_crd(), resources.node_pool_crd()):
+        current = api.crd(crd["metadata"]["name"])
+        if current is None or "deletionTimestamp" in current["metadata"]:
+            continue
+        revision = (current["metadata"].get("annotations") or {}).get(resources.REVISION_ANNOTATION, "")
+        if not revision.isdecimal() or int(revision) < resources.REVISION:
+            api.apply_crd(crd)
+
+
+def _write_nodes(api: ClusterApi, writes: _ApiWrites, task: StatusTask) -> None:
     plane = task.plane
     for node, labels in sorted(missing_labels(plane.observation, task.record.region).items())[
         :_MAX_LABELLED_NODES
@@ -228,7 +243,7 @@ def _add_pod_event(api: ClusterApi, event: Json) -> None:
         api.add_event(event)
 
 
-def _write_master_set(api: ClusterApi, task: StatusTask, raw: Json, errors: Sequence[str]) -> None:
+def _write_master_set(api: ClusterApi, task: StatusTask, raw: Json, errors: Sequence[FailedWrite]) -> None:
     previous = _parse_conditions(raw)
     status = masters_status(task.plane, task.masters, previous, task.backups, task.addons)
     blockers = blocker_conditions((*observed_blockers(task.observed.observation), *write_blockers(errors)))
@@ -239,7 +254,7 @@ def _write_master_set(api: ClusterApi, task: StatusTask, raw: Json, errors: Sequ
     )
 
 
-def _write_node_pool(api: ClusterApi, writes: ApiWrites, task: StatusTask, raw: Json) -> None:
+def _write_node_pool(api: ClusterApi, writes: _ApiWrites, task: StatusTask, raw: Json) -> None:
     name, plane = raw["metadata"]["name"], task.plane
     pool = next((pool for pool in plane.observation.node_pools or () if pool.name == name), None)
     if pool is None:
@@ -248,7 +263,7 @@ def _write_node_pool(api: ClusterApi, writes: ApiWrites, task: StatusTask, raw: 
     finalizers = raw["metadata"].get("finalizers") or []
     if "deletionTimestamp" not in raw["metadata"] and POOL_FINALIZER not in finalizers:
         writes.attempt("nodepools", partial(api.set_finalizers, raw, [*finalizers, POOL_FINALIZER]))
-    refused = next(filter(find_refusal, writes.errors[earlier_errors:]), "")
+    refused = next((failed.message for failed in writes.errors[earlier_errors:] if failed.refusal), "")
     facts, scaling = task.observed.pools.get(name, PoolObservation()), task.scaling.get(name)
     if facts.workloads_ready and not task.draining:
         writes.attempt("nodepools", partial(write_evicted, api, name, None))
@@ -292,21 +307,6 @@ def _parse_conditions(raw: Json) -> list[Condition]:
     return conditions
 
 
-def upgrade_crds(api: ClusterApi) -> None:
-    """Apply each CRD whose revision is lower than this version's. Raises the client's errors.
-
-    A newer one stays, because an older schema would drop fields that users have set. One that is missing or
-    being deleted is left to `RestoreDefinitions`.
-    """
-    for crd in (resources.master_set_crd(), resources.node_pool_crd()):
-        current = api.crd(crd["metadata"]["name"])
-        if current is None or "deletionTimestamp" in current["metadata"]:
-            continue
-        revision = (current["metadata"].get("annotations") or {}).get(resources.REVISION_ANNOTATION, "")
-        if not revision.isdecimal() or int(revision) < resources.REVISION:
-            api.apply_crd(crd)
-
-
 def build_cluster_events(
     attempts: Sequence[Attempt], events: Sequence[Event], uids: Mapping[tuple[str, str], str]
 ) -> list[Json]:
@@ -315,12 +315,12 @@ def build_cluster_events(
     uids: of the existing objects, by kind and name. `kubectl describe` finds an object's Events by its uid.
     """
     return [
-        *(build_attempt_event(attempt, uids) for attempt in attempts),
+        *(_build_attempt_event(attempt, uids) for attempt in attempts),
         *(_build_object_event(event, "", uids) for event in events),
     ]
 
 
-def build_attempt_event(attempt: Attempt, uids: Mapping[tuple[str, str], str]) -> Json:
+def _build_attempt_event(attempt: Attempt, uids: Mapping[tuple[str, str], str]) -> Json:
     """Return an Event on the attempt's NodePool, or on the MasterSet."""
     pool = attempt.group.removeprefix(pool_group("")) if attempt.group not in ("", MASTERS) else ""
     return _build_object_event(Event.of_attempt(attempt), pool, uids)
@@ -339,7 +339,7 @@ def _build_object_event(event: Event, pool: str, uids: Mapping[tuple[str, str], 
     return _build_event(metadata, involved, reason, event.summary, event_type, event.at)
 
 
-def build_pod_events(scaling: Mapping[str, ScalingDecision], now: datetime) -> list[Json]:
+def _build_pod_events(scaling: Mapping[str, ScalingDecision], now: datetime) -> list[Json]:
     """Return an Event on each pod that no pool can help. Named after its message, it is written once."""
     reasons: dict[tuple[str, str, str], list[str]] = {}
     for pool, decision in sorted(scaling.items()):

@@ -19,6 +19,9 @@ from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.memory import Attempt, Outcome
 
+MAX_DECISION_AGE = timedelta(minutes=2)
+"""A destructive step does not start on an observation older than this."""
+
 
 @dataclass(frozen=True)
 class StepCall:
@@ -28,10 +31,6 @@ class StepCall:
     record: ClusterRecord
     act: Act
     attempt_id: str
-
-
-MAX_DECISION_AGE = timedelta(minutes=2)
-"""A destructive step does not start on an observation older than this."""
 
 
 class _HasClients(Protocol):
@@ -58,6 +57,20 @@ def step_activity(
         # Temporal would count an annotated `self` as an argument, and then ignore the argument types.
         del run.__annotations__["self"]
         return activity.defn(name=name, no_thread_cancel_exception=True)(run)
+
+    return decorate
+
+
+def attempt_activity(
+    name: str,
+) -> Callable[[Callable[[Owner, StepCall], str | None]], Callable[[Owner, StepTask], StepResult]]:
+    """Like `step_activity`, but the method's result or error is returned as an attempt, see `run_attempt`."""
+
+    def decorate(method: Callable[[Owner, StepCall], str | None]) -> Callable[[Owner, StepTask], StepResult]:
+        def run(self: Owner, task: StepCall) -> StepResult:
+            return run_attempt(task, partial(method, self, task))
+
+        return step_activity(name)(run)
 
     return decorate
 
@@ -129,17 +142,3 @@ def make_attempt(
         replaces=replaces,
         vacated_zone=vacated_zone,
     )
-
-
-def attempt_activity(
-    name: str,
-) -> Callable[[Callable[[Owner, StepCall], str | None]], Callable[[Owner, StepTask], StepResult]]:
-    """Like `step_activity`, but the method's result or error is returned as an attempt, see `run_attempt`."""
-
-    def decorate(method: Callable[[Owner, StepCall], str | None]) -> Callable[[Owner, StepTask], StepResult]:
-        def run(self: Owner, task: StepCall) -> StepResult:
-            return run_attempt(task, partial(method, self, task))
-
-        return step_activity(name)(run)
-
-    return decorate

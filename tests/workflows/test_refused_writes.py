@@ -7,6 +7,8 @@ from tests.workflows.recovery.helpers import until_waiting_for
 from tests.world.access import SimulatedAccess
 from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS
 from tests.world.world import Fault
+from wdrip.models.base.refusal import find_refusal
+from wdrip.planning.facts.blockers import FailedWrite
 
 DENIED = 'admission webhook "guard.example.com" denied the request: managed by Git'
 
@@ -30,7 +32,7 @@ async def test_refused_status_is_retried_although_the_cluster_is_settled(stage, 
     def refuse(_self, task):
         if task.masters.kind == "settled" and task.backups is not None:
             settled_tries.append(task)
-        raise IncompleteStatusError([DENIED])
+        raise IncompleteStatusError([FailedWrite(DENIED, find_refusal(DENIED))])
 
     monkeypatch.setattr(SimulatedAccess, "write_status", refuse)
     await stage.start_running()

@@ -213,60 +213,6 @@ def store(cluster: ManagedCluster, record: ClusterRecord) -> None:
     cluster.show()
 
 
-def _ask_to_stop(cluster: ManagedCluster, why: str) -> None:
-    if (change := cluster.record.change) and change.phase is ChangePhase.RUNNING:
-        asked = change.model_copy(update={"message": why})
-        store(cluster, cluster.record.model_copy(update={"change": asked}))
-        cluster.wakeup.wake()
-
-
-def _carry_out(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRequest) -> None:
-    by, ignores_nodes = request.requested_by, PreflightCheck.NODES in request.ignored_checks
-    cluster.log_operation("apply", approved.summary, describe_requester(by), workflow.now(), by=by)
-    record = cluster.record
-    if approved.config is not None:
-        record = record.model_copy(update={"config": approved.config})
-        cluster.state.reconcile.backups_seen = None
-    store(cluster, record.model_copy(update={"way_back": None}) if approved.finalize else record)
-    if approved.stages:
-        start_change(
-            cluster, approved.summary, approved.stages, by, approved.template, ignores_nodes=ignores_nodes
-        )
-    cluster.state.begin(RECONCILE)
-    cluster.state.progress.condition = Reason.NOT_SEEN_YET
-    cluster.wakeup.wake()
-
-
-async def _require_saved(cluster: ManagedCluster) -> None:
-    if problem := await cluster.save_record_now("Update the index"):
-        message = f"the index could not be updated, so nothing was changed: {problem}"
-        raise ApplicationError(message, type=PERMANENT, non_retryable=True)
-
-
-async def _confirm(cluster: ManagedCluster, operation: str) -> Accepted:
-    notes = []
-    if problem := await cluster.save_record_now("Record the change in the index"):
-        notes.append(f"this is accepted, but not in the bucket yet: {problem}")
-    if step := cluster.tracker.running_step:
-        notes.append(f"it begins after the running step: {step.title}")
-    if pause := cluster.record.pause:
-        notes.append(f"no step begins while the cluster is {pause.describe()}")
-    return cluster.accepted(operation, *notes)
-
-
-async def _await_removal(cluster: ManagedCluster) -> None:
-    """The way back depends on whether an old master remains."""
-    try:
-        await workflow.wait_condition(lambda: not _is_removing_member(cluster), timeout=_REMOVAL_DEADLINE)
-    except TimeoutError:
-        problem = f"an etcd member of {cluster.name} is being removed"
-        raise invalid_request("name", problem, "repeat the command after that step") from None
-
-
-def _is_removing_member(cluster: ManagedCluster) -> bool:
-    return cluster.tracker.running_step is not None and cluster.run.reconcile_label == StepKind.REMOVE_MEMBER
-
-
 def ensure_rehearsal(cluster: ManagedCluster) -> None:
     """Start the rehearsal if its stage has come. It runs beside the loop, so that it delays no healing."""
     record = cluster.record
@@ -347,3 +293,57 @@ async def change_allow_list(cluster: ManagedCluster) -> None:
     )
     # The stack has it now, even if the rest of the stage fails.
     store(cluster, AllowListChange(record=cluster.record, sources=sources).changed_record)
+
+
+def _ask_to_stop(cluster: ManagedCluster, why: str) -> None:
+    if (change := cluster.record.change) and change.phase is ChangePhase.RUNNING:
+        asked = change.model_copy(update={"message": why})
+        store(cluster, cluster.record.model_copy(update={"change": asked}))
+        cluster.wakeup.wake()
+
+
+def _carry_out(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRequest) -> None:
+    by, ignores_nodes = request.requested_by, PreflightCheck.NODES in request.ignored_checks
+    cluster.log_operation("apply", approved.summary, describe_requester(by), workflow.now(), by=by)
+    record = cluster.record
+    if approved.config is not None:
+        record = record.model_copy(update={"config": approved.config})
+        cluster.state.reconcile.backups_seen = None
+    store(cluster, record.model_copy(update={"way_back": None}) if approved.finalize else record)
+    if approved.stages:
+        start_change(
+            cluster, approved.summary, approved.stages, by, approved.template, ignores_nodes=ignores_nodes
+        )
+    cluster.state.begin(RECONCILE)
+    cluster.state.progress.condition = Reason.NOT_SEEN_YET
+    cluster.wakeup.wake()
+
+
+async def _require_saved(cluster: ManagedCluster) -> None:
+    if problem := await cluster.save_record_now("Update the index"):
+        message = f"the index could not be updated, so nothing was changed: {problem}"
+        raise ApplicationError(message, type=PERMANENT, non_retryable=True)
+
+
+async def _confirm(cluster: ManagedCluster, operation: str) -> Accepted:
+    notes = []
+    if problem := await cluster.save_record_now("Record the change in the index"):
+        notes.append(f"this is accepted, but not in the bucket yet: {problem}")
+    if step := cluster.tracker.running_step:
+        notes.append(f"it begins after the running step: {step.title}")
+    if pause := cluster.record.pause:
+        notes.append(f"no step begins while the cluster is {pause.describe()}")
+    return cluster.accepted(operation, *notes)
+
+
+async def _await_removal(cluster: ManagedCluster) -> None:
+    """The way back depends on whether an old master remains."""
+    try:
+        await workflow.wait_condition(lambda: not _is_removing_member(cluster), timeout=_REMOVAL_DEADLINE)
+    except TimeoutError:
+        problem = f"an etcd member of {cluster.name} is being removed"
+        raise invalid_request("name", problem, "repeat the command after that step") from None
+
+
+def _is_removing_member(cluster: ManagedCluster) -> bool:
+    return cluster.tracker.running_step is not None and cluster.run.reconcile_label == StepKind.REMOVE_MEMBER

@@ -70,9 +70,9 @@ class EventPublisher:
             self._due, self._changed = workflow.now(), True
             await workflow.wait_condition(self._task.done)
 
-    def record_operation(self, operation: Operation) -> None:
+    def record_operation(self, operation: Operation, *, notify: bool = True) -> None:
         self._state.reconcile.remember(operation)
-        self._record([Event.of_operation(operation)])
+        self._record([Event.of_operation(operation)], notify=notify)
 
     def _observe(
         self, problems: Iterable[Problem], unknown: Collection[EventKind], decision: Decision
@@ -127,9 +127,9 @@ class EventPublisher:
         if self._is_approval_over():
             self.close_approval(self._state.offer.approved_by if self._state.offer else "")
 
-    def _record(self, events: Iterable[Event]) -> None:
+    def _record(self, events: Iterable[Event], *, notify: bool = True) -> None:
         for event in events:
-            dropped = self._stream.add(event, report=event.reason not in _STEPS)
+            dropped = self._stream.add(event, report=event.reason not in _STEPS, notify=notify)
             if not workflow.unsafe.is_replaying():
                 log_event(self._state.cluster, event)
             for old in dropped:

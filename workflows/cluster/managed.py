@@ -46,7 +46,7 @@ class ManagedCluster:
     def __init__(self, state: ClusterState) -> None:
         self.name = state.cluster
         self.state = state
-        self.run = RunState(read_search_attributes())
+        self.run = RunState(_read_search_attributes())
         self.tracker = ProgressTracker(state.progress, self.show)
         self.wakeup = Wakeup(state.reconcile)
         self.events = EventPublisher(state)
@@ -86,7 +86,7 @@ class ManagedCluster:
 
     def show(self) -> None:
         """Update the Web UI."""
-        show_cluster(self.state, self.run, self.tracker)
+        _show_cluster(self.state, self.run, self.tracker)
 
     def log_operation(
         self,
@@ -98,6 +98,7 @@ class ManagedCluster:
         *,
         note: str = "",
         by: str = "",
+        notify: bool = True,
     ) -> None:
         """Record an operation that ends now. by: who requested or approved it; empty for wdrip itself."""
         operation = Operation(
@@ -110,7 +111,7 @@ class ManagedCluster:
             detail=failure or note,
             by=by,
         )
-        self.events.record_operation(operation)
+        self.events.record_operation(operation, notify=notify)
 
     def log_request(self, what: str, by: str, started: datetime, failure: str = "") -> None:
         """Record an operation on the whole cluster that a user requested."""
@@ -166,7 +167,7 @@ class ManagedCluster:
         return ""
 
 
-def read_search_attributes() -> dict[str, str]:
+def _read_search_attributes() -> dict[str, str]:
     """Return the values that this run inherited from the previous one."""
     return {name: workflow.info().typed_search_attributes.get(key) or "" for name, key in _KEYS.items()}
 
@@ -176,7 +177,7 @@ def explain_cancellation(cluster: str) -> str:
     return f"running work continues; `wdrip delete -n {cluster}` deletes the cluster"
 
 
-def show_cluster(state: ClusterState, run: RunState, tracker: ProgressTracker) -> None:
+def _show_cluster(state: ClusterState, run: RunState, tracker: ProgressTracker) -> None:
     """Set the current details, and the search attributes that have changed."""
     progress, backups = state.progress, state.reconcile.backups
     warnings = [

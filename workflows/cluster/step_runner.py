@@ -103,13 +103,13 @@ class StepRunner:
         task.preempt("the cluster was paused")
 
     async def _run_and_record(self, step: Act, info: steps.DecidedStep, task: _StepTask) -> None:
-        started, state, note = workflow.now(), self._state, ""
+        started, state, note, notify = workflow.now(), self._state, "", True
         try:
             attempts = await self._attempt(step, info, task)
         except Preempted as error:
             # No attempt is recorded, so a later pass can decide on the step again.
             state.last_step, state.repeated, state.quiet = "", 0, 0
-            failure = f"{PREEMPTED}{error}"
+            failure, notify = f"{PREEMPTED}{error}", False
         else:
             state.remember_attempts(attempts, workflow.now())
             state.last_step, state.repeated, state.quiet = step.key, state.repeated + 1, 0
@@ -122,9 +122,8 @@ class StepRunner:
                 # The history must say which local volumes were deleted.
                 note = "; ".join(one.detail for one in attempts if one.outcome is Outcome.DONE and one.detail)
                 note = note if attempts else "drained; the deletion waits until the evicted pods are Ready"
-        self._cluster.log_operation(
-            step.step.value, steps.describe_subject(step), step.reason, started, failure, note=note
-        )
+        what, subject = step.step.value, steps.describe_subject(step)
+        self._cluster.log_operation(what, subject, step.reason, started, failure, note=note, notify=notify)
         if step.step is StepKind.RUN_STAGE and not failure:
             changes.complete_step(self._cluster, step, note)
 

@@ -301,11 +301,11 @@ class Cluster:
             if queued := self._queued():
                 work = queued[0].run()
                 result = await (self._run_interruptible(work) if queued[0].interruptible else work)
-            elif is_new_run_due(self._cluster):
+            elif _is_new_run_due(self._cluster):
                 # A new run would not know the updates that are still being handled.
                 await workflow.wait_condition(workflow.all_handlers_finished)
                 if not self._queued():
-                    begin_new_run(self._state)
+                    _begin_new_run(self._state)
             elif self._cluster.is_running:
                 await self._run_interruptible(self._reconciler.reconcile(self._has_work))
         return result
@@ -314,7 +314,7 @@ class Cluster:
         return [operation for operation in self._operations if operation.is_queued]
 
     def _has_work(self) -> bool:
-        return bool(self._queued()) or is_new_run_due(self._cluster)
+        return bool(self._queued()) or _is_new_run_due(self._cluster)
 
     async def _run_interruptible(self, work: Coroutine[Any, Any, str | None]) -> str | None:
         """Run `work` as the task that a delete cancels."""
@@ -345,7 +345,7 @@ class Cluster:
         self._cluster.show()
 
 
-def is_new_run_due(cluster: ManagedCluster) -> bool:
+def _is_new_run_due(cluster: ManagedCluster) -> bool:
     """True if the history is long, or the cluster is now assigned to another version of wdrip.
 
     Temporal reports both with each workflow task, so an idle run finds out with its next task.
@@ -357,7 +357,7 @@ def is_new_run_due(cluster: ManagedCluster) -> bool:
     return due and not cluster.events.is_sending and not cluster.run.is_rehearsing
 
 
-def begin_new_run(state: ClusterState) -> NoReturn:
+def _begin_new_run(state: ClusterState) -> NoReturn:
     """Continue as new with this state. Call it only between steps."""
     workflow.continue_as_new(
         state.trimmed(), initial_versioning_behavior=ContinueAsNewVersioningBehavior.AUTO_UPGRADE

@@ -88,17 +88,18 @@ class EventStream(BaseModel):
     errors: tuple[Text, ...] = ()
     """What failed in the last attempt, for the Web UI."""
 
-    def add(self, event: Event, *, report: bool = True) -> list[Event]:
+    def add(self, event: Event, *, report: bool = True, notify: bool | None = None) -> list[Event]:
         """Queue the event, and return those that had to make room.
 
         report: False if the cluster gets its Kubernetes Events from the step's attempts.
+        notify: False if no receiver gets the event. None decides as 0.4.0 did, by the prefix of `detail`.
         """
         self.count += 1
         if not event.reminder:
             self.unstored.append(event)
             if report:
                 self.unreported = [*self.unreported, event][-MAX_UNREPORTED:]
-        if not event.detail.startswith(PREEMPTED):
+        if notify or (notify is None and not event.detail.startswith(PREEMPTED)):
             self.unsent.append(Notice(number=self.count, event=event))
         unsent = _trim(self.unsent, MAX_UNSENT_BYTES, self._rank_notice)
         unstored = _trim(self.unstored, MAX_UNSTORED_BYTES, lambda event: bool(event.by))

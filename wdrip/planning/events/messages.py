@@ -48,7 +48,7 @@ class Message:
 def describe_event(
     cluster: str, event: Event, language: Language, link: str, paused_until: datetime | None = None
 ) -> Item:
-    wording = choose_wording(event)
+    wording = _choose_wording(event)
     values = {name: _one_line(getattr(event, name), _MAX_NAME_BYTES) for name in ("reason", "subject", "by")}
     values |= {"cluster": cluster, "until": _format_time(event.until) if event.until else "?"}
     title, following = wording.title[language].format(**values), wording.next[language].format(**values)
@@ -298,7 +298,7 @@ _UNKNOWN = Wording(_both("{reason}", "{reason}"), _WATCHING, _STATUS)
 """For a kind of a newer version, after a rollback."""
 
 
-def choose_wording(event: Event) -> Wording:
+def _choose_wording(event: Event) -> Wording:
     if event.kind is EventKind.APPROVAL_NEEDED and event.by:
         return _APPROVED
     if event.kind is EventKind.APPROVAL_NEEDED and event.until:

@@ -6,9 +6,10 @@ The MasterSet reports them as conditions, and `wdrip status` as reasons why the 
 import textwrap
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
+from typing import NamedTuple
 
 from wdrip.models.api.conditions import Condition, ConditionType, Reason
-from wdrip.models.base.refusal import find_refusal
+from wdrip.models.base.refusal import Refusal
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.cluster import ClusterObservation
@@ -31,73 +32,11 @@ MAX_PER_KIND = 5
 """How many failed writes, and how many sets of finalizers, are reported."""
 
 
-def observed_blockers(observation: ClusterObservation) -> tuple[Obstacle, ...]:
-    """Return the failed reads, and the deleted Nodes that finalizers block."""
-    reads = [
-        Obstacle(reason=Reason.READ_FAILED, message=error, serious=True)
-        for _, error in sorted(observation.unreadable.items())
-    ]
-    blocked: dict[tuple[str, ...], list[str]] = {}
-    for node in observation.nodes or ():
-        if node.finalizers and node.deleted is not None and observation.at - node.deleted >= FINALIZER_GRACE:
-            blocked.setdefault(node.finalizers, []).append(node.name)
-    return (
-        *reads,
-        *(_finalizer_blocker(sorted(blocked[key]), key) for key in sorted(blocked)[:MAX_PER_KIND]),
-    )
+class FailedWrite(NamedTuple):
+    """A write to the API server that failed, and the webhook or policy that rejected it, if one did."""
 
-
-def recovery_blockers(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
-    """Return what is still wrong after the last recovery; serious if it will not resolve itself."""
-    if addons is None or addons.ok:
-        return ()
-    return (
-        Obstacle(
-            reason=addons.reason, message=addons.message, serious=addons.reason == Reason.ADMISSION_BLOCKS
-        ),
-    )
-
-
-def write_blockers(errors: Iterable[str]) -> tuple[Obstacle, ...]:
-    """Return one blocker per refusing webhook or policy, and per other error. Only refusals are serious."""
-    found: dict[str, Obstacle] = {}
-    for error in errors:
-        refusal = find_refusal(error)
-        reason = Reason.WRITE_REFUSED if refusal else Reason.WRITE_FAILED
-        denied = refusal is not None and not refusal.unreachable
-        blocker = Obstacle(reason=reason, message=error, serious=refusal is not None, denied=denied)
-        found.setdefault(refusal.refuser if refusal else error, blocker)
-    return tuple(found.values())[:MAX_PER_KIND]
-
-
-def select_write_blockers(blockers: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
-    return tuple(
-        blocker for blocker in blockers if blocker.reason in (Reason.WRITE_REFUSED, Reason.WRITE_FAILED)
-    )
-
-
-def may_have_been_slow(blocker: Obstacle) -> bool:
-    """True if the failed write may have been slow, because it was not simply denied."""
-    return not blocker.denied
-
-
-def blocker_conditions(blockers: Iterable[Obstacle]) -> list[Condition]:
-    """Return the MasterSet's conditions for the blockers, each with its first message. All are False."""
-    found: dict[str, Condition] = {}
-    for blocker in blockers:
-        if kind := _CONDITION_TYPES.get(blocker.reason):
-            condition = Condition(type=kind, status="False", reason=blocker.reason, message=blocker.message)
-            found.setdefault(kind, condition)
-    return list(found.values())
-
-
-def _finalizer_blocker(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstacle:
-    patch = '{"metadata":{"finalizers":null}}'
-    message = (
-        f"finalizer {abbreviate_list(finalizers)} blocks the deletion of Node {abbreviate_list(nodes, 1)}; "
-        f"check its controller, or run `kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
-    )
-    return Obstacle(reason=Reason.NODE_TERMINATING, message=message)
+    message: str
+    refusal: Refusal | None
 
 
 def find_problems(observation: ClusterObservation, memory: Memory) -> tuple[Obstacle, ...]:
@@ -130,6 +69,69 @@ def why_joins_fail(observation: ClusterObservation, memory: Memory) -> str:
     if "kube-controller-manager" in leases.find_stalled(observation, memory):
         return "no kube-controller-manager is running to issue a new kubelet's certificate"
     return ""
+
+
+def observed_blockers(observation: ClusterObservation) -> tuple[Obstacle, ...]:
+    """Return the failed reads, and the deleted Nodes that finalizers block."""
+    reads = [
+        Obstacle(reason=Reason.READ_FAILED, message=error, serious=True)
+        for _, error in sorted(observation.unreadable.items())
+    ]
+    blocked: dict[tuple[str, ...], list[str]] = {}
+    for node in observation.nodes or ():
+        if node.finalizers and node.deleted is not None and observation.at - node.deleted >= FINALIZER_GRACE:
+            blocked.setdefault(node.finalizers, []).append(node.name)
+    return (
+        *reads,
+        *(_finalizer_blocker(sorted(blocked[key]), key) for key in sorted(blocked)[:MAX_PER_KIND]),
+    )
+
+
+def recovery_blockers(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
+    """Return what is still wrong after the last recovery; serious if it will not resolve itself."""
+    if addons is None or addons.ok:
+        return ()
+    return (
+        Obstacle(
+            reason=addons.reason, message=addons.message, serious=addons.reason == Reason.ADMISSION_BLOCKS
+        ),
+    )
+
+
+def write_blockers(failures: Iterable[FailedWrite]) -> tuple[Obstacle, ...]:
+    """Return one blocker per refusing webhook or policy, and per other error. Only refusals are serious."""
+    found: dict[str, Obstacle] = {}
+    for message, refusal in failures:
+        reason = Reason.WRITE_REFUSED if refusal else Reason.WRITE_FAILED
+        denied = refusal is not None and not refusal.unreachable
+        blocker = Obstacle(reason=reason, message=message, serious=refusal is not None, denied=denied)
+        found.setdefault(refusal.refuser if refusal else message, blocker)
+    return tuple(found.values())[:MAX_PER_KIND]
+
+
+def select_write_blockers(blockers: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
+    return tuple(
+        blocker for blocker in blockers if blocker.reason in (Reason.WRITE_REFUSED, Reason.WRITE_FAILED)
+    )
+
+
+def blocker_conditions(blockers: Iterable[Obstacle]) -> list[Condition]:
+    """Return the MasterSet's conditions for the blockers, each with its first message. All are False."""
+    found: dict[str, Condition] = {}
+    for blocker in blockers:
+        if kind := _CONDITION_TYPES.get(blocker.reason):
+            condition = Condition(type=kind, status="False", reason=blocker.reason, message=blocker.message)
+            found.setdefault(kind, condition)
+    return list(found.values())
+
+
+def _finalizer_blocker(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstacle:
+    patch = '{"metadata":{"finalizers":null}}'
+    message = (
+        f"finalizer {abbreviate_list(finalizers)} blocks the deletion of Node {abbreviate_list(nodes, 1)}; "
+        f"check its controller, or run `kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
+    )
+    return Obstacle(reason=Reason.NODE_TERMINATING, message=message)
 
 
 def _describe_refused_join(observation: ClusterObservation, memory: Memory) -> str:

@@ -40,7 +40,7 @@ def heal_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
     machine_step = (
         _finish_new_disk(plane) or _start_stopped(plane) or _register_nodes(plane) or _remediate(plane)
     )
-    steps = (take_out_of_service(plane), restart_controllers(plane), repair_joins(plane), machine_step)
+    steps = (_take_out_of_service(plane), _restart_controllers(plane), _repair_joins(plane), machine_step)
     decision = first_of(gate(guard_step(plane, step)) for step in steps if step is not None)
     return decision if isinstance(decision, Act | Wait) else Settled()
 
@@ -176,7 +176,7 @@ def _throttled_wait(plane: ControlPlane, master: Master, why: str) -> Wait:
     )
 
 
-def take_out_of_service(plane: ControlPlane) -> Act | Wait | None:
+def _take_out_of_service(plane: ControlPlane) -> Act | Wait | None:
     """Remove the masters whose API server probably fails all requests, if another master serves."""
     backends = [master for master in plane.masters if master.is_backend and master.running]
     unhealthy = [master for master in backends if _is_probably_down(plane, master)]
@@ -224,7 +224,7 @@ def _remove_backends(plane: ControlPlane, unhealthy: Sequence[Master]) -> Act | 
     return Act(step=StepKind.SET_BACKENDS, target=Target(instance_ids=remaining), reason=reason)
 
 
-def restart_controllers(plane: ControlPlane) -> Act | Wait | None:
+def _restart_controllers(plane: ControlPlane) -> Act | Wait | None:
     """Plan the restart of a controller manager or scheduler that has no active instance.
 
     It covers all masters at once: repairing only one would hide that there is no standby on the others.
@@ -250,7 +250,7 @@ def restart_controllers(plane: ControlPlane) -> Act | Wait | None:
     )
 
 
-def repair_joins(plane: ControlPlane) -> Act | Wait | None:
+def _repair_joins(plane: ControlPlane) -> Act | Wait | None:
     """Plan the repair of damaged objects that joins need, before a join needs them."""
     if not plane.observation.join_problem:
         return None

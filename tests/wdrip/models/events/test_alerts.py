@@ -101,3 +101,10 @@ def test_a_preempted_step_is_only_history_and_a_reminder_only_a_notification() -
     stream.add(preempted := event(detail=f"{PREEMPTED}a master is down"))
     stream.add(reminder := event(Kind.APPROVAL_NEEDED, reminder=True))
     assert (stream.unstored, [notice.event for notice in stream.unsent]) == ([preempted], [reminder])
+
+
+def test_the_wording_of_a_detail_does_not_overrule_whether_receivers_are_notified() -> None:
+    stream = EventStream()
+    stream.add(silent := event(detail="a master is down"), notify=False)
+    stream.add(failure := event(detail=f"{PREEMPTED}the spot instance was reclaimed"), notify=True)
+    assert (stream.unstored, [notice.event for notice in stream.unsent]) == ([silent, failure], [failure])

@@ -394,7 +394,7 @@ def main() -> int:
 
 
 def program(name: str = "wdrip-worker") -> None:
-    """The console script."""
+    """Run the worker as a console script."""
     argparse.ArgumentParser(
         prog=name,
         description="Run wdrip's workflows and activities until SIGTERM. It takes no arguments, and "

@@ -204,7 +204,7 @@ class RecoverTask(_Task):
     network: Network | None = None
     """The restored cluster's network, once its identity is staged. The record gets it after the recovery."""
     automatic: bool = Field(default=False, exclude_if=lambda automatic: not automatic)
-    """True if `quorumLoss` has started it, so that no user has accepted the loss of local volumes."""
+    """True if the `quorumLoss` policy started the recovery, so no user has agreed to lose local volumes."""
 
     @property
     def backup(self) -> BackupEntry:

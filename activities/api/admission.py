@@ -78,7 +78,7 @@ def find_blockage(api: ClusterApi) -> Blockage | None:
 
 
 def would_refuse_pods(api: ClusterApi, daemon_set: str) -> bool:
-    """True if a pod of that DaemonSet in kube-system might not be recreated if it were deleted now."""
+    """True if a dry run fails to create a pod of that DaemonSet in kube-system."""
     path, pod = _make_pod(SYSTEM, {})
     try:
         if manifest := api.system_object("daemonsets", daemon_set):

@@ -25,7 +25,7 @@ from wdrip.security.redaction import redact
 from wdrip.store.history import append_events, remove_history
 
 GAP_SECONDS = 6.0
-"""Between two messages of a worker to a chat or mailbox."""
+"""The minimum interval between two messages from one worker to a chat or mailbox."""
 
 _ROBOT_GAP_SECONDS = 16.0
 """DingTalk and WeCom take 20 messages a minute for a robot, and DingTalk then blocks it for ten minutes. At
@@ -33,7 +33,7 @@ four a minute, five workers can share one."""
 
 _THROTTLED_GAP_SECONDS = 31.0
 _THROTTLED_FOR_SECONDS = 86_400.0
-"""A robot that reports its limit anyway gets two a minute for a day. With a longer gap, a message would not
+"""A robot that throttles anyway gets two messages a minute for a day. With a longer gap, a message would not
 be sent within the deadline of `publish_events`."""
 
 _WEBHOOK_GAP_SECONDS = 1.0
@@ -53,7 +53,7 @@ class _Batch:
 
 
 class Batches:
-    """Holds nothing that a crash could lose: every caller waits until its items are sent."""
+    """Batches each receiver's messages. Callers wait until their items are sent, so a crash loses none."""
 
     def __init__(self, gap_seconds: float = GAP_SECONDS) -> None:
         self._gap_seconds = gap_seconds
@@ -63,7 +63,7 @@ class Batches:
         self._throttled_until: dict[str, float] = {}
 
     async def send(self, receiver: Receiver, items: Sequence[Item], language: Language) -> None:
-        """Send the items with those of other callers. Raises TemporaryError."""
+        """Send the items in one message with those of other callers. Raises TemporaryError."""
         if batch := self._open.get(receiver.name):
             batch.items += items
         else:
@@ -95,7 +95,7 @@ class Batches:
 
 
 class Events:
-    """Uses none of the threads of steps and passes, however many receivers hang."""
+    """The activity that publishes events. It is asynchronous, so hanging receivers block no step or pass."""
 
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
@@ -122,7 +122,7 @@ class Events:
 async def publish(
     task: PublishTask, settings: NotificationSettings, batches: Batches, store: Callable[[], None]
 ) -> Published:
-    """See `Events.publish_events`. store: updates the history; it may block, and raise WdripError."""
+    """Update the history and notify the receivers. store: a blocking write that may raise WdripError."""
     errors, deliveries, due = list[str](), dict[str, Delivery](), list[datetime | None]()
 
     async def update_history() -> bool:
@@ -164,5 +164,5 @@ async def publish(
 
 
 def _redacted(event: Event) -> Event:
-    """Errors quote the cluster and its machines, and a message leaves the operator's systems."""
+    """Remove secrets from the event, which may quote errors and is sent to outside services."""
     return event.model_copy(update={"message": redact(event.message), "detail": redact(event.detail)})

@@ -28,7 +28,7 @@ class _Entry(NamedTuple):
 
 
 class Observations:
-    """Passes write it in their threads, and scrapes read it."""
+    """The latest samples of each cluster. It is thread-safe: passes write it, and scrapes read it."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self.enabled = False
@@ -76,7 +76,7 @@ def render_page(
 
 
 def _drop_obsolete(page: str, managed: Collection[str], observed: Collection[str]) -> Iterator[str]:
-    """The SDK serves every series that it ever had, also those of deleted clusters."""
+    """Yield the SDK's lines without the series of deleted or unobserved clusters, which it never drops."""
     for line in page.splitlines():
         found = _OF_A_CLUSTER.match(line)
         if not found or found["cluster"] in (observed if found["etcd"] else managed):

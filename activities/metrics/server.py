@@ -1,6 +1,6 @@
 """The HTTP server of a worker's metrics.
 
-Temporal's SDK serves its own metrics on a loopback port. This server passes them on, with the clusters'.
+Temporal's SDK serves its own metrics on a loopback port. This server adds the clusters' metrics to those.
 """
 
 import asyncio
@@ -79,10 +79,10 @@ class ClusterCache:
 
 
 class MetricsServer:
-    """Connect to Temporal with `runtime`, then call `start`. The server runs until the process exits."""
+    """Serves the metrics until the process exits. Connect to Temporal with `runtime`, then call `start`."""
 
     def __init__(self, address: str, setting: str) -> None:
-        """address: `host:port`. setting: where the user wrote it. Raises InvalidInput."""
+        """Prepare to serve at `host:port`. Raises InvalidInput for `setting` if the address is invalid."""
         host, _, port = address.rpartition(":")
         if not host or not port.isdecimal() or int(port) > 65535:
             raise InvalidInput(setting, f"`{address}` is not an address", "write one such as 0.0.0.0:9090")
@@ -109,7 +109,7 @@ class MetricsServer:
         threading.Thread(target=server.serve_forever, name="metrics", daemon=True).start()
 
     def read_page(self) -> str:
-        """Blocks. Raises TimeoutError if the worker's event loop hangs, so that the worker counts as down."""
+        """Return the metrics page. Raises TimeoutError if the event loop hangs, so that the scrape fails."""
         listing = asyncio.run_coroutine_threadsafe(self._clusters.read(), self._loop)
         with closing(HTTPConnection(_LOOPBACK, self._sdk_port, timeout=_TIMEOUT_SECONDS)) as sdk:
             sdk.request("GET", "/metrics")
@@ -151,4 +151,4 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(page)
 
     def log_message(self, *_: Any, **__: Any) -> None:
-        """A line for each scrape would drown the worker's log."""
+        """Log nothing: a line for each scrape would flood the worker's log."""

@@ -44,7 +44,7 @@ behind the load balancer, every third connection fails, and that would restart t
 _log = getLogger(__name__)
 
 MAX_EVENTS = 200
-"""The earliest ones are retained in the memory."""
+"""How many of ECS's system events the memory retains, the earliest first."""
 
 
 class ApiObservation(NamedTuple):
@@ -67,11 +67,11 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     ecs = clients.ecs(record.provider)
     listed = list_by_tags(ecs, record)
     stack = _read_stack(clients, record)
-    evidence = MachineInventory(
+    inventory = MachineInventory(
         at=clock.now(), record=record, memory=memory, listed=listed.found, nodes=None, members=None
     )
-    looked_up = replace(listed, found=()).merge(look_up(ecs, record, evidence.unlisted_ids()))
-    machines = evidence.machines(looked_up)
+    looked_up = replace(listed, found=()).merge(look_up(ecs, record, inventory.unlisted_ids()))
+    machines = inventory.machines(looked_up)
     unread = certificates_to_read(memory, machines, clock.now())
     must_query = [machine.instance_id for machine in machines] if memory.split else unread
     query_etcd = partial(query_masters, ecs, machines, must_query, memory.joined)
@@ -91,10 +91,10 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
             else query_etcd(at_once=_is_backend_unlisted(view, stack, machines))
         )
     # Nodes and etcd members may name machines that no other source knows.
-    asked = looked_up.foreign.union(evidence.unlisted_ids())
+    asked = looked_up.foreign.union(inventory.unlisted_ids())
     nodes = view.nodes if view else None
-    evidence = replace(evidence, at=at, nodes=nodes, members=etcd.members)
-    more = [instance_id for instance_id in evidence.unlisted_ids() if instance_id not in asked]
+    inventory = replace(inventory, at=at, nodes=nodes, members=etcd.members)
+    more = [instance_id for instance_id in inventory.unlisted_ids() if instance_id not in asked]
     looked_up = looked_up.merge(look_up(ecs, record, more))
     membership = Membership(etcd.members or (), tuple(machines))
     compare = needs_comparison(memory, membership.members, at)
@@ -104,7 +104,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         at=at,
         api=api,
         api_failure=failure,
-        machines=evidence.machines(looked_up),
+        machines=inventory.machines(looked_up),
         nodes=nodes,
         members=etcd.members,
         members_read=confirmed is None,
@@ -154,7 +154,7 @@ def _is_backend_unlisted(view: ApiView | None, stack: Stack | None, machines: Se
 def _observe_api_with_time(
     clients: Clients, record: ClusterRecord, machines: Sequence[MachineState], memory: Memory
 ) -> tuple[ApiObservation, datetime]:
-    # As often as the etcd members: every hour, and whenever anything is wrong.
+    # Check the join configuration as often as the etcd members: every hour, and whenever anything is wrong.
     check_joins = bool(memory.first_seen) or must_query_masters(memory, clock.now())
     result = observe_api(clients, record, machines, find_failed_removals(memory), check_joins=check_joins)
     return result, clock.now()
@@ -199,7 +199,7 @@ def observe_api(
 def _try_api(
     clients: Clients, record: ClusterRecord, read: Callable[[ClusterApi], ApiView], *, slow: bool = False
 ) -> ApiObservation:
-    """Try once, over a new connection.
+    """Check the API server's health and read from it, once and over a new connection.
 
     slow: test etcd with an ordinary read. The server's own check allows only two seconds, and restarting the
     masters of an overloaded etcd would make things worse.
@@ -224,7 +224,7 @@ def _try_api(
 def read_system_events(
     ecs: EcsClient, machines: Sequence[MachineState], memory: Memory, at: datetime
 ) -> SystemEvents | None:
-    """Return None unless it is time to ask. A failure is returned, not raised, and counts as a request."""
+    """Read ECS's system events if that is due, else return None. An error is returned, not raised."""
     if not must_read_events(memory, at):
         return None
     try:

@@ -67,7 +67,7 @@ def _check_config_map(config_map: dict[str, Any] | None, key: str, kind: str) ->
 
 
 def _check_permissions(api: ClusterApi, kubelet: str) -> dict[str, str]:
-    """Ask the authorizer, because users may grant the same permissions under other names than kubeadm's."""
+    """Return the missing permissions. Access reviews also find those granted by other bindings."""
     read = {"verb": "get", "resource": "configmaps", "namespace": SYSTEM}
     needed = {
         "ClusterRoleBinding kubeadm:kubelet-bootstrap": _CSR,

@@ -1,4 +1,4 @@
-"""Adding to an observation what ties workloads to the machines that may be removed soon."""
+"""Reading the local volumes and pods of the machines that may be removed soon."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -32,7 +32,7 @@ from wdrip.planning.workloads.volumes import VolumeLocations
 
 MAX_POD_LISTS = 100
 MAX_SECONDS = 15
-"""Beyond either limit, only the volumes' node affinity counts. A step reads the pods before it destroys."""
+"""Beyond either limit, volumes are located only by node affinity. A destructive step checks again."""
 
 
 def with_node_data(clients: Clients, record: ClusterRecord, memory: Memory, observed: Observed) -> Observed:
@@ -72,7 +72,7 @@ def _read_wait(
 def _read_groups(
     api: ClusterApi, plane: ControlPlane, groups: Sequence[Sequence[MachineState]]
 ) -> dict[str, NodeData]:
-    """Read the pods of each group's Nodes until enough are found that can go first."""
+    """Read each Node's data. In each group, stop listing pods once enough Nodes are safe to remove."""
     deadline, located = monotonic() + MAX_SECONDS, locate_volumes(api)
     locations = located or VolumeLocations((), ())
     # Without volumes, the pods matter only for the order of a rollout.
@@ -96,7 +96,7 @@ def _read_groups(
 def with_held_data(
     clients: Clients, record: ClusterRecord, observation: ClusterObservation
 ) -> ClusterObservation:
-    """Read the volumes of the held machines. After a failure, those of the others stay unknown."""
+    """Add the volumes of the held machines. After a failed read, the remaining machines are skipped."""
     retired = list(observation.retired)
     if not any(machine.hold for machine in retired):
         return observation

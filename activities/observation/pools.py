@@ -23,7 +23,7 @@ from wdrip.planning.workloads.scheduling import PODS
 def observe_pools(
     ecs: EcsClient, record: ClusterRecord, memory: Memory, observation: ClusterObservation, view: ApiView
 ) -> tuple[dict[str, PoolObservation], Workload | None]:
-    """Return `Observed.pools` and `Observed.workload`."""
+    """Return the facts about each pool, and the cluster's workload if the autoscaler needs it."""
     plane, now = ControlPlane(observation, memory, record.config, record), observation.at
     nodes = view.capacities(
         {machine.node_name: machine.node_pool for machine in observation.machines if machine.node_pool}
@@ -71,7 +71,7 @@ def list_suitable_types(ecs: EcsClient, config: ClusterConfig, pool: NodePoolSta
 
 
 def _find_spec_change(memory: Memory, pool: NodePoolState, now: datetime) -> datetime | None:
-    """Return `PoolObservation.spec_changed`: None if the spec is as in the very first observation."""
+    """Return when the pool's spec last changed; None if it has not since the first observation."""
     if memory.pools is None:
         return None
     previous = memory.pools.get(pool.name)
@@ -87,7 +87,7 @@ def _find_spec_change(memory: Memory, pool: NodePoolState, now: datetime) -> dat
 def _choose_instance_type(
     ecs: EcsClient, plane: ControlPlane, pool: NodePoolState, previous: PoolMemory
 ) -> tuple[str, int | None, str]:
-    """Return the type of new machines, its GPUs, and why there is no such type, if there is none.
+    """Return the instance type of new machines, its GPUs, and an error message if no type suits.
 
     ECS is queried only if the result may matter, because that needs two long lists.
     """
@@ -107,7 +107,7 @@ def _choose_instance_type(
 def estimate_type(
     ecs: EcsClient, config: ClusterConfig, pool: NodePoolState, type_id: str, nodes: Sequence[NodeCapacity]
 ) -> dict[str, int] | None:
-    """Estimate the allocatable resources of the pool's Nodes with this type; None if ECS does not say."""
+    """Estimate the allocatable resources of the pool's Nodes with this type; None if ECS has no data."""
     try:
         offer = ecs.instance_type(type_id) if type_id and nodes else None
     except WdripError:

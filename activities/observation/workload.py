@@ -53,7 +53,7 @@ _Result = TypeVar("_Result")
 _log = getLogger(__name__)
 
 MAX_EXAMINED = 2 * MAX_REMOVALS
-"""Ordinary Nodes per pool whose pods are read: more than a step removes, because some may have bare pods."""
+"""How many healthy Nodes per pool have their pods read: more than a step removes, as some have bare pods."""
 
 
 class ApiReads:
@@ -146,8 +146,8 @@ def read_api(
 ) -> ApiView:
     """Read what decisions depend on. Failed reads are recorded; only a failing API server raises an error.
 
-    machines: None to read only Nodes and wdrip's own objects. failed_removals: see `_read_loads`. check_joins:
-    check what joins need even if no machine is about to join or to be replaced.
+    machines: None to read only Nodes and wdrip's own objects. failed_removals: see `_read_loads`.
+    check_joins: check the join configuration even if no machine is about to join or to be replaced.
     """
     with ApiReads(api) as reads:
         masters = reads.get(ApiRead.MASTER_SET, lambda: _read_master_set(api))
@@ -328,11 +328,11 @@ def _read_loads(
     nodes: Sequence[NodeState],
     failed_removals: Collection[str],
 ) -> Mapping[str, NodeLoad]:
-    """Return the load of each Node whose pool may have to shrink, by name. Raises the client's errors.
+    """Count the pods that a drain would evict from each Node of a shrinking pool. Raises the client's errors.
 
-    Special Nodes (unhealthy, cordoned, or with an instance id in `failed_removals`) are always examined. Of
-    the ordinary ones, those with the fewest pods are, and the worst is assumed of the others. All pods are
-    listed only if too few Nodes can then be removed without losing a pod, or too many are special.
+    Pods are read for every special Node (unhealthy, cordoned, or in `failed_removals`), and for the ordinary
+    Nodes with the fewest pods. The other Nodes are assumed to have only bare pods. The cluster's pods are all
+    listed only if too many Nodes are special, or too few can be removed without losing a pod.
     """
     with_machine = {machine.node_name for machine in machines}
     # A finalizer may block the deletion of a deleted machine's Node forever.

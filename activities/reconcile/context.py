@@ -41,7 +41,7 @@ Task = PassTask | StepWatchTask
 
 
 class Access(Protocol):
-    """Every method may raise WdripError."""
+    """Everything that a pass reads and writes; tests simulate it. Every method may raise WdripError."""
 
     def record(self, cluster: ClusterKey) -> ClusterRecord: ...
 
@@ -106,7 +106,7 @@ class CloudAccess:
 
 
 def _raise_if_cancelled() -> None:
-    """A cancelled pass must not write: the cluster may be being deleted, or a newer pass may have written."""
+    """Keep a cancelled pass from writing: a delete may be running, or a newer pass may have written."""
     if activity.in_activity() and activity.is_cancelled():
         raise CancelledError("the workflow has cancelled this pass")
 
@@ -132,7 +132,7 @@ class PassContext:
     """See `Pass.notes`."""
 
     def update_record(self) -> RecordChange | None:
-        """Save the record if its machines or its pause differ. Return what the workflow does not know yet."""
+        """Save the record if its machines or pause differ. Return the change for the workflow's copy."""
         record, observation, known = self.record, self.observed.observation, self.task.cluster
         oldest_first = sorted(
             observation.machines, key=lambda machine: (machine.created, machine.instance_id)
@@ -204,16 +204,16 @@ def _prepare_memory(loaded: LoadedMemory, task: Task, notes: list[str]) -> Memor
     stored = loaded.document
     memory = stored.memory if stored else task.seed or Memory()
     if stored is None and task.memory_version:
-        notes.append("the cluster's memory is gone from the bucket; waiting times start again")
+        notes.append("the cluster's memory is gone from the bucket; all grace periods restart")
     elif stored is not None and stored.version < task.memory_version:
         if not loaded.fresh:
             # Another Temporal worker may have cached the current one; this one would lose attempts.
             raise TemporaryError(
                 "the cluster's memory cannot be read, and this worker's cached copy is stale"
             )
-        # Its symptoms may have ended since.
+        # The symptoms in the stale copy may have ended since.
         memory = memory.model_copy(update={"first_seen": {}})
-        notes.append("a stale copy of the cluster's memory was read; waiting times start again")
+        notes.append("a stale copy of the cluster's memory was read; all grace periods restart")
     if task.forget is Forget.ALL:
         memory = Memory()
     elif task.forget is Forget.MASTERS:

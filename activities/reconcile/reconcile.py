@@ -40,7 +40,7 @@ from wdrip.planning.recovery.approval import describe_quorum_return
 
 WATCH_SECONDS = (20, 20)
 LATER_SECONDS = 60
-"""The pauses between observations during a step: the first ones, and all later ones."""
+"""The intervals between observations during a step: first WATCH_SECONDS, then always LATER_SECONDS."""
 
 _log = getLogger(__name__)
 
@@ -71,7 +71,7 @@ class Reconcile:
 
 
 def reconcile(access: Access, task: PassTask) -> Pass:
-    """See `Reconcile.reconcile_pass`."""
+    """Observe the cluster, decide on the next step and write the status. See `Reconcile.reconcile_pass`."""
     context = begin_pass(access, task)
     observation = context.observed.observation
     record_etcd_metrics(context.record.name, observation, context.memory)
@@ -107,7 +107,7 @@ def reconcile(access: Access, task: PassTask) -> Pass:
 
 
 def watch(access: Access, task: StepWatchTask, wait: Callable[[float], None]) -> StepPreemption:
-    """See `Reconcile.watch_step`. wait: pauses for that many seconds, and raises when the watch must end."""
+    """Observe until the step must be preempted. wait: sleeps that many seconds; raises to end the watch."""
     for seconds in itertools.chain((0, *WATCH_SECONDS), itertools.repeat(LATER_SECONDS)):
         wait(seconds)
         try:
@@ -158,7 +158,7 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
 
 
 def _remember_actions_needed(context: PassContext, plan: Plan) -> None:
-    """Record what needs a user in the memory, and correct the metrics if that has changed."""
+    """Record the waits that need a user's action in the memory, and update the metrics if they changed."""
     record, observation = context.record, context.observed.observation
     actions = list_actions_needed(ControlPlane(observation, context.memory, record.config, record), plan)
     if actions != context.memory.actions_needed:
@@ -186,7 +186,7 @@ def _decide(context: PassContext, released: str = "", *, ignore_specs: bool = Fa
 def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) -> bool:
     """Write the status of MasterSet and NodePools if it has changed. Return True if it is up to date.
 
-    draining: the machines being drained. The budget that blocks them may change without any other change.
+    draining: the machines being drained. The status is then always written, to name a blocking budget.
     """
     if context.observed.observation.api is not Health.HEALTHY:
         return False

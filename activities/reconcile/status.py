@@ -58,7 +58,7 @@ MAX_SECONDS = 15
 """Only essential writes begin after this time: a webhook that hangs takes seconds for each."""
 
 _MAX_LABELLED_NODES = 50
-"""Per pass; the others follow in the next one."""
+"""How many Nodes one pass labels. The next pass continues with the others."""
 
 _MAX_MESSAGE_LENGTH = 1000
 """The API server accepts 1024 characters."""
@@ -68,7 +68,7 @@ _MAX_POD_NAME_LENGTH = 230
 
 
 class IncompleteStatusError(TemporaryError):
-    """Some writes of a status report were not made; all others were."""
+    """Some writes of a status report failed or were skipped."""
 
     def __init__(self, errors: list[FailedWrite]) -> None:
         super().__init__("; ".join(one.message for one in errors) or "some writes are left for the next pass")
@@ -139,7 +139,7 @@ class StatusTask:
 
 
 def digest(task: StatusTask, chosen: Decision) -> str:
-    """Return a digest that changes whenever the status may. chosen: the next step."""
+    """Return a digest of everything that the status depends on. chosen: the next step."""
     observation = task.observed.observation
     inputs = (
         [(health.reason, health.message) if health else "" for health in (task.backups, task.addons)],
@@ -211,7 +211,7 @@ def write_status(clients: Clients, task: StatusTask) -> None:
 def upgrade_crds(api: ClusterApi) -> None:
     """Apply each CRD whose revision is lower than this version's. Raises the client's errors.
 
-    A newer one stays, because an older schema would drop fields that users have set. One that is missing or
+    A newer CRD stays, because an older schema would drop fields that users have set. One that is missing or
     being deleted is left to `RestoreDefinitions`.
     """
     for crd in (resources.master_set_crd(), resources.node_pool_crd()):
@@ -299,7 +299,7 @@ def _write_if_changed(api: ClusterApi, path: str, raw: Json, status: BaseModel) 
 
 
 def _parse_conditions(raw: Json) -> list[Condition]:
-    """Skip what cannot be parsed, e.g. a newer version's conditions: only transition times are needed."""
+    """Parse the object's conditions for their transition times, skipping any that cannot be parsed."""
     conditions = []
     for condition in raw.get("status", {}).get("conditions") or ():
         with suppress(ValidationError):
@@ -312,7 +312,7 @@ def build_cluster_events(
 ) -> list[Json]:
     """Return an Event for each subject of a step, and one on the MasterSet for each other event.
 
-    uids: of the existing objects, by kind and name. `kubectl describe` finds an object's Events by its uid.
+    uids: each object's uid by kind and name. `kubectl describe` finds an object's Events by its uid.
     """
     return [
         *(_build_attempt_event(attempt, uids) for attempt in attempts),
@@ -327,7 +327,7 @@ def _build_attempt_event(attempt: Attempt, uids: Mapping[tuple[str, str], str]) 
 
 
 def _build_object_event(event: Event, pool: str, uids: Mapping[tuple[str, str], str]) -> Json:
-    """The name is unique to the event, so that it is written once."""
+    """Build an Event on the pool or the MasterSet. A hash in its name prevents duplicates."""
     kind, name = ("NodePool", pool) if pool else ("MasterSet", MASTER_SET_NAME)
     involved = {"apiVersion": API_VERSION, "kind": kind, "name": name}
     if uid := uids.get((kind, name)):
@@ -340,14 +340,14 @@ def _build_object_event(event: Event, pool: str, uids: Mapping[tuple[str, str], 
 
 
 def _build_pod_events(scaling: Mapping[str, ScalingDecision], now: datetime) -> list[Json]:
-    """Return an Event on each pod that no pool can help. Named after its message, it is written once."""
+    """Return an Event on each pod that no pool can help. A hash in its name prevents duplicates."""
     reasons: dict[tuple[str, str, str], list[str]] = {}
     for pool, decision in sorted(scaling.items()):
         for pod in decision.unplaced:
             reasons.setdefault((pod.namespace, pod.name, pod.uid), []).append(f"{pool}: {pod.message}")
     events = []
     for (namespace, name, uid), per_pool in reasons.items():
-        message = f"another machine would not help, in node pool {'; '.join(per_pool)}"
+        message = f"another machine would not help this pod; node pool {'; '.join(per_pool)}"
         # The digits in the message change with every Node and every minute.
         suffix = _hash(re.sub(r"\d", "", message) + uid)
         metadata = {"name": f"{name[:_MAX_POD_NAME_LENGTH]}.{suffix}", "namespace": namespace}

@@ -58,7 +58,7 @@ class _ObservationTask(_Task):
     addons: AddonHealth | None = None
     """Their health after the latest recovery; None if there was no recovery."""
     unwritten: Text = ""
-    """Why MasterSet and NodePools are still a backup's, if they are. No step may then depend on them."""
+    """Why MasterSet and NodePools still have a backup's sizes, if they do. No step may then use them."""
     pause: Pause | None = Field(None, exclude_if=lambda pause: pause is None)
     """The cluster's pause. The record in the bucket may not show its beginning or its end yet."""
 
@@ -99,7 +99,7 @@ class ObservationSummary(_Task):
     """What the workflow needs of an observation besides the decision."""
 
     at: AwareDatetime
-    """Nothing reads it any more, but wdrip 0.3.0 needs it after a roll-back."""
+    """Nothing reads it any more, but wdrip 0.3.0 needs it after a rollback."""
     api: Health
     quorum: bool
     """True if the observation proves that etcd has a quorum. False does not prove that it is lost."""

@@ -76,15 +76,15 @@ def attempt_activity(
 
 
 def _require_recent_decision() -> None:
-    """Raise an error if the step has not begun and its decision is stale. Workers or the cloud were down
-    meanwhile, so its reason may no longer hold: StalledError after failed attempts, else OutdatedError."""
+    """Fail a step that has not begun within MAX_DECISION_AGE, because its reason may no longer hold. Raises
+    StalledError if earlier tries have failed, and otherwise OutdatedError."""
     info = activity.info()
     age = info.started_time - info.scheduled_time
     if age <= MAX_DECISION_AGE or info.heartbeat_details:
         return
     if info.attempt > 1:
         raise StalledError(f"no try succeeded in {age.total_seconds():.0f} s; the worker's log says why")
-    raise OutdatedError(f"the cluster was observed {age} ago; it is observed again first")
+    raise OutdatedError(f"the step was planned {age} ago, so wdrip checks the cluster again first")
 
 
 def run_attempt(task: StepCall, work: Callable[[], str | None]) -> StepResult:

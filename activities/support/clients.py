@@ -85,7 +85,7 @@ class ConfiguredClients:
         self._logged = ""
 
     def _load(self) -> WdripConfig:
-        """Return the last valid configuration: a typo must not stop the healing of every cluster."""
+        """Load the configuration, or keep the last valid one: a typo must not stop all healing."""
         try:
             config = WdripConfig.load(self._environment)
             if self._valid is not None:

@@ -30,7 +30,7 @@ PODS_SECONDS = 10
 
 
 class Fingerprint:
-    """Stores a few characters per object, whatever its size."""
+    """Tracks the watched objects with a few characters for each, whatever its size."""
 
     def __init__(self) -> None:
         self._known: dict[Kind, dict[str, str]] = {}

@@ -1,8 +1,4 @@
-"""Watching a cluster's objects through streams that are reopened whenever they end.
-
-This polls instead of watching: a stream may be connected to the very API server that has lost etcd, and the
-leader leases change every two seconds.
-"""
+"""Watching a cluster's objects through streams that are reopened whenever they end."""
 
 import asyncio
 import itertools
@@ -57,11 +53,15 @@ LEADERS = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 ROUND_SECONDS = 5.0
 """The interval at which the Endpoints are read if there are several API servers."""
 SLOW_ROUNDS = 12
-"""Everything else is read once in so many rounds. A pass treats a lease that old as expired."""
+"""Leases, and a single server's Endpoints, are read once in this many rounds, in which a lease expires."""
 
 
 class LivenessMonitor:
-    """Notices an API server that drops out, and a leader lease that is no longer renewed."""
+    """Notices a failed API server or a stalled leader lease sooner than the Nodes would show it.
+
+    It polls instead of watching: a stream may be connected to the very API server that has lost etcd, and the
+    leader leases change every two seconds.
+    """
 
     def __init__(self, on_change: Callable[[], None]) -> None:
         self._on_change = on_change
@@ -73,7 +73,7 @@ class LivenessMonitor:
 
     @property
     def digest(self) -> str:
-        """Changes whenever a pass should run. Empty while all is well, so a new watch starts no pass."""
+        """A digest of the current failures. It is empty without any, so that a new watch starts no pass."""
         result = sorted(self._lost | self._stalled)
         return sha256(repr(result).encode()).hexdigest()[:8] if result else ""
 
@@ -273,7 +273,7 @@ class ClusterStreams:
 
 
 async def _check_health(stream: ClusterStream) -> None:
-    """A server that throttles counts as healthy: reopening all streams would add to its load."""
+    """Check the server's health. Throttling counts as healthy: reopening the streams would add load."""
     try:
         await stream.check_health()
     except StreamError as error:
@@ -282,7 +282,7 @@ async def _check_health(stream: ClusterStream) -> None:
 
 
 async def _back_off(failures: int, retry_after: float | None = None) -> None:
-    """retry_after: the seconds that the server asks for."""
+    """Sleep with exponential backoff and jitter. retry_after: the seconds that the server asks for."""
     seconds = min(MAX_PAUSE_SECONDS, max(FIRST_PAUSE_SECONDS * 2 ** min(failures - 1, 10), retry_after or 0))
     await asyncio.sleep(seconds * random.uniform(1.0, 1.5))  # noqa: S311
 

@@ -1,9 +1,4 @@
-"""Waiting for a change in the cluster.
-
-Each change passes through five queues of Temporal before its step begins. Reported together, all changes wait
-for each other in every queue, and the first step begins only shortly before the last. Reported one after the
-other, the last begins at about the same time, and the others sooner.
-"""
+"""Waiting for a change in the cluster."""
 
 import asyncio
 from collections.abc import Sequence
@@ -36,7 +31,7 @@ SETTLE_SECONDS = 0.1
 
 MAX_CHANGES = 6
 PAUSE_SECONDS = 10.0
-"""After so many changes within a minute, e.g. of a flapping Node, each further one waits this long: every
+"""After MAX_CHANGES changes within a minute, e.g. of a flapping Node, each further one waits this long: every
 change costs a pass with calls to the cloud."""
 
 API_DOWN = "away"
@@ -44,7 +39,11 @@ API_DOWN = "away"
 
 
 class RateLimiter:
-    """Limits how often changes are reported. Shared by all watches of a Temporal worker."""
+    """Spaces out the changes that all watches of a Temporal worker report.
+
+    Each change passes through five Temporal queues before its step begins. Changes that are reported together
+    wait for each other in every queue. If they are spaced out, most steps begin sooner, and none much later.
+    """
 
     def __init__(self) -> None:
         self._next = float("-inf")
@@ -80,7 +79,7 @@ class Watch:
 
 
 async def wait_for_change(cluster: ClusterStreams, task: WatchTask, pace: RateLimiter) -> Change:
-    """See `Watch.await_change`."""
+    """Wait for a change or the timeout, and rate-limit the result. See `Watch.await_change`."""
     shutdown = asyncio.create_task(activity.wait_for_worker_shutdown())
     shutdown.add_done_callback(lambda _: cluster.wake())
     try:

@@ -35,7 +35,7 @@ def describe_workers_without_key(
     return [
         f"{identity} (its key file lacks the key)"
         if identity in reported
-        else f"{identity} (no answer yet; it may lack `wdrip key`, or not be configured for this bucket)"
+        else f"{identity} (no answer yet; it may be too old, or not be configured for this bucket)"
         for identity in sorted({*running, *reported})
         if not reported.get(identity)
     ]

@@ -27,15 +27,15 @@ def choose_epoch(
 
 
 def is_installation(owner: Owner, installation: str) -> bool:
-    """True if the owner's workflow runs in that installation: by the namespace's id if both have one,
-    otherwise by its address."""
+    """True if the owner's workflow runs in that installation. Namespace ids are compared if both are known,
+    and otherwise Temporal's addresses."""
     if owner.namespace_id and get_namespace_id(installation):
         return owner.namespace_id == get_namespace_id(installation)
     return has_address(owner, installation)
 
 
 def has_address(owner: Owner, installation: str) -> bool:
-    """True if the owner reached Temporal at the installation's address, however loopback was spelled."""
+    """True if the owner uses the installation's Temporal address. `localhost` equals 127.0.0.1."""
     return _LOOPBACK.sub(" at localhost:", owner.installation) == _LOOPBACK.sub(
         " at localhost:", installation
     )

@@ -1,7 +1,7 @@
-"""The workflow's part of a change: it accepts requests, and stores how far the stages have come.
+"""The workflow's part of a change: it accepts requests, records progress, and runs child workflows.
 
-The change is part of the cluster's record, and passes decide on its steps. So it is paused, preempted by
-healing, adopted and continued after a crash like any other work.
+The change is part of the cluster's record, and reconcile passes decide on its steps. So it is paused,
+preempted by healing, adopted and continued after a crash like any other work.
 """
 
 import asyncio
@@ -48,15 +48,15 @@ STALL_LIMIT = timedelta(hours=24)
 """A change stops after this long without progress. Whoever is on call has a day to remove the cause."""
 _STALL_SHOWN_AFTER = timedelta(minutes=10)
 _MAX_COUNTED_GAP = timedelta(hours=1)
-"""Of the time between two passes. No Temporal worker may have been running."""
+"""At most this much time between two passes counts as a stall: all Temporal workers may have been down."""
 
 _PLAN_DEADLINE = timedelta(minutes=3)
 _REMOVAL_DEADLINE = timedelta(seconds=45)
-"""With `_PLAN_DEADLINE`, less than the command waits for an answer."""
+"""Together with `_PLAN_DEADLINE`, this must be shorter than the command's timeout."""
 
 _RETRY_SECONDS = 60
 _MAX_STARTS = 60
-"""So a change waits an hour for the end of a rehearsal that a user has started."""
+"""With `_RETRY_SECONDS`, a change waits up to an hour for a rehearsal that a user has started."""
 
 
 def validate_request(cluster: ManagedCluster, request: ChangeRequest) -> None:
@@ -67,7 +67,7 @@ def validate_request(cluster: ManagedCluster, request: ChangeRequest) -> None:
         remedy = f"follow it with `wdrip watch {name}`, or end it with `wdrip upgrade {name} --stop`"
         if change.message:
             first = f"`wdrip resume {name}` and " if cluster.record.pause else ""
-            remedy = f"it is being stopped; wait for that with {first}`wdrip watch {name}`"
+            remedy = f"it is being stopped; follow that with {first}`wdrip watch {name}`"
         raise invalid_request("name", f"a change of {name} is running ({change.describe()})", remedy)
 
 
@@ -87,9 +87,9 @@ def validate_stop(cluster: ManagedCluster, request: StopRequest) -> None:
 
 
 async def plan(cluster: ManagedCluster, request: ChangeRequest) -> ChangePlan:
-    """Handle the `plan_change` update."""
+    """Handle the `plan_change` update: return the plan without changing the cluster."""
     await ensure_adopted(cluster)
-    # The activity reads the record from the bucket, and the next pass may be a long step away.
+    # The activity reads the record from the bucket, and a long step may delay the loop's next write.
     if cluster.state.record_unsaved:
         await _require_saved(cluster)
     task = PlanTask(cluster=cluster.record.key.any_copy, request=request)
@@ -100,7 +100,7 @@ async def plan(cluster: ManagedCluster, request: ChangeRequest) -> ChangePlan:
 
 
 async def apply(cluster: ManagedCluster, request: ChangeRequest) -> Accepted:
-    """Handle the `apply` update."""
+    """Handle the `apply` update: plan again, compare with the approved plan, and start the change."""
     cluster.run.applying = True
     try:
         await ensure_adopted(cluster)
@@ -113,22 +113,22 @@ async def apply(cluster: ManagedCluster, request: ChangeRequest) -> Accepted:
     validate_request(cluster, request)
     reject_if(approved.find_refusal(request))
     if before != (cluster.record.template, cluster.record.change):
-        raise invalid_request("premises", f"{cluster.name} changed during the planning", "repeat the command")
+        raise invalid_request("premises", f"{cluster.name} changed during planning", "repeat the command")
     if approved.is_empty:
         return cluster.accepted("apply", "nothing differs")
-    _carry_out(cluster, approved, request)
-    return await _confirm(cluster, "apply")
+    _apply_plan(cluster, approved, request)
+    return await _save_and_accept(cluster, "apply")
 
 
 async def stop(cluster: ManagedCluster, request: StopRequest) -> Accepted:
-    """Handle the `stop_change` update. The next pass decides what the record returns to."""
+    """Handle the `stop_change` update. The next pass decides whether the record is rolled back."""
     await ensure_adopted(cluster)
     _ask_to_stop(cluster, f"a stop was {describe_requester(request.requested_by)}")
-    return await _confirm(cluster, "stop")
+    return await _save_and_accept(cluster, "stop")
 
 
 def enforce_deadline(cluster: ManagedCluster, decision: Decision) -> Decision:
-    """Stop a change that makes no progress. Return the pass's decision; a long wait names the deadline."""
+    """Stop a change that has stalled. Return the decision, with the deadline added to a long wait."""
     state, change, now = cluster.state.reconcile, cluster.record.change, workflow.now()
     gap, cluster.run.last_pass = now - (cluster.run.last_pass or now), now
     if change is None or change.phase is not ChangePhase.RUNNING or change.message or cluster.record.pause:
@@ -155,7 +155,7 @@ def start_change(
     *,
     ignores_nodes: bool = False,
 ) -> None:
-    """Begin a change. One that is running ends. template: see `begin_change`."""
+    """Begin a change, and end the running one if there is one. template: see `begin_change`."""
     end_change(cluster, f"replaced by another change: {summary}")
     change = Change(
         id=workflow.uuid4().hex[:8],
@@ -169,7 +169,7 @@ def start_change(
 
 
 def end_change(cluster: ManagedCluster, why: str) -> None:
-    """Stop the change at once, if one is running. Nothing is undone."""
+    """Stop the change at once, if one is running. Nothing is rolled back."""
     change = cluster.record.change
     if change is not None and change.is_active:
         ended = {"phase": ChangePhase.STOPPED, "message": why, "ended": workflow.now(), "previous": None}
@@ -177,7 +177,7 @@ def end_change(cluster: ManagedCluster, why: str) -> None:
 
 
 async def is_pass_stale(cluster: ManagedCluster, before: Change | None, *, decided: bool) -> bool:
-    """True if the pass may not have seen the change as it is now. before: the change when the pass began."""
+    """True if the pass may have decided on an outdated change. before: the change when the pass began."""
     if cluster.run.applying and cluster.record.stage_kind is not None:
         # No step may begin: the plan that replaces the running change must still hold when it is accepted.
         await workflow.wait_condition(lambda: not cluster.run.applying)
@@ -188,7 +188,7 @@ async def is_pass_stale(cluster: ManagedCluster, before: Change | None, *, decid
 
 
 def complete_step(cluster: ManagedCluster, step: Act, note: str = "") -> None:
-    """Store the effect of a change's step, which has succeeded or needs no activity. note: for the user."""
+    """Advance the change after one of its steps has succeeded. note: added to the record for the user."""
     if step.step is StepKind.FINISH_STAGE and (change := cluster.record.change):
         cluster.log_operation("stage", step.title, step.reason, change.stage_started)
     elif step.step is StepKind.STOP_CHANGE and not step.target.stage:
@@ -214,7 +214,7 @@ def store(cluster: ManagedCluster, record: ClusterRecord) -> None:
 
 
 def ensure_rehearsal(cluster: ManagedCluster) -> None:
-    """Start the rehearsal if its stage has come. It runs beside the loop, so that it delays no healing."""
+    """Start the rehearsal if its stage is due. It runs in the background, so that it delays no healing."""
     record = cluster.record
     is_due = record.stage_kind is StageKind.REHEARSE and record.pause is None
     if is_due and record.change and not record.change.message and not cluster.run.is_rehearsing:
@@ -222,10 +222,12 @@ def ensure_rehearsal(cluster: ManagedCluster) -> None:
 
 
 async def _rehearse(cluster: ManagedCluster, change: Change) -> None:
+    """Run the rehearsal, then finish its stage or stop the change. Cancel it if the change ends first."""
+
     def is_wanted() -> bool:
         return cluster.record.change == change and cluster.state.delete is None
 
-    child = asyncio.create_task(_run_child(cluster, change))
+    child = asyncio.create_task(_run_rehearsal(cluster, change))
     await workflow.wait_condition(lambda: child.done() or not is_wanted())
     if not is_wanted():
         child.cancel()
@@ -237,8 +239,8 @@ async def _rehearse(cluster: ManagedCluster, change: Change) -> None:
     cluster.wakeup.wake()
 
 
-async def _run_child(cluster: ManagedCluster, change: Change) -> str:
-    """Return why the upgrade must not go on; empty if the rehearsal has passed."""
+async def _run_rehearsal(cluster: ManagedCluster, change: Change) -> str:
+    """Run the rehearsal's child workflow. Return why it failed; empty if it passed."""
     record, stage = cluster.record, change.stages[change.index]
     if stage.package is None:
         return f"{stage.title}: the stage names no package"
@@ -291,7 +293,7 @@ async def change_allow_list(cluster: ManagedCluster) -> None:
             parent_close_policy=ParentClosePolicy.REQUEST_CANCEL,
         )
     )
-    # The stack has it now, even if the rest of the stage fails.
+    # Record the new allow-list now: the stack has it even if the rest of the stage fails.
     store(cluster, AllowListChange(record=cluster.record, sources=sources).changed_record)
 
 
@@ -302,7 +304,7 @@ def _ask_to_stop(cluster: ManagedCluster, why: str) -> None:
         cluster.wakeup.wake()
 
 
-def _carry_out(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRequest) -> None:
+def _apply_plan(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRequest) -> None:
     by, ignores_nodes = request.requested_by, PreflightCheck.NODES in request.ignored_checks
     cluster.log_operation("apply", approved.summary, describe_requester(by), workflow.now(), by=by)
     record = cluster.record
@@ -325,10 +327,10 @@ async def _require_saved(cluster: ManagedCluster) -> None:
         raise ApplicationError(message, type=PERMANENT, non_retryable=True)
 
 
-async def _confirm(cluster: ManagedCluster, operation: str) -> Accepted:
+async def _save_and_accept(cluster: ManagedCluster, operation: str) -> Accepted:
     notes = []
     if problem := await cluster.save_record_now("Record the change in the index"):
-        notes.append(f"this is accepted, but not in the bucket yet: {problem}")
+        notes.append(f"the request is accepted, but not in the bucket yet: {problem}")
     if step := cluster.tracker.running_step:
         notes.append(f"it begins after the running step: {step.title}")
     if pause := cluster.record.pause:
@@ -337,12 +339,12 @@ async def _confirm(cluster: ManagedCluster, operation: str) -> Accepted:
 
 
 async def _await_removal(cluster: ManagedCluster) -> None:
-    """The way back depends on whether an old master remains."""
+    """Wait for the removal of an etcd member: how to roll back depends on whether an old master remains."""
     try:
         await workflow.wait_condition(lambda: not _is_removing_member(cluster), timeout=_REMOVAL_DEADLINE)
     except TimeoutError:
         problem = f"an etcd member of {cluster.name} is being removed"
-        raise invalid_request("name", problem, "repeat the command after that step") from None
+        raise invalid_request("name", problem, "repeat the command once the member is removed") from None
 
 
 def _is_removing_member(cluster: ManagedCluster) -> bool:

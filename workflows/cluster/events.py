@@ -28,7 +28,7 @@ from workflows.common.run_activity import ABANDON, HEARTBEAT_TIMEOUT, get_task_q
 _ATTEMPT_DEADLINE = timedelta(seconds=45)
 _MIN_PAUSE = timedelta(seconds=1)
 _RETRY_SECONDS = (2, 5, 15, 30, 60, 120)
-"""After the history could not be written, or the activity failed."""
+"""The backoff after the history could not be written, or the activity failed."""
 _LAST_RETRIES_WITHIN = timedelta(seconds=20)
 """When the workflow is about to end, a failed attempt is repeated only within this time."""
 
@@ -36,7 +36,7 @@ _STEPS = frozenset(kind.value for kind in StepKind)
 
 
 class EventPublisher:
-    """Recording never waits. An idle cluster has no timer and no activity here."""
+    """Queues events without blocking, and publishes them. It uses no timer or activity while idle."""
 
     def __init__(self, state: ClusterState) -> None:
         self._state = state
@@ -50,14 +50,14 @@ class EventPublisher:
         """Set by `finish`."""
         self._erase = False
         self.is_sending = False
-        """True while a message may be on its way. A new run would send it again."""
+        """True while a notification may be in flight. A new run would send it again."""
 
     def start(self) -> None:
         if not workflow.patched("events"):
             return
         stream = self._stream
         if not stream.count:
-            # An earlier version had these only in the workflow.
+            # Copy to the history the operations that an earlier version kept only in the workflow.
             stream.unstored = [Event.of_operation(done) for done in self._state.reconcile.operations]
             stream.count = len(stream.unstored)
         self._due = workflow.now() if stream.unstored or stream.unsent else None
@@ -78,7 +78,7 @@ class EventPublisher:
         self, problems: Iterable[Problem], unknown: Collection[EventKind], decision: Decision
     ) -> None:
         alerts, found = self._stream.alerts, list(problems)
-        self._close_approval()
+        self._close_approval_if_over()
         if approval := self._find_approval(decision, found):
             found.append(approval)
         if found or alerts.open:
@@ -87,13 +87,13 @@ class EventPublisher:
             self._changed |= alerts.next_due() != due
 
     def observe_pass(self, task: PassTask, result: Pass, decision: Decision) -> None:
-        """Record which problems have begun or ended. decision: the pass's, after the offer of a recovery."""
+        """Record which problems have begun or ended. decision: the result of `QuorumLossHandler.handle`."""
         if result.reported:
             self._stream.confirm_reported(task.events)
         self._observe(result.problems, result.unknown, decision)
 
     def observe_failure(self, message: str, reason: Reason) -> Wait:
-        """Record that no pass was possible, which resolves no problem. Return the wait that says so."""
+        """Record a failed pass as a problem, keep the other problems open, and return a wait."""
         wait = Wait(message=message, reason_code=reason)
         known = [alert.problem for alert in self._stream.alerts.open if not alert.announced]
         failure = Problem(kind=EventKind.UNHEALTHY, reason=reason, message=message)
@@ -101,7 +101,8 @@ class EventPublisher:
         return wait
 
     def _find_approval(self, decision: Decision, problems: Sequence[Problem]) -> Problem | None:
-        """Only the offer after a lost quorum counts. A user who asks for a recovery sees the offer."""
+        """Return a problem if a recovery from a lost quorum needs approval. Other offers need no
+        notification, because the user who requested one sees it."""
         offer, lost = self._state.offer, next((p for p in problems if p.reason == Reason.QUORUM_LOST), None)
         if offer is None or offer.approved_by or lost is None or not isinstance(decision, Wait):
             return None
@@ -115,15 +116,15 @@ class EventPublisher:
         )
 
     def _is_approval_over(self) -> bool:
-        # A user's offer outlasts the loss of the quorum.
+        # An offer that a user requested remains after the quorum returns, so check both.
         offer, is_lost = self._state.offer, self._state.lost_since is not None
         return self._stream.alerts.awaits_approval and not (offer and not offer.approved_by and is_lost)
 
     def close_approval(self, by: str) -> None:
-        """Record that the offer was approved."""
+        """Resolve the request for approval. by: who approved; empty if the offer was withdrawn or expired."""
         self._record(self._stream.alerts.close_approval(by, workflow.now()))
 
-    def _close_approval(self) -> None:
+    def _close_approval_if_over(self) -> None:
         if self._is_approval_over():
             self.close_approval(self._state.offer.approved_by if self._state.offer else "")
 
@@ -139,7 +140,7 @@ class EventPublisher:
     async def _run(self) -> None:
         alerts = self._stream.alerts
         while True:
-            self._close_approval()
+            self._close_approval_if_over()
             if self._state.delete is not None:
                 alerts.open.clear()
             if self._end is None:

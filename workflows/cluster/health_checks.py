@@ -40,7 +40,7 @@ async def run_due_checks(cluster: ManagedCluster) -> bool:
 
 
 async def check_backups_during_change(cluster: ManagedCluster) -> None:
-    """Check the backups between a change's steps, which may leave no time for the checks for hours."""
+    """Check the backups between the steps of a change, during which the loop may not be idle for hours."""
     if cluster.record.stage_kind is None or cluster.state.record_unsaved or not _is_backup_check_due(cluster):
         return
     is_first = cluster.state.reconcile.backups_seen is None
@@ -81,7 +81,7 @@ async def _check_backups(cluster: ManagedCluster) -> None:
             await _repair_schedule(cluster, "the schedule was gone")
         elif health.left_paused:
             # No recovery can be running, because none runs at the same time as this loop.
-            await _repair_schedule(cluster, "a recovery that has ended left them paused")
+            await _repair_schedule(cluster, "the schedule was still paused after a recovery")
         elif not health.schedule_current:
             await _repair_schedule(cluster, "the schedule was out of date")
         if health.due is not None:

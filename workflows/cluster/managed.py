@@ -1,4 +1,4 @@
-"""What the parts of the `Cluster` workflow share: the state, the record, progress, events and the watch."""
+"""What the parts of the `Cluster` workflow share (state, record, progress), and how the Web UI shows it."""
 
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -31,7 +31,7 @@ HOUSEKEEPING_DEADLINE = timedelta(minutes=5)
 """For short activities that are not a step of their own, such as a write to the bucket."""
 
 _SAVE_NOW_DEADLINE = timedelta(seconds=10)
-"""The user is waiting, and the next pass writes the record anyway."""
+"""Short, because a user is waiting, and the loop writes the record before the next pass anyway."""
 
 _KEYS = {name: SearchAttributeKey.for_keyword(name) for name in names.SEARCH_ATTRIBUTES}
 
@@ -129,8 +129,8 @@ class ManagedCluster:
         await run_activity(Index.save_record, self.record, summary, HOUSEKEEPING_DEADLINE)
 
     async def save_record_now(self, summary: str) -> str:
-        """Write the record from an update, since the next pass may be a long step away. Return why that
-        failed, or an empty string."""
+        """Write the record from an update handler, because a long step may delay the loop's next write.
+        Return why that failed, or an empty string."""
         self.run.saving_updates += 1
         try:
             await run_check(Index.save_record, self.record, summary, _SAVE_NOW_DEADLINE)
@@ -145,7 +145,7 @@ class ManagedCluster:
         if not self.state.record_unsaved:
             return ""
         if self.run.saving_updates and workflow.patched("save-after-updates"):
-            # An update's copy has the older timestamp. If it arrived last, the next pass would reject it.
+            # Let the updates write first. Their copy is older, and the next pass would reject it.
             with suppress(TimeoutError):
                 await workflow.wait_condition(lambda: not self.run.saving_updates, timeout=_SAVE_NOW_DEADLINE)
         stored = self.record.updated
@@ -168,7 +168,7 @@ class ManagedCluster:
 
 
 def _read_search_attributes() -> dict[str, str]:
-    """Return the values that this run inherited from the previous one."""
+    """Return the search attributes that this run inherited from the previous one."""
     return {name: workflow.info().typed_search_attributes.get(key) or "" for name, key in _KEYS.items()}
 
 

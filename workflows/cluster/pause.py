@@ -1,7 +1,7 @@
 """Pausing and resuming a cluster.
 
-The pause is part of the cluster's record, so it passes to a new run and to a workflow that adopts the
-cluster. Passes get it from the workflow, so it begins and ends while the bucket is unreachable, too.
+The pause is part of the cluster's record, so a new run or an adopting workflow inherits it. Reconcile passes
+get the pause from the workflow, so it can begin and end while the bucket is unreachable.
 """
 
 from datetime import timedelta
@@ -63,13 +63,13 @@ async def resume(cluster: ManagedCluster, request: ResumeRequest) -> Accepted:
 
 
 def note(cluster: ManagedCluster) -> list[str]:
-    """Return a note for the answer to a request whose steps the pause holds; none without a pause."""
+    """Return a note that tells the user that scaling waits for the pause; empty without a pause."""
     current = cluster.record.pause
     return [f"no master is added or removed while the cluster is {current.describe()}"] if current else []
 
 
 def end_expired_pause(cluster: ManagedCluster) -> None:
-    """Call it before a pass, which then writes the record."""
+    """End the pause if it has expired. Call this before a pass, which then writes the record."""
     current = cluster.record.pause
     if current is not None and workflow.now() >= current.until:
         _end(cluster, "the pause has expired")
@@ -87,7 +87,7 @@ def _end(cluster: ManagedCluster, why: str, by: str = "") -> None:
 
 
 def _set_pause(cluster: ManagedCluster, new: Pause | None) -> None:
-    # `updated` stays: a newer one would make activities reject the stored record until it is written.
+    # Keep `updated`: a newer time would make activities reject the stored record until it is written.
     cluster.state.record = cluster.record.model_copy(update={"pause": new})
     cluster.state.progress.settled = None
     cluster.show()
@@ -96,4 +96,4 @@ def _set_pause(cluster: ManagedCluster, new: Pause | None) -> None:
 
 async def _try_save(cluster: ManagedCluster) -> list[str]:
     problem = await cluster.save_record_now("Record the pause in the index")
-    return [f"this is in force, but not in the bucket yet: {problem}"] if problem else []
+    return [f"the request has taken effect, but is not in the bucket yet: {problem}"] if problem else []

@@ -45,7 +45,7 @@ _HARMLESS_STEPS = (
     StepKind.DELETE_NODE,
     StepKind.TAG_MACHINES,
 )
-"""These add or remove no machine, so they are right even if the stored record is a stage behind."""
+"""Steps that add or remove no machine, and so are safe even if the stored record is a stage behind."""
 
 
 class Reconciler:
@@ -68,7 +68,7 @@ class Reconciler:
         end_expired_pause(cluster)
         self._clear_settled()
         unsaved = await cluster.try_save_record()
-        # A change writes the record without a user's doing, so its failure must not stop healing.
+        # A change writes the record at every stage, unattended, so a failed write must not stop healing.
         if unsaved and (cluster.record.change is None or self._state.taken_over):
             self._show(cluster.events.observe_failure(unsaved, Reason.RECORD_NOT_WRITTEN))
             await cluster.wakeup.wait(None, settled=False, interrupted=interrupted)
@@ -172,7 +172,7 @@ class Reconciler:
         )
 
     def _clear_settled(self) -> None:
-        """Something may have changed, so no client must take the time of the pass for completion."""
+        """Mark the cluster as not settled during the pass, so that waiting clients do not return early."""
         progress = self._state.progress
         if progress.settled is None:
             # No step is running and nothing is awaited, but the last step or request may have left work.
@@ -211,7 +211,7 @@ class Reconciler:
 
 
 def _hold_unless_harmless(result: Pass, change: Change | None, unsaved: str) -> Pass:
-    """Return the pass with the unsaved record as a problem, and as its decision unless that heals."""
+    """Add the unsaved record to the pass's problems, and turn its decision into a wait unless it heals."""
     decision, reason = result.decision, Reason.RECORD_NOT_WRITTEN
     # Setting the backends writes the whole stack, which would get the earlier zones and allow-list again.
     updates_stack = change is not None and any(

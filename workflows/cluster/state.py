@@ -55,8 +55,8 @@ _REQUIRED = (("reconcile", "scale"), ("reconcile", "forget"), ("progress", "phas
 _LISTS = ("attempts", "operations", "unreported", "steps", "unstored", "unsent")
 
 MAX_ATTEMPTS = 50
-"""How many of the latest attempts the state holds: this many for growing pools, for all other steps, and for
-those without an Event yet. It also limits the attempts that are taken over from wdrip 0.2.0."""
+"""How many attempts the state holds in each of three groups: growing pools, all other steps, and attempts
+without an Event yet. It also limits the attempts that are taken over from wdrip 0.2.0."""
 
 _REMOVALS = (StepKind.REMOVE_MEMBER, StepKind.SHRINK_POOL)
 
@@ -70,7 +70,7 @@ def _drop_workers(record: ClusterRecord | None) -> ClusterRecord | None:
 
 def _drop_unknown_offer(offer: Any, validate: ValidatorFunctionWrapHandler) -> Offer | None:
     """Drop an offer with a part that this version does not know, e.g. a stage, so that it is planned again.
-    Without that part it would not do what the user saw. An approved offer is never dropped: this raises."""
+    Without that part, it would not do what the user saw. Raises ValidationError if the offer is approved."""
     try:
         parsed: Offer | None = validate(offer)
     except ValidationError:
@@ -239,7 +239,7 @@ class ClusterState(BaseModel):
         return sizes and {**write(sizes), "record": self.record}
 
     def begin(self, operation: str, phase: Phase | None = None) -> None:
-        """Begin an operation. Clear the last result, which `wdrip watch` would take for this one's."""
+        """Begin an operation, and clear the previous result so that `wdrip watch` does not report it."""
         progress = self.progress
         progress.operation, progress.phase = operation, phase or progress.phase
         progress.failure, progress.condition, progress.settled = "", "", None

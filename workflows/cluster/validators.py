@@ -46,7 +46,7 @@ def require_replaceable(cluster: ManagedCluster, request: RecoverRequest) -> Non
         raise invalid_request(
             "from",
             f"cluster {name} is protected from deletion, and this would replace its identity and data",
-            f"`wdrip protect {name} --off` removes the protection; its own backups need no --from",
+            f"`wdrip protect {name} --off` removes the protection; to use its own backups, omit --from",
         )
 
 
@@ -91,7 +91,7 @@ def validate_approve(cluster: ManagedCluster, request: ApproveRequest) -> None:
         raise invalid_request("restores", problem, remedy)
     if request.offered != offer.at:
         problem = f"another recovery is offered now, planned at {offer.at.isoformat()}"
-        raise invalid_request("offered", problem, f"{remedy}; `offered` is the offer's `at`")
+        raise invalid_request("offered", problem, f"{remedy}; set `offered` to the offer's `at`")
     # The cluster may have been protected after the offer was made.
     require_replaceable(cluster, offer.request)
     reject_if(offer.plan.check_sharing(allowed=request.allow_shared_resources))

@@ -125,7 +125,7 @@ class Cluster:
 
     @workflow.update(description="Plan a change of the configuration or the version; nothing is changed")
     async def plan_change(self, request: ChangeRequest) -> ChangePlan:
-        """Fails with ApplicationError of type InvalidInput if the change is not possible."""
+        """Return the plan. Fails with ApplicationError of type InvalidInput if the change is impossible."""
         return await changes.plan(self._cluster, request)
 
     @plan_change.validator
@@ -156,7 +156,7 @@ class Cluster:
 
     @workflow.update(description="Begin no step and no automatic recovery for a while")
     async def pause(self, request: PauseRequest) -> Accepted:
-        """The pause is in force when this returns. A note names a step that is still running."""
+        """Pause the cluster at once. If a step is still running, a note in the result names it."""
         return await pause.pause(self._cluster, request)
 
     @pause.validator
@@ -165,7 +165,7 @@ class Cluster:
 
     @workflow.update(description="End the pause now")
     async def resume(self, request: ResumeRequest) -> Accepted:
-        """Fails with ApplicationError of type InvalidInput if the cluster is not paused."""
+        """End the pause. Fails with ApplicationError of type InvalidInput if the cluster is not paused."""
         return await pause.resume(self._cluster, request)
 
     @resume.validator
@@ -213,7 +213,7 @@ class Cluster:
 
     @workflow.update(description="Withdraw the offered recovery")
     async def withdraw(self, request: WithdrawRequest | None = None) -> Accepted:
-        """Has no effect on an approved recovery, or on another offer than the one that the user saw."""
+        """Withdraw the offer, unless it is approved or is not the one that the user saw."""
         self._offers.withdraw(request or WithdrawRequest())
         return self._cluster.accepted(RECOVER)
 
@@ -234,7 +234,7 @@ class Cluster:
 
     @workflow.query(description="The latest operations on the cluster, oldest first")
     def operations(self) -> Operations:
-        """Has no `by`: the command of 0.3 rejects fields that it does not know."""
+        """Return the operations without `by`, because the command of 0.3.0 rejects unknown fields."""
         operations = [done.model_copy(update={"by": ""}) for done in self._state.reconcile.operations]
         return Operations(operations=operations, **dict(self._cluster.ref))
 
@@ -244,7 +244,7 @@ class Cluster:
 
     @workflow.query(description="The steps of the current operation, and what it is waiting for")
     def progress(self) -> Progress:
-        """Has no `pause` and no `change`, for the same reason."""
+        """Return the progress without `pause` and `change`, which the command of 0.3.0 would reject."""
         return self._state.progress.model_copy(update=dict(self._cluster.ref))
 
     @workflow.query(description="The same as `progress`, with the pause and the stages of a change")
@@ -272,7 +272,7 @@ class Cluster:
 
     @workflow.signal(description="Move to another version of wdrip now, if the cluster is assigned to one")
     def go_over(self) -> None:
-        """Does nothing itself: the workflow task that delivers it also tells the run its target version."""
+        """Wake the workflow. The workflow task that delivers this signal tells the run its target version."""
 
     # --- the loop -------------------------------------------------------------------------------
 
@@ -348,9 +348,9 @@ class Cluster:
 def _is_new_run_due(cluster: ManagedCluster) -> bool:
     """True if the history is long, or the cluster is now assigned to another version of wdrip.
 
-    Temporal reports both with each workflow task, so an idle run finds out with its next task.
-    While a notification is on its way, this run continues to work: the new one would send it again. The
-    same holds for a rehearsal, whose result only this run gets.
+    Temporal reports both with each workflow task, so an idle run finds out with its next task. The result is
+    False while a notification is in flight, which a new run would send again, and during a rehearsal, whose
+    result only this run receives.
     """
     info = workflow.info()
     due = info.is_continue_as_new_suggested() or info.is_target_worker_deployment_version_changed()

@@ -79,7 +79,7 @@ class ConditionType(StrEnum):
 
 
 class Reason(StrEnum):
-    """The `reason` of a condition or an `Obstacle`, or the `reason_code` of a `Wait`."""
+    """The `reason` of a condition or a blocker (`Obstacle`), or the `reason_code` of a `Wait`."""
 
     # Phases: `Ready` has the phase as its reason unless wdrip is waiting.
     READY = "Ready"
@@ -137,10 +137,10 @@ class Reason(StrEnum):
     MAINTENANCE_UNKNOWN = "MaintenanceUnknown"
     """ECS's system events cannot be read, e.g. for lack of a permission."""
     MACHINE_LOCKED = "MachineLocked"
-    """ECS has locked a machine, e.g. because the account owes money."""
+    """ECS has locked a machine, e.g. because the account has an overdue payment."""
     MACHINE_HELD = "MachineHeld"
-    """A machine that wdrip would remove stays, and is billed, because it has local volumes. The message names
-    the claim, the pod and the command that gives consent."""
+    """wdrip does not remove a machine, because it has local volumes. The machine is still billed. The message
+    names the claim, the pod and the command that allows the removal."""
     WAITING_FOR_WORKLOADS = "WaitingForWorkloads"
     """A rollout waits, with a deadline, for the evicted pods to be Ready again."""
 
@@ -214,7 +214,7 @@ class Reason(StrEnum):
     CHANGE_RUNNING = "ChangeRunning"
     """The message names the change and its stage."""
     CHANGE_STOPPED = "ChangeStopped"
-    """The change could not go on, or a user stopped it. The message says why."""
+    """The change failed, or a user stopped it. The message says why."""
 
     # Backups
     BACKUP_RECENT = "BackupRecent"
@@ -280,9 +280,9 @@ class Reason(StrEnum):
     NOTHING_BLOCKS = "NothingBlocks"
     """No drain is blocked."""
     NO_MACHINE_HELPS = "NoMachineHelps"
-    """The message names the first such pod, and why a new machine would not help it."""
+    """The message names the first pending pod that a new machine would not help, and says why."""
     NO_PODS_WAITING = "NoneWaits"
-    """No such pod is pending."""
+    """No pod is pending that a new machine would not help."""
     RESET_BY_ANOTHER_WRITER = "ResetByAnotherWriter"
     """Typically a GitOps tool resets the field. Remove `desiredCapacity` from the manifest."""
 
@@ -315,12 +315,11 @@ class Meanwhile(StrEnum):
     """What wdrip does while it waits for a user."""
 
     STOPS = "stops"
-    """The work does not go on. A command that waits exits with 1."""
+    """The work stops. A command that waits exits with 1."""
     RETRIES = "retries"
-    """wdrip tries again, which rarely helps until you remove the cause. A command that waits goes on
-    waiting."""
+    """wdrip retries, which rarely helps until you remove the cause. A command that waits keeps waiting."""
     CONTINUES = "continues"
-    """All other work goes on. A command that waits is not affected."""
+    """All other work continues. A command that waits is not affected."""
 
 
 NEEDS_USER: Mapping[str, Meanwhile] = {

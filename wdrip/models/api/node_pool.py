@@ -29,7 +29,7 @@ MAX_TAGS = 16
 """ECS allows 20 tags on a machine; four are wdrip's own."""
 
 MAX_TAGS_BESIDE_SPEC = MAX_TAGS - 1
-"""With more, a machine has no room for `names.TAG_SPEC`."""
+"""With more tags than this, a machine has no room for `names.TAG_SPEC`."""
 
 MAX_CPU = 1024
 """Virtual CPUs: more than the largest instance type has."""
@@ -138,7 +138,7 @@ class Strategy(Document):
     max_unavailable: _CountOrPercentage = Field(default=0, alias="maxUnavailable")
 
     def limits(self, size: int) -> tuple[int, int]:
-        """Return by how many machines a pool may exceed its size, and fall below it. Never both 0."""
+        """Return `maxSurge` and `maxUnavailable` as numbers for a pool of this size; never both 0."""
         surge, unavailable = self.max_surge, self.max_unavailable
         if isinstance(surge, str):
             surge = -(-size * int(surge[:-1]) // 100)
@@ -167,7 +167,7 @@ class DrainPolicy(Document):
     delete_local_volumes: Annotated[bool, Strict()] = Field(
         default=False, alias="deleteLocalVolumes", exclude_if=lambda consent: not consent
     )
-    """If True, wdrip replaces machines although that destroys their local volumes."""
+    """If True, wdrip replaces machines even if that destroys their local volumes."""
     workload_timeout_seconds: Annotated[int, Strict(), Field(ge=0, le=MAX_DRAIN_SECONDS)] = Field(
         default=WORKLOAD_SECONDS,
         alias="workloadTimeoutSeconds",
@@ -177,7 +177,7 @@ class DrainPolicy(Document):
     ignore_budgets: Annotated[list[_BudgetName], Field(max_length=MAX_IGNORED_BUDGETS)] = Field(
         default_factory=list, alias="ignoreBudgets", exclude_if=lambda budgets: not budgets
     )
-    """`namespace/name` of the PodDisruptionBudgets that block no drain."""
+    """`namespace/name` of the PodDisruptionBudgets that drains ignore."""
 
 
 class NodePoolSpec(Document):

@@ -53,7 +53,7 @@ class StoredObject(_Frozen):
 
     @classmethod
     def of(cls, manifest: dict[str, Any]) -> "StoredObject":
-        """Build it from the API server's JSON."""
+        """Build the stored copy of one object from the API server's JSON."""
         metadata = manifest["metadata"]
         return cls(
             name=metadata["name"],
@@ -106,7 +106,7 @@ class StoredObjects(_Frozen):
         crd_uids: Mapping[str, str] = MappingProxyType({}),
         ended: Collection[str] = (),
     ) -> "StoredObjects":
-        """Build it from the API server's JSON, omitting the largest pools if the total is too large.
+        """Build the copy from the API server's JSON, omitting the largest pools if the total is too large.
 
         ended: names of NodePools that are terminating because their CRD was deleted, not because a user
         deleted them.

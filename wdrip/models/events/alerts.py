@@ -12,15 +12,15 @@ from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.events.event import Event
 
 PATIENCE = timedelta(minutes=5)
-"""A problem that is not urgent is announced once it has lasted this long. Healing ends most by then."""
+"""A problem that is not urgent is announced once it has lasted this long. Healing fixes most sooner."""
 
 REMIND_EVERY = timedelta(minutes=30)
-"""For an open approval."""
+"""The interval between reminders of a pending approval."""
 
 MAX_ALERTS = 20
 
 _CONFIRM_WITHIN = timedelta(seconds=90)
-"""How long a due announcement waits for a pass to confirm the problem. None runs during a long step."""
+"""How long an announcement waits for a pass to confirm the problem. No pass runs during a long step."""
 
 _CONSEQUENCES_OF_QUORUM_LOSS = (EventKind.UNHEALTHY, EventKind.BACKUPS_FAILING, EventKind.CIRCUIT_BREAKER)
 
@@ -53,7 +53,7 @@ class Problem(WorkflowState):
     detail: Text = Field("", exclude_if=lambda detail: not detail)
     until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
     urgent: bool = Field(False, exclude_if=lambda urgent: not urgent)
-    """True to announce it at once, and again if it was announced with another reason."""
+    """True to announce the problem at once, and again whenever its reason changes."""
 
 
 class Alert(BaseModel):
@@ -64,12 +64,12 @@ class Alert(BaseModel):
     problem: Problem
     since: AwareDatetime
     announced: AwareDatetime | None = None
-    """When it last became an event."""
+    """When the problem was last announced as an event."""
     announced_reason: str = ""
     severity: int = 0
-    """The lowest since it was announced. A minor problem may last for days, and must not hide an outage."""
+    """The lowest severity since the announcement, so that a lasting minor problem hides no later outage."""
     worse_since: AwareDatetime | None = None
-    """Since when it has been more severe than that."""
+    """Since when the problem has been more severe than `severity`."""
 
     def update_severity(self, severity: int, now: datetime) -> None:
         if self.problem.kind is not EventKind.UNHEALTHY:
@@ -101,7 +101,7 @@ class Alerts(BaseModel):
     def observe(
         self, problems: Sequence[Problem], unknown: Collection[EventKind], now: datetime
     ) -> list[Event]:
-        """Take in the result of a pass. unknown: the kinds whose absence from `problems` proves nothing."""
+        """Open and resolve alerts from a pass's problems. unknown: the kinds that it could not check."""
         found = {(problem.kind, problem.subject): problem for problem in problems}
         remaining, events = list[Alert](), list[Event]()
         for alert in self.open:
@@ -115,7 +115,7 @@ class Alerts(BaseModel):
             elif alert.announced:
                 events.append(alert.to_event(now, resolved=True, message="", detail="", until=None))
         added = [Alert(problem=problem, since=now) for problem in found.values()]
-        # Problems of single machines must not crowd out the cluster's, nor maintenance a held machine.
+        # Only MAX_ALERTS are kept: first the cluster's problems, then held machines, then maintenance.
         ordered = sorted(
             [*remaining, *added],
             key=lambda alert: (
@@ -127,16 +127,16 @@ class Alerts(BaseModel):
         return [*events, *self._announce(now, timedelta())]
 
     def close_approval(self, by: str, now: datetime) -> list[Event]:
-        """The offer is no longer open. by: who approved it; empty if it was withdrawn or has lapsed."""
+        """Resolve the request for approval. by: who approved; empty if the offer was withdrawn or expired."""
         closed = [alert for alert in self.open if alert.problem.kind is EventKind.APPROVAL_NEEDED]
-        # A recovery makes obsolete what has been observed but not announced.
+        # After an approval, drop the problems that were not announced yet: the recovery supersedes them.
         self.open = [alert for alert in self.open if alert not in closed and (alert.announced or not by)]
         return [
             alert.to_event(now, resolved=True, by=by, message="", detail="", until=None) for alert in closed
         ]
 
     def announce_due(self, now: datetime) -> list[Event]:
-        """Announce what is due although no pass has run."""
+        """Announce the problems that have become due since the last pass."""
         return self._announce(now, _CONFIRM_WITHIN)
 
     def next_due(self) -> datetime | None:
@@ -148,7 +148,7 @@ class Alerts(BaseModel):
         events = []
         for alert in self.open:
             if self.awaits_approval and alert.problem.kind is EventKind.UNHEALTHY:
-                # The request for approval has said so, and "well again" must follow it.
+                # The request for approval counts as the announcement, so the resolution is announced too.
                 alert.mark_announced(alert.announced or now)
             elif (due := self._due(alert, grace)) and due <= now:
                 repeats = alert.announced_reason == alert.problem.reason and not alert.worse_since
@@ -157,6 +157,7 @@ class Alerts(BaseModel):
         return events
 
     def _due(self, alert: Alert, grace: timedelta) -> datetime | None:
+        """Return when the alert must be announced next; None if no announcement is pending."""
         problem = alert.problem
         if self.awaits_approval and problem.kind in _CONSEQUENCES_OF_QUORUM_LOSS:
             return None

@@ -41,7 +41,7 @@ class Event(Stored):
     by: Text = Field("", exclude_if=lambda by: not by)
     """Who requested or approved it; empty if wdrip decided on it."""
     until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
-    """When something happens by itself: the policy's recovery, or the cloud's maintenance."""
+    """When the automatic recovery or the cloud's maintenance begins."""
     resolved: bool = Field(False, exclude_if=lambda resolved: not resolved)
     reminder: bool = Field(False, exclude_if=lambda reminder: not reminder)
     """True if it repeats an earlier event, because the problem persists."""
@@ -61,7 +61,7 @@ class Event(Stored):
 
     @classmethod
     def of_attempt(cls, attempt: Attempt) -> Self:
-        """Return the part of a step that concerned one subject."""
+        """Return the event for one attempt of a step."""
         return cls(
             kind=_KINDS[attempt.outcome],
             at=attempt.finished,
@@ -72,7 +72,7 @@ class Event(Stored):
         )
 
     def as_operation(self) -> Operation:
-        """The inverse of `of_operation`."""
+        """Convert the event back to an operation; see `of_operation`."""
         return Operation(
             what=self.reason,
             subject=self.subject,
@@ -86,7 +86,7 @@ class Event(Stored):
 
     @property
     def id(self) -> str:
-        """The same for every copy of this event, so that a reader can drop duplicates."""
+        """An id that every copy of this event shares, so that a reader can drop duplicates."""
         parts = (
             str(self.kind),
             self.reason,

@@ -14,7 +14,7 @@ from wdrip.models.events.alerts import Alerts
 from wdrip.models.events.event import PREEMPTED, Event
 
 MAX_UNSTORED_BYTES = 100_000
-"""About 400 events, for as long as the bucket is unreachable."""
+"""The limit of the events that are queued while the bucket is unreachable: about 400."""
 MAX_UNSENT_BYTES = 20_000
 MAX_UNREPORTED = 10
 _MAX_STORED_AT_ONCE = 40
@@ -31,17 +31,17 @@ class Notice(WorkflowState):
 
 
 class Delivery(WorkflowState):
-    """How far the messages to one receiver have come."""
+    """The delivery state of one receiver."""
 
     sent: int = 0
-    """It needs no notice up to this number any more."""
+    """The number of the last notice that was sent or skipped."""
     tried: int = 0
-    """The last notice of a message that failed."""
+    """The number of the last notice in a message that failed."""
     failures: int = 0
-    """In a row."""
+    """The number of consecutive failures."""
     retry_at: AwareDatetime | None = None
     recent: tuple[AwareDatetime, ...] = ()
-    """When it got its latest messages about operations."""
+    """When the receiver got its latest messages about operations."""
 
 
 class PublishTask(WorkflowState):
@@ -89,7 +89,7 @@ class EventStream(BaseModel):
     """What failed in the last attempt, for the Web UI."""
 
     def add(self, event: Event, *, report: bool = True, notify: bool | None = None) -> list[Event]:
-        """Queue the event, and return those that had to make room.
+        """Queue the event, and return the older events that were dropped to make room.
 
         report: False if the cluster gets its Kubernetes Events from the step's attempts.
         notify: False if no receiver gets the event. None decides as 0.4.0 did, by the prefix of `detail`.
@@ -131,7 +131,7 @@ class EventStream(BaseModel):
         self.unreported = [event for event in self.unreported if event not in events]
 
     def _rank_notice(self, notice: Notice) -> int:
-        """Successful operations are dropped first, then failed ones and reminders, then problems."""
+        """Rank a notice for dropping: first successes, then failures and reminders, then problems."""
         event = notice.event
         if event.kind is EventKind.OPERATION_DONE:
             return 0

@@ -285,10 +285,10 @@ class ClusterObservation(WorkflowState):
     join_problem: Text = ""
     """Names the missing or damaged objects that `kubeadm join` needs; empty if none, or unknown."""
     system_events: SystemEvents | None = Field(None, exclude_if=lambda events: events is None)
-    """None if ECS was not asked this time."""
+    """None if this observation did not query ECS for system events."""
     node_data: dict[str, NodeData] = Field(default_factory=dict, exclude_if=lambda data: not data)
-    """By Node name. It is read only for machines that may be removed soon, so a missing entry proves nothing:
-    the step that destroys a machine reads it again."""
+    """The local volumes and other ties to workloads, by Node name. Only machines that may be removed soon are
+    read, so a missing entry proves nothing: the step that destroys a machine checks again."""
     unreadable: dict[str, Text] = Field(default_factory=dict)
     """The error of each read that failed although the API server is healthy, by `ApiRead` value."""
 

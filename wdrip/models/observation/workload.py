@@ -28,7 +28,7 @@ INSTANCE_TYPE = "node.kubernetes.io/instance-type"
 HOSTNAME = "kubernetes.io/hostname"
 
 EXCLUDE_FROM_LOAD_BALANCERS = "node.kubernetes.io/exclude-from-external-load-balancers"
-"""Node label. wdrip gives it the value `wdrip`, which tells its own from a user's."""
+"""Node label. wdrip sets it to `wdrip`, to tell its own label from one that a user has set."""
 
 NODE_NAME = "metadata.name"
 """The only Node field that a node affinity can match."""
@@ -139,7 +139,7 @@ class PodState(_Model):
     not_ready: Text = ""
     """Why it is not Ready, e.g. `ImagePullBackOff`; empty if it is Ready."""
     pinned: bool = False
-    """True if it was created with a `nodeName`, so that its replacement would have the same."""
+    """True if the pod was created with a `nodeName`, so that its replacement would run on the same Node."""
     host_path: str = ""
     """A directory of the Node that it can write to, if it has one."""
 
@@ -186,7 +186,7 @@ class VolumeState(_Model):
     claim: str
     """`namespace/name` of its PersistentVolumeClaim."""
     storage: Literal["node", "network", "unknown"] = "unknown"
-    """Where its type says that the data is. For most CSI drivers, only the node affinity tells."""
+    """Where the data is, judging by the volume's type. For most CSI drivers, only the node affinity tells."""
     terms: tuple[Selector, ...] = ()
     """Its node affinity, of which one term must match; empty if it has none."""
     selected_node: str = ""
@@ -202,7 +202,7 @@ class LocalVolume(_Model):
     pods: tuple[str, ...] = ()
     """`namespace/name` of the pods that use it on that Node."""
     by_mount: bool = False
-    """True if only a pod's mount has shown that it is there, as for a hostPath without node affinity."""
+    """True if only a pod's mount ties the volume to the Node, as for a hostPath without node affinity."""
 
     def describe(self) -> str:
         """Return its claim and pod, e.g. `claim shop/data-db-0 of pod db-0`."""
@@ -242,21 +242,21 @@ class NodeLoad(_Model):
 
 
 class EvictedWorkloads(_Model):
-    """How Ready the workloads of a drain were before it. See `names.ANNOTATION_EVICTED`."""
+    """How many Ready pods each workload had before a drain. See `names.ANNOTATION_EVICTED`."""
 
     model_config = ConfigDict(extra="ignore")
 
     since: AwareDatetime
-    """When the drain began, or ended once it has."""
+    """When the drain ended, or when it began if it is still running."""
     nodes: tuple[str, ...]
     ready: dict[str, int]
     """The number of Ready pods by `PodState.workload`."""
     after_deletion: bool = False
-    """True if the pods may not run before the machines are deleted, e.g. without a surge machine."""
+    """True if the pods may be unable to run until the machines are deleted, e.g. without a surge machine."""
 
 
 class UnreadyWorkload(_Model):
-    """A workload that is less Ready than before a drain."""
+    """A workload that has fewer Ready pods than before a drain."""
 
     message: Text
     pod_created: datetime | None = None
@@ -295,7 +295,7 @@ class PoolObservation(_Model):
     of a stuck startup taint. None if the pool is not autoscaled."""
     workload_wait: WorkloadWait | None = None
     workloads_ready: bool = False
-    """True if the drain of `NodePoolState.evicted` is over, and nothing more is expected of its workloads."""
+    """True if the drain in `NodePoolState.evicted` has ended, and wdrip no longer waits for its pods."""
 
 
 class UnplacedPod(_Model):

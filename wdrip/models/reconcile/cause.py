@@ -27,9 +27,9 @@ class Cause(WorkflowState):
     unelected: tuple[str, ...] = Field((), exclude_if=lambda names: not names)
     """The components that were not restarted, because they run without leader election."""
     held: bool = Field(False, exclude_if=lambda held: not held)
-    """True if the machine stayed because of local volumes that the pass had not seen."""
+    """True if the machine was not deleted, because the step found local volumes that the pass had missed."""
     workloads: bool = Field(False, exclude_if=lambda workloads: not workloads)
-    """True if the machine stayed because its pods could not run elsewhere."""
+    """True if the machine was not deleted, because its pods could not run elsewhere."""
 
     @classmethod
     def from_error(cls, error: str) -> Self:
@@ -47,6 +47,6 @@ class Cause(WorkflowState):
 
     @classmethod
     def from_legacy_detail(cls, detail: str) -> Self:
-        """Recover the cause of an attempt that wdrip 0.4.0 or older stored."""
+        """Parse the cause from the `detail` of an attempt that wdrip 0.4.0 or older stored."""
         unelected = tuple(_LEGACY_UNELECTED.findall(detail))
         return cls.from_error(detail).model_copy(update={"unelected": unelected})

@@ -29,7 +29,7 @@ class Launch(_Model):
     only_here: bool = Field(False, exclude_if=lambda only: not only)
     """True if a worker in another zone would not help: the pods can run only in this one."""
     rollout: bool = Field(False, exclude_if=lambda rollout: not rollout)
-    """True if the launch fails unless a pod on the worker reaches a Service by name."""
+    """True during a rollout: the launch then fails unless a pod on the machine reaches a Service by name."""
     replaces: str = Field("", exclude_if=lambda replaces: not replaces)
     """The instance id of the machine for which this one is launched, and which is removed afterwards."""
 
@@ -48,16 +48,16 @@ class Target(_Model):
     launches: tuple[Launch, ...] = ()
     desired: int | None = None
     heirs: tuple[str, ...] = Field((), exclude_if=lambda heirs: not heirs)
-    """The Nodes that replace those of the first `instance_ids`, and get the labels that users put on them."""
+    """The replacement Nodes, in the order of `instance_ids`. Each inherits the old Node's user-set labels."""
     rollout: bool = Field(False, exclude_if=lambda rollout: not rollout)
     """True if `instance_ids` are removed only because they are outdated."""
     ordered: bool = Field(False, exclude_if=lambda ordered: not ordered)
     """True if a user has ordered the removal, so that local volumes are deleted without further consent."""
     held_for: str = Field("", exclude_if=lambda volumes: not volumes)
-    """The `names.TAG_HELD` of a master that must not be deleted. The planner also remembers volumes whose
-    pods are gone, which the step cannot find."""
+    """The value of `names.TAG_HELD` for a master that is held instead of deleted. The planner passes it
+    because it also remembers volumes whose pods are gone, which the step could not find."""
     watched: bool = Field(False, exclude_if=lambda watched: not watched)
-    """True if the removal can wait, so that it goes ahead only as far as the pods run again elsewhere."""
+    """True if the removal is not urgent, and proceeds only while the evicted pods become Ready elsewhere."""
     stage: str = Field("", exclude_if=lambda stage: not stage)
     """See `Change.position`."""
 
@@ -107,7 +107,7 @@ class Wait(_Model):
 
     @property
     def is_notice(self) -> bool:
-        """True if it only tells the user something, and leaves no work unfinished."""
+        """True if the wait only informs the user, and no work is pending."""
         return NEEDS_USER.get(self.reason_code) is Meanwhile.CONTINUES
 
     @property

@@ -37,7 +37,7 @@ def check_replicas(replicas: int) -> ReplicasCheck:
         return ReplicasCheck(
             True,
             Reason.EVEN_MASTERS,
-            f"{replicas} masters tolerate {tolerated} failure{'' if tolerated == 1 else 's'}, no more than "
+            f"{replicas} masters tolerate {tolerated} failure{'' if tolerated == 1 else 's'}, the same as "
             f"{replicas - 1}; an odd number is better",
         )
     return ReplicasCheck(True, Reason.REPLICAS_ACCEPTED, "")

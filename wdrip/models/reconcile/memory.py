@@ -25,7 +25,7 @@ RETENTION = timedelta(hours=24)
 """How long attempts are retained; no decision uses older ones."""
 
 GROWTH_RETENTION = timedelta(hours=48)
-"""The same for attempts to grow pools: six failures, six hours apart, must still count as one series."""
+"""The retention of attempts to grow pools: six failures, six hours apart, must still count as one series."""
 
 MAX_ATTEMPTS = 400
 """Applies separately to attempts to grow pools and to all other attempts."""
@@ -75,7 +75,7 @@ class Attempt(WorkflowState):
     detail: Text = ""
     """Why it failed, or what it could not do. For users: no decision depends on its wording."""
     cause: Cause | None = Field(None, exclude_if=lambda cause: cause is None)
-    """The same as data. None if there is no detail, or if an older version stored it: read `known_cause`."""
+    """`detail` as data. None without a detail, or if an older version stored it, so use `known_cause`."""
     blocked_by: Text = ""
     """`namespace/name` of the PodDisruptionBudget that blocked a drain; otherwise empty."""
     not_deletable: bool = False
@@ -97,7 +97,7 @@ class Attempt(WorkflowState):
 
     @property
     def known_cause(self) -> Cause:
-        """The cause, also of an attempt that an older version stored."""
+        """The cause. For an attempt that an older version stored, it is parsed from `detail`."""
         return self.cause or _legacy_cause(self.detail)
 
     @property
@@ -174,8 +174,8 @@ class PoolMemory(WorkflowState):
     """See `PoolObservation.newest_schedulable`."""
     first_spec: str = ""
     first_marks: str = ""
-    """The pool's digest, and its labels and taints, when they were first observed. They stand for what a
-    machine without `names.TAG_SPEC`, and a Node without `names.ANNOTATION_LAST_APPLIED`, were made from."""
+    """The pool's digest, and its labels and taints, when they were first observed. These are assumed for a
+    machine without `names.TAG_SPEC`, and for a Node without `names.ANNOTATION_LAST_APPLIED`."""
     size: int | None = None
     """The autoscaler's last decision; None if it made none."""
     size_limit: int | None = None
@@ -186,9 +186,9 @@ class PoolMemory(WorkflowState):
     ordered_removals: int | None = None
     """How many machines are above that limit because a user lowered it; None if that is unknown."""
     unready_since: AwareDatetime | None = Field(None, exclude_if=lambda since: since is None)
-    """Since when evicted workloads have been less Ready than before their drain."""
+    """Since when the evicted workloads have had fewer Ready pods than before their drain."""
     stall: Stall | None = Field(None, exclude_if=lambda stall: stall is None)
-    """The last one. It stops the rollout even if the pods run again on the old machine."""
+    """The latest missed deadline. It stops the rollout even if the pods run again on the old machine."""
 
 
 class Comparison(WorkflowState):
@@ -209,7 +209,7 @@ class Repeat(WorkflowState):
 
 
 class Obstacle(WorkflowState):
-    """A problem in the cluster that blocks wdrip although the API server is healthy."""
+    """A blocker: a problem in the cluster that blocks wdrip although the API server is healthy."""
 
     reason: str
     """A `Reason`, of this or another version."""
@@ -217,7 +217,7 @@ class Obstacle(WorkflowState):
     serious: bool = False
     """True if it makes the cluster unhealthy; otherwise `wdrip status` shows it as a note."""
     denied: bool = Field(False, exclude_if=lambda denied: not denied)
-    """True if a webhook or policy answered the write with a denial, so trying it again takes no time."""
+    """True if a webhook or policy denied the write outright, so that a retry cannot hang."""
 
 
 class ActionNeeded(WorkflowState):
@@ -239,7 +239,7 @@ class Memory(WorkflowState):
     """Instance ids of machines that once had a Node, or are older than this memory. If one of them has no
     Node, it has lost it."""
     masters_scaled_from: int = 0
-    """The MasterSet's highest `replicas` since there last was no surplus master; 0 if unknown."""
+    """The MasterSet's `replicas` before the running scale-down, else its current value; 0 if unknown."""
     last_members: tuple[EtcdMember, ...] = ()
     """The last membership that could be read."""
     members_read: AwareDatetime | None = None
@@ -264,11 +264,11 @@ class Memory(WorkflowState):
     repeats: dict[str, Repeat] = Field(default_factory=dict)
     """By digest of `Act.key`; see `wdrip/planning/gates/backoff.py`."""
     obstacles: tuple[Obstacle, ...] = ()
-    """Of the last pass, for `wdrip status`."""
+    """The blockers that the last pass found, for `wdrip status`."""
     pools: dict[str, PoolMemory] | None = None
     """By name of the pool; None: not read yet."""
     unelected: tuple[str, ...] = ()
-    """Those of kube-controller-manager and kube-scheduler that a user runs without leader election."""
+    """The components (kube-controller-manager, kube-scheduler) that a user runs without leader election."""
     actions_needed: tuple[ActionNeeded, ...] = Field((), exclude_if=lambda actions: not actions)
     """What needed a user at the last pass, for `wdrip status` and the metrics."""
     reported: str = ""
@@ -282,7 +282,7 @@ class Memory(WorkflowState):
     mounted_claims: dict[str, tuple[str, ...]] = Field(
         default_factory=dict, exclude_if=lambda claims: not claims
     )
-    """By Node name, the claims of its `LocalVolume.by_mount` volumes. The data stays when the pod goes."""
+    """The claims of each Node's `LocalVolume.by_mount` volumes, whose data outlasts the pod."""
     lost_nodes: tuple[str, ...] = Field((), exclude_if=lambda lost: not lost)
     """Instance ids of existing machines whose Node wdrip deleted because they seemed gone."""
     resumed: dict[str, AwareDatetime] = Field(default_factory=dict)
@@ -304,7 +304,7 @@ class Memory(WorkflowState):
         return self.model_copy(update={"attempts": (*self.attempts, attempt)}).at(attempt.finished)
 
     def record_new(self, attempts: Iterable[Attempt]) -> "Memory":
-        """Return the memory with those of the attempts that it does not have yet."""
+        """Return the memory with these attempts added, skipping duplicates."""
         # Not compared as a whole, because an older version drops the fields that it does not know.
         identity = attrgetter("subject", "group", "step", "started", "finished", "outcome")
         memory, known = self, set(map(identity, self.attempts))

@@ -9,7 +9,7 @@ from wdrip.models.base.text import Text
 
 
 class Pause(Stored):
-    """It is in force until the cluster's workflow removes it, so that only one clock decides when it ends."""
+    """A pause lasts until the cluster's workflow removes it, so that only one clock decides when it ends."""
 
     model_config = ConfigDict(frozen=True)
 

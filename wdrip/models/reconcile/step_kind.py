@@ -49,7 +49,7 @@ _NEW_WORKER = StepTraits(preempted_by=Preemption.MASTERS, needs_bucket=True)
 _DESTRUCTIVE = StepTraits(destructive=True)
 _CAN_WAIT = StepTraits(can_wait=True)
 _WRITES_RECORD = StepTraits(needs_bucket=True)
-"""No machine is added or removed until the record is written."""
+"""For steps that change only the record. No machine is added or removed until the record is written."""
 
 
 class StepKind(StrEnum):
@@ -142,6 +142,6 @@ class StepKind(StrEnum):
     RUN_STAGE = "RunStage", StepTraits(preempted_by=Preemption.HEALING, needs_bucket=True)
     """Run the action of the running stage. If it succeeds, the next stage begins."""
     FINISH_STAGE = "FinishStage", _WRITES_RECORD
-    """Begin the next stage, because other steps have done this one's work. It changes only the record."""
+    """Begin the next stage, because other steps have completed the current one. Only the record changes."""
     STOP_CHANGE = "StopChange", _WRITES_RECORD
-    """Stop the change, and return to `Act.template` if there is one. It changes only the record."""
+    """Stop the change, and roll back to `Act.template` if there is one. Only the record changes."""

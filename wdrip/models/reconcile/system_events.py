@@ -18,7 +18,7 @@ class SystemEvent(WorkflowState):
 
     @property
     def is_avoidable(self) -> bool:
-        """True if it interrupts this machine and would spare another, unlike a debt of the account."""
+        """True if replacing the machine avoids the interruption. An overdue payment affects all machines."""
         cause, _, action = self.type.partition(".")
         interrupts = action.startswith(("Reboot", "Redeploy", "Stop", "Delete"))
         return cause in ("SystemMaintenance", "SystemFailure") and interrupts
@@ -30,7 +30,7 @@ class SystemEvent(WorkflowState):
 
 
 class SystemEvents(WorkflowState):
-    """The result of the last request for them."""
+    """The result of the last query for system events."""
 
     read: AwareDatetime
     events: tuple[SystemEvent, ...] = ()

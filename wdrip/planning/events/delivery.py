@@ -10,7 +10,7 @@ from wdrip.models.events.stream import Delivery, Notice, PublishTask
 
 STORM_MESSAGES = 3
 STORM_WINDOW = timedelta(minutes=15)
-"""After so many messages about operations within this time, the next operations wait for a summary."""
+"""After STORM_MESSAGES messages about operations within this time, further ones are sent as a summary."""
 
 GIVE_UP_AFTER = timedelta(hours=24)
 
@@ -50,14 +50,14 @@ def retry_delay(failures: int) -> timedelta:
 
 
 def plan_message(receiver: Receiver, task: PublishTask, now: datetime) -> PlannedMessage:
-    """Return the events that the receiver wants and has not got, unless they must wait."""
+    """Choose the unsent events that the receiver subscribes to, and decide whether to send them now."""
     before = task.deliveries.get(receiver.name, Delivery())
     last = task.unsent[-1].number if task.unsent else 0
     wanted = [
         notice
         for notice in task.unsent
         if notice.number > before.sent
-        and _is_chosen(notice.event.kind, receiver)
+        and _is_subscribed(notice.event.kind, receiver)
         and notice.event.at > now - GIVE_UP_AFTER
         and not _is_superseded(notice, task)
     ]
@@ -69,14 +69,14 @@ def plan_message(receiver: Receiver, task: PublishTask, now: datetime) -> Planne
     return PlannedMessage(tuple(notice.event for notice in wanted), before, last)
 
 
-def _is_chosen(kind: EventKind, receiver: Receiver) -> bool:
-    """A request for approval replaces the message that the cluster is unhealthy."""
+def _is_subscribed(kind: EventKind, receiver: Receiver) -> bool:
+    """True if the receiver subscribes to the kind. Unhealthy includes ApprovalNeeded, which replaces it."""
     is_approval = kind is EventKind.APPROVAL_NEEDED
     return kind in receiver.events or (is_approval and EventKind.UNHEALTHY in receiver.events)
 
 
 def _is_superseded(notice: Notice, task: PublishTask) -> bool:
-    """True if there is later news of the problem. Nobody must be asked for an approval that has lapsed."""
+    """True if a later event concerns the same problem, e.g. because a request for approval has expired."""
     event = notice.event
     return not event.kind.is_operation and any(
         later.number > notice.number
@@ -86,6 +86,7 @@ def _is_superseded(notice: Notice, task: PublishTask) -> bool:
 
 
 def _find_due_time(wanted: list[Notice], before: Delivery, *, last: bool) -> datetime | None:
+    """Return when the notices may be sent, after a failure or many recent messages; None means now."""
     if before.retry_at is not None:
         new = (notice.event for notice in wanted if notice.number > before.tried)
         is_urgent = any(event.kind is EventKind.APPROVAL_NEEDED or last for event in new)

@@ -11,7 +11,7 @@ from wdrip.models.config.notifications import Language
 from wdrip.models.events.event import Event
 
 MAX_TEXT_BYTES = 1900
-"""WeCom accepts 2,048 bytes, the least of all services."""
+"""WeCom accepts 2,048 bytes, which is the lowest limit of all services."""
 
 _MAX_DETAIL_BYTES = 900
 _MAX_NAME_BYTES = 100
@@ -115,7 +115,7 @@ def _list_briefly(items: Sequence[Item], room: int) -> tuple[list[str], int]:
 
 
 def _rank(item: Item) -> tuple[bool, bool, bool, float]:
-    """Approvals, then other problems, failures and good news; the newest first."""
+    """Return the sort key: approvals, other problems, failures, then good news; the newest first."""
     event = item.event
     is_approval = event.kind is EventKind.APPROVAL_NEEDED and not event.resolved
     # "Well again" comes before the failures that preceded it.
@@ -124,7 +124,7 @@ def _rank(item: Item) -> tuple[bool, bool, bool, float]:
 
 
 def _one_line(text: str, limit: int) -> str:
-    """Text from a cluster must not be able to add a line that looks like wdrip's, such as a command."""
+    """Flatten and truncate the text, so that a cluster cannot inject a line that looks like a command."""
     printable = "".join(character if character.isprintable() else " " for character in text)
     return truncate_bytes(" ".join(printable.split()), limit)
 
@@ -295,7 +295,7 @@ _OF_OPERATION = {
     ("delete", True): Wording(_DONE, _both("Nothing: the cluster is gone.", "集群已删除。"), "wdrip get"),
 }
 _UNKNOWN = Wording(_both("{reason}", "{reason}"), _WATCHING, _STATUS)
-"""For a kind of a newer version, after a rollback."""
+"""For a kind of event that only a newer wdrip knows, which can occur after a rollback of wdrip."""
 
 
 def _choose_wording(event: Event) -> Wording:

@@ -44,7 +44,7 @@ class Sample(NamedTuple):
 
 
 def measure_workflow(cluster: ListedCluster) -> Iterator[Sample]:
-    """Yield what the cluster's workflow reports. It is the same on every worker."""
+    """Yield the samples that come from the cluster's workflow. They are the same on every worker."""
     labels = {"cluster": cluster.name}
     yield Sample(names.METRIC_MANAGED, cluster.managed, labels)
     if not cluster.managed:
@@ -59,7 +59,7 @@ def measure_workflow(cluster: ListedCluster) -> Iterator[Sample]:
 
 
 def measure_observation(cluster: str, plane: ControlPlane, stored_masters: int | None) -> Iterator[Sample]:
-    """Yield what one observation shows. stored_masters: the replicas of the MasterSet's stored copy."""
+    """Yield the samples of one observation. stored_masters: the replicas of the MasterSet's stored copy."""
     labels, observation = {"cluster": cluster}, plane.observation
     yield Sample(names.METRIC_OBSERVED, plane.at.timestamp(), labels)
     yield Sample(names.METRIC_HEALTHY, find_unhealthy(plane) is None, labels)

@@ -1,4 +1,4 @@
-"""The problems of a cluster that someone should be told about, from one pass."""
+"""Finds the problems of a cluster that users are notified of, from the result of one pass."""
 
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
@@ -36,7 +36,7 @@ _MASTER_SYMPTOMS = {
 
 
 def list_actions_needed(plane: ControlPlane, plan: Plan) -> tuple[ActionNeeded, ...]:
-    """Return the waits of all subjects that need a user, whichever decision was chosen."""
+    """Return every wait that needs a user's action, not only the one that the pass has chosen."""
     found = {
         ActionNeeded(reason=wait.reason_code, message=wait.message, subject=wait.subject)
         for wait in (plan.chosen, plan.masters, *plan.waits)
@@ -45,7 +45,7 @@ def list_actions_needed(plane: ControlPlane, plan: Plan) -> tuple[ActionNeeded, 
     held = {action for action in found if action.reason == Reason.MACHINE_HELD}
     others = found - held
     if not held and not plan.complete:
-        # This pass cannot tell, and the machines are still billed.
+        # This pass could not check for held machines. Report the last known ones, which are still billed.
         held = {action for action in plane.memory.actions_needed if action.reason == Reason.MACHINE_HELD}
     return (*sorted(others, key=_rank)[:MAX_ACTIONS], *sorted(held, key=_rank)[:MAX_ACTIONS])
 
@@ -55,7 +55,7 @@ def _rank(action: ActionNeeded) -> tuple[int, str, str]:
 
 
 def list_problems(plane: ControlPlane, plan: Plan, backups: BackupHealth | None) -> tuple[Problem, ...]:
-    """Return what is wrong now. The workflow adds an open approval."""
+    """Return the cluster's current problems, except a pending approval, which the workflow adds."""
     decisions = (plan.chosen, plan.masters, *plan.waits)
     actions = list_actions_needed(plane, plan)
     found = (
@@ -74,7 +74,7 @@ def list_unknown(plane: ControlPlane, plan: Plan, backups: BackupHealth | None) 
     # The planners reach a circuit breaker only when they have nothing else to do for its subject.
     complete = plane.nodes_readable and not isinstance(plan.chosen, Act) and plane.memory.pause is None
     unknown = {
-        # While a lost master is being replaced, the cluster works but is not well yet.
+        # While a lost master is being replaced, the cluster works but is not healthy yet.
         EventKind.UNHEALTHY: not (plane.nodes_readable and plan.masters_settled),
         EventKind.BACKUPS_FAILING: backups is None,
         EventKind.CIRCUIT_BREAKER: not complete,
@@ -132,7 +132,7 @@ def _find_blocked(actions: Sequence[ActionNeeded]) -> Problem | None:
 
 
 def _find_held(actions: Sequence[ActionNeeded]) -> list[Problem]:
-    """Return a problem for each held machine. Its subject keeps it apart from the other problems."""
+    """Return a problem for each held machine. Each has its own subject, and so its own notification."""
     return [
         Problem(
             kind=EventKind.UNHEALTHY,
@@ -170,7 +170,7 @@ def _find_failing_backups(backups: BackupHealth | None) -> Problem | None:
 
 
 def _find_maintenance(plane: ControlPlane) -> list[Problem]:
-    """Return the earliest event of each machine."""
+    """Return a problem for the earliest maintenance event of each machine."""
     found: dict[str, Problem] = {}
     for event in list_events(plane.memory, {machine.instance_id for machine in plane.observation.machines}):
         problem = Problem(

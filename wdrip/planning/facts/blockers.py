@@ -1,6 +1,6 @@
-"""Problems that block wdrip although the API server is healthy, for `wdrip status` and the MasterSet.
+"""Blockers: problems that keep wdrip from working although the API server is healthy.
 
-The MasterSet reports them as conditions, and `wdrip status` as reasons why the cluster is unhealthy.
+The MasterSet reports them as conditions, and `wdrip status` lists them.
 """
 
 import textwrap
@@ -40,6 +40,7 @@ class FailedWrite(NamedTuple):
 
 
 def find_problems(observation: ClusterObservation, memory: Memory) -> tuple[Obstacle, ...]:
+    """Return a blocker each for stalled controllers, damaged join configuration and a rejected join."""
     found = {
         Reason.CONTROLLERS_STALLED: describe_controllers(observation, memory),
         Reason.JOINS_BROKEN: describe_damage(observation, memory),
@@ -57,7 +58,7 @@ def describe_controllers(observation: ClusterObservation, memory: Memory) -> str
 
 
 def describe_damage(observation: ClusterObservation, memory: Memory) -> str:
-    """Say which objects that joins need are damaged, and why the last repair failed."""
+    """Say which objects needed by `kubeadm join` are damaged, and why the last repair failed."""
     damage = observation.join_problem
     return damage and _with_failure(damage, StepKind.REPAIR_JOINS, observation, memory)
 
@@ -88,7 +89,7 @@ def observed_blockers(observation: ClusterObservation) -> tuple[Obstacle, ...]:
 
 
 def recovery_blockers(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
-    """Return what is still wrong after the last recovery; serious if it will not resolve itself."""
+    """Return what is still wrong after the last recovery. The blocker is serious if a user must fix it."""
     if addons is None or addons.ok:
         return ()
     return (
@@ -143,6 +144,7 @@ def _describe_refused_join(observation: ClusterObservation, memory: Memory) -> s
 
 
 def _with_failure(problem: str, step: StepKind, observation: ClusterObservation, memory: Memory) -> str:
+    """Append the error of the step's last attempt to `problem`, if that attempt failed recently."""
     last = next((attempt for attempt in reversed(memory.attempts) if attempt.step is step), None)
     if last is None or last.outcome is Outcome.DONE or observation.at - last.finished > 2 * retries.RECENT:
         return problem

@@ -31,14 +31,14 @@ REPLACEMENTS_PER_HOUR = 3
 
 
 def is_tripped(affected: int, size: int, share: float = TRIP_THRESHOLD) -> bool:
-    """True if too many machines are affected. Never for only one, or a pool of one could not be healed."""
+    """True if too many machines are affected. One never is too many, so that a pool of one is healed."""
     return affected > 1 and affected > share * size
 
 
 def find_affected(
     memory: Memory, instance_ids: Sequence[str], kinds: Collection[str], at: datetime
 ) -> tuple[str, ...]:
-    """Return the machines that show one of the symptoms, or were restarted since the first one did.
+    """Return the machines that show one of the symptoms, or were restarted since the symptoms began.
 
     Counting the restarted ones keeps the circuit breaker tripped while some of many are being healed.
     """
@@ -58,7 +58,7 @@ def find_affected(
 
 
 class GoneMachine(NamedTuple):
-    """A machine that had a Node or a vote and no longer exists."""
+    """A machine that had a Node or was a voting etcd member, and no longer exists."""
 
     pool: str
     """Empty for a master."""
@@ -68,14 +68,14 @@ class GoneMachine(NamedTuple):
 
 
 def find_gone(observation: ClusterObservation, memory: Memory) -> dict[str, GoneMachine]:
-    """Return the machines that others deleted within CONFIRM_GONE_AFTER, by instance id."""
+    """Return the machines that disappeared within CONFIRM_GONE_AFTER without wdrip deleting them."""
     gone: dict[str, GoneMachine] = {}
     for instance, known in memory.machines.items():
         since = symptoms.since(memory, symptoms.GONE, instance)
         if since is not None:
             gone[instance] = GoneMachine(known.node_pool, since, known.zone_id)
     for node in nodes_without_machine(observation):
-        # A machine that disappeared before this memory began is known from its Node.
+        # If the machine disappeared before the memory was created, only its Node shows that it existed.
         instance = instance_of(node.name)
         since = symptoms.since(memory, symptoms.NODE_WITHOUT_MACHINE, node.name)
         if since is not None and instance not in gone and not symptoms.was_removed_by_wdrip(memory, instance):
@@ -125,8 +125,8 @@ def circuit_breaker_for_gone(
 ) -> Wait | None:
     """Return a wait if too many machines of the pool, of a zone, or of all pools have just disappeared.
 
-    It delays removing their etcd members, deleting their Nodes and launching replacements. disrupted: see
-    `disrupted_zones`. pool: empty for the masters.
+    The wait delays removing their etcd members, deleting their Nodes and launching replacements. disrupted:
+    see `disrupted_zones`. pool: empty for the masters.
     """
     own = [machine for machine in gone.values() if machine.pool == pool]
     if not own:

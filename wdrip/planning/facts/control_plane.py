@@ -51,7 +51,7 @@ class ControlPlane:
     """Already updated with this observation by `refresh_memory`."""
     config: ClusterConfig
     record: ClusterRecord | None = None
-    """None: no change runs, and no machine is outdated."""
+    """If None, the planners assume that no change is running and no machine is outdated."""
 
     # --- what exists ---
 
@@ -86,7 +86,7 @@ class ControlPlane:
 
     @cached_property
     def nodes(self) -> dict[str, NodeState]:
-        """The Nodes by name; empty if unreadable. One whose lease has stopped counts as not Ready."""
+        """The Nodes by name; empty if unreadable. A Node whose lease is no longer renewed is not Ready."""
         return topology.nodes_by_name(self._with_stopped_leases)
 
     @cached_property
@@ -131,11 +131,11 @@ class ControlPlane:
     # --- local volumes ---
 
     def node_data(self, machine: MachineState) -> NodeData:
-        """Return what ties workloads to the machine, see `ClusterObservation.node_data`."""
+        """Return the machine's local volumes and other ties to workloads; empty if they were not read."""
         return self.observation.node_data.get(machine.node_name, _NO_DATA)
 
     def was_node_deleted(self, machine: MachineState) -> bool:
-        """True if a user has deleted the machine's Node, which is an order to replace the machine."""
+        """True if a user has deleted the machine's Node, which tells wdrip to replace the machine."""
         if node := self.nodes.get(machine.node_name):
             return node.deleted is not None
         by_wdrip = machine.instance_id in self.memory.lost_nodes
@@ -143,12 +143,12 @@ class ControlPlane:
 
     @property
     def change_ignores_nodes(self) -> bool:
-        """True while a change runs whose user has accepted the loss of what the outdated machines have."""
+        """True if the running change ignores the preflight check `nodes`, so local volumes may be lost."""
         change = self.record.change if self.record else None
         return change is not None and change.is_active and change.ignores_nodes
 
     def why_held(self, machine: MachineState, *, planned: bool = False) -> str:
-        """Return why wdrip must not destroy the machine on its own initiative; empty if it may.
+        """Return why local volumes keep wdrip from destroying the machine; empty if it may be destroyed.
 
         planned: the machine would be replaced because it is outdated.
         """
@@ -159,7 +159,7 @@ class ControlPlane:
         return "" if has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool)) else held
 
     def why_master_held(self, master: Master) -> str:
-        """Return why a working master must not be replaced; empty if it may."""
+        """Return why local volumes keep wdrip from replacing a working master; empty if they do not."""
         return self.why_held(master.machine, planned=master.id in self.outdated.ids)
 
     @property
@@ -170,7 +170,7 @@ class ControlPlane:
         return desired is not None and desired < min(len(self.masters), self.memory.masters_scaled_from)
 
     def is_removal_ordered(self, master: Master) -> bool:
-        """True if a user has ordered the removal of a master that is leaving, see `Target.ordered`."""
+        """True if a user asked for the master's removal, so that its local volumes may be deleted."""
         deleted = self.was_node_deleted(master.machine) and not self.has_lost_master_nodes
         return (
             deleted or self.is_scaling_down or (self.change_ignores_nodes and master.id in self.outdated.ids)
@@ -252,7 +252,7 @@ class ControlPlane:
 
     def throttled_until(self, group: str, size: int, besides: str = "") -> datetime | None:
         """Return when the next machine of a group of this size may be replaced; None means now."""
-        # Masters of another spec say nothing about the next one, e.g. after a change has failed.
+        # Outdated masters, e.g. those of a failed change, do not count towards the hourly limit.
         ignored = {besides, *self.outdated.ids}
         return circuit_breakers.throttled_until(self.memory, group, size, ignored, self.at)
 
@@ -341,8 +341,8 @@ class ControlPlane:
         return kubelet_overdue + unlisted + unhealthy > 1
 
     def _has_failed_join(self, master: Master) -> bool:
-        """True if its last join failed, in which case its Node may be Ready without an API server. False for
-        a master that is already behind the load balancer: only its health counts."""
+        """True if the master's last join failed, so that its Node may be Ready without an API server. A
+        master that is already behind the load balancer is judged only by its health."""
         last = self.memory.last(master.id, StepKind.JOIN_CONTROL_PLANE)
         return last is not None and last.outcome is Outcome.FAILED and not master.is_backend
 
@@ -372,7 +372,7 @@ class ControlPlane:
 
     @cached_property
     def _faults(self) -> dict[str, str]:
-        """Why healing replaces each master that it may touch, by instance id; empty for a working one."""
+        """Why each confirmed, unpaused master must be replaced, by instance id; empty for a working one."""
         if not self.nodes_readable or self.observation.members is None:
             return {}
         return {
@@ -382,15 +382,16 @@ class ControlPlane:
         }
 
     def _replace_working_master(self, candidates: Collection[str]) -> dict[str, str]:
-        """Return one master that is outdated or due for maintenance; none during healing or scaling."""
+        """Choose one working master to replace because it is outdated or due for maintenance, and return its
+        instance id with the reason. The result is empty during healing or scaling."""
         surplus = len(self.masters) - (self.desired_masters or 0)
-        # One failed read must not undo a replacement that has begun: its drain reads the volumes again.
+        # Once a replacement has begun, unreadable volumes do not stop it: the drain reads them again.
         held = (one for one in self.masters if surplus == 0 or self.node_data(one.machine).volumes)
         candidates = set(candidates) - {master.id for master in held if self.why_master_held(master)}
         if surplus == 0 and len(self.serving_masters) == len(self.masters):
             events = system_events.find_due(self.memory, candidates, self.config.maintenance_windows, self.at)
         elif surplus == 1 and not self.unhealthy_masters:
-            # Its replacement exists, so this goes on although the window has closed.
+            # The replacement already exists, so continue even if the maintenance window has closed.
             events = system_events.find_near(self.memory, candidates, self.at)
         else:
             return {}
@@ -429,9 +430,9 @@ class ControlPlane:
         return to_remove[0] if len(others) >= self.desired_masters else None
 
     def _is_broken(self, master: Master) -> bool:
-        """True unless it is a healthy voter that wdrip has not given up joining to the control plane."""
+        """True if the master is not a healthy voter, or has repeatedly failed to join the control plane."""
         if master.id in self.outdated.failed or self.is_replacement_planned(master):
-            # For a planned replacement one bad observation is not enough: healing decides.
+            # During a planned replacement, one bad observation does not make a master broken.
             return master.id in self.outdated.failed
         registered = master.node is not None and not self._has_failed_join(master)
         joined = registered or not self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE)
@@ -474,9 +475,9 @@ class ControlPlane:
         return removed_for_disk and not tried and needed and master.id not in self.outdated.failed
 
     def has_left_etcd(self, master: Master) -> bool:
-        """True if the machine was a master and is no etcd member now. It is then deleted, or held.
+        """True if the master was removed from etcd, so that its machine must be deleted or held.
 
-        False once it has a new system disk: then it joins again.
+        False once the machine has a new system disk, because it then joins again.
         """
         if master.member is not None:
             return False

@@ -1,8 +1,8 @@
 """Inferring etcd's health from the API servers, while all masters are healthy.
 
 Only a command on a master shows everything about etcd's members, and Cloud Assistant has a daily quota of
-commands. While nothing is wrong, one an hour is enough: each API server uses only its local member, and its
-readiness probe reads through that member and the quorum every few seconds.
+commands. While nothing is wrong, one command an hour is enough: each API server uses only its local member,
+and its readiness probe reads through that member and the quorum every few seconds.
 """
 
 from collections.abc import Collection, Sequence
@@ -38,8 +38,8 @@ def must_query_masters(memory: Memory, at: datetime) -> bool:
 
 
 def _is_unrelated(memory: Memory, symptom: str) -> bool:
-    """True if the symptom is no reason to doubt a member that its API server confirms. Such a symptom, e.g.
-    of a worker node, may last for days, with a pass every minute."""
+    """True if the symptom says nothing about etcd, e.g. because it is a worker node's. Such a symptom may
+    last for days, and must not cost a command in every pass."""
     kind, _, subject = symptom.partition("/")
     known = memory.machines.get(subject)
     of_worker = known is not None and known.role == names.ROLE_WORKER
@@ -56,7 +56,7 @@ def confirmed_members(
 ) -> tuple[EtcdMember, ...] | None:
     """Return the last known members if each is confirmed healthy; None if the masters must be queried.
 
-    ready_api_servers: names of the Nodes whose API server pod is Ready. One counts only while its kubelet
+    ready_api_servers: names of the Nodes whose API server pod is Ready. A Node counts only while its kubelet
     renews its lease.
     """
     members = memory.last_members
@@ -70,8 +70,8 @@ def confirmed_members(
         for machine in masters
     )
     # Launching a master changes nothing in etcd, and may be tried for days while no zone has stock.
-    none_leaves = master_set is not None and master_set.replicas >= len(masters) == len(members)
-    return members if confirmed and none_leaves and not must_query_masters(memory, at) else None
+    no_surplus = master_set is not None and master_set.replicas >= len(masters) == len(members)
+    return members if confirmed and no_surplus and not must_query_masters(memory, at) else None
 
 
 def _is_healthy(member: EtcdMember) -> bool:

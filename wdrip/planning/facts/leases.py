@@ -1,8 +1,8 @@
 """Leases that are no longer renewed: those of kubelets, kube-controller-manager and kube-scheduler.
 
-A lease has its holder's time, which may be minutes off. So a lease that looks old is only suspect. It has
-stopped when a later observation shows the same renewal time. The symptom's key contains that time, so
-`Memory.first_seen` tells since when the lease is unchanged.
+A lease's timestamp comes from its holder's clock, which may be minutes off. So a lease that looks old counts
+as stopped only when a later observation shows the same renewal time. The symptom's key contains that time, so
+`Memory.first_seen` tells how long the lease has been unchanged.
 """
 
 from collections.abc import Iterator, Mapping
@@ -23,7 +23,7 @@ LEASE_AS_OF = "lease-as-of"
 LEADER_OLD = "leader-old"
 """A leader lease looks old, or has no holder."""
 LEADER_AS_OF = "leader-as-of"
-"""The same, for one renewal time."""
+"""Like LEADER_OLD, but the key contains the renewal time, so each renewal restarts the timer."""
 
 KINDS = frozenset({API_AS_OF, LEASE_AS_OF, LEADER_OLD, LEADER_AS_OF})
 
@@ -49,7 +49,7 @@ def lease_symptoms(observation: ClusterObservation) -> Iterator[str]:
 
 
 def unchanged_since(first_seen: _FirstSeen) -> datetime | None:
-    """Return since when the Nodes' leases are unchanged; None if nothing is wrong or there are no leases."""
+    """Return when any Node's lease was last seen to change; None if nothing is wrong or there is no lease."""
     return next((at for key, at in first_seen.items() if key.startswith(f"{API_AS_OF}/")), None)
 
 
@@ -75,13 +75,13 @@ def mark_stopped(observation: ClusterObservation, first_seen: _FirstSeen) -> Clu
 
 
 def stalls_at(name: str, observation: ClusterObservation, memory: Memory) -> datetime | None:
-    """Return from when the component counts as stalled; None if its leader lease is not suspect."""
+    """Return when the component begins to count as stalled; None if its leader lease does not look old."""
     renewed = (observation.leaders or {}).get(name)
     unchanged = memory.first_seen.get(_key(LEADER_AS_OF, name, renewed))
     if unchanged is None or name in memory.unelected:
         return None
     due = unchanged + STALLED_AFTER
-    # If it was renewed while it looked old, the leader's clock is behind. Waiting to confirm would never end.
+    # A lease that is renewed but still looks old has a leader whose clock is behind: do not keep waiting.
     clock_is_behind = unchanged > memory.first_seen.get(f"{LEADER_OLD}/{name}", unchanged)
     return None if clock_is_behind and observation.at < due else due
 
@@ -105,7 +105,7 @@ def describe_stalled(observation: ClusterObservation, memory: Memory) -> str:
 def find_unelected(
     memory: Memory, first_seen: _FirstSeen, observation: ClusterObservation
 ) -> tuple[str, ...]:
-    """Return the components that were found to run without leader election, until their lease is renewed."""
+    """Return the components that run without leader election. One drops out when its lease is renewed."""
     if observation.leaders is None:
         return memory.unelected
 

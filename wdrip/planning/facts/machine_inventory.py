@@ -35,7 +35,7 @@ from wdrip.planning.facts import leases, symptoms
 from wdrip.planning.facts.topology import address_of, instance_of, is_alive
 
 LOOKUP_PERIOD = timedelta(hours=1)
-"""How long a machine that only the memory knows is looked up by id; ECS lists can lag by minutes."""
+"""How long a machine known only from the memory is still looked up by id. ECS lists can lag by minutes."""
 
 JUST_DELETED = timedelta(minutes=2)
 """How long the Node of a machine that wdrip has deleted may still appear alive."""
@@ -49,13 +49,13 @@ class LookupResult:
     """The result of looking up machines by id. A machine that is in no field does not exist."""
 
     found: tuple[MachineState, ...] = ()
-    """Their role and pool come from the tags, and are empty if those are missing."""
+    """The machines that exist. Role and pool come from their tags, and are empty if the tags are missing."""
     foreign: frozenset[str] = frozenset()
     """Ids of machines that have another cluster's UID, or that a recovery is building or has retired."""
     failed: Mapping[str, str] = field(default_factory=dict)
     """The error for each instance id that could not be looked up."""
     retired: tuple[RetiredMachine, ...] = ()
-    """Those of `foreign` that are this cluster's retired machines."""
+    """The machines in `foreign` that this cluster has retired."""
 
     def merge(self, other: "LookupResult") -> "LookupResult":
         retired = {machine.instance_id: machine for machine in (*self.retired, *other.retired)}
@@ -119,8 +119,8 @@ class MachineInventory:
                 yield instance, vars(machine)
 
     def _list_launched(self) -> Iterator[tuple[str, _Facts]]:
-        """Yield the machines that GrowPools launched. One that is not listed yet must not be replaced, even
-        if its step failed."""
+        """Yield the machines that GrowPools launched recently, even in a step that failed. ECS may not list
+        them yet, and they must not be launched a second time."""
         for attempt in self.memory.attempts:
             launched = attempt.step is StepKind.GROW_POOLS and attempt.subject.startswith("i-")
             recent = attempt.finished > self.at - LOOKUP_PERIOD

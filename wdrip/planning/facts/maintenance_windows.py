@@ -1,4 +1,4 @@
-"""Holding planned work until a maintenance window opens. Healing never passes through here."""
+"""Deferring planned work until a maintenance window opens. Healing is never deferred."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -30,12 +30,12 @@ class Maintenance:
     windows: Sequence[MaintenanceWindow]
     at: datetime
     deferred: list[Obstacle] = field(default_factory=list)
-    """The work that waits for a window. It is no `Wait`: the cluster is healthy and idle meanwhile."""
+    """The work that waits for a window. This is not a `Wait`, because the cluster counts as idle."""
 
     def admit(self, planned: Decision, urgent: Decision | None = None) -> Decision:
-        """Return the planned step, unless its kind can wait and no window is open.
+        """Return the planned step, or defer it if it needs a maintenance window and none is open.
 
-        urgent: what the same planner must do whatever the time; it is returned instead.
+        urgent: the planner's decision about work that cannot wait. If it is a step, it is returned instead.
         """
         if not isinstance(planned, Act) or not planned.step.traits.can_wait:
             return planned

@@ -1,4 +1,4 @@
-"""Which masters are outdated, and how the new ones that replace them have fared."""
+"""Which masters are outdated, and whether their replacements have succeeded or failed."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -16,11 +16,11 @@ from wdrip.planning.facts.retries import MAX_TRIES
 from wdrip.planning.facts.topology import Master
 
 MAX_FAILURES = 2
-"""How often a new master may fail to start its control plane, or fail its check. Until it is removed, etcd
-has an even number of voters."""
+"""How often a new master may fail to start its control plane, or fail its check. The limit is low because
+etcd has an even number of voters until that master is removed."""
 
-_PROOFS = (StepKind.JOIN_CONTROL_PLANE, StepKind.CHECK_MASTER)
-_JOINS = (StepKind.START_MACHINE, StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER, *_PROOFS)
+_FINAL_STEPS = (StepKind.JOIN_CONTROL_PLANE, StepKind.CHECK_MASTER)
+_JOINS = (StepKind.START_MACHINE, StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER, *_FINAL_STEPS)
 _REMOVALS = tuple(kind for kind in StepKind if kind.traits.replaces)
 
 
@@ -32,7 +32,7 @@ def list_failed_drains(memory: Memory, instance_id: str, since: datetime | None 
 
 @dataclass(frozen=True)
 class OutdatedMasters:
-    """The masters, compared with what the cluster's record says that they should be made from."""
+    """Compares the masters with the desired spec in the cluster's record."""
 
     masters: Sequence[Master]
     memory: Memory
@@ -44,7 +44,7 @@ class OutdatedMasters:
         if self.record is None:
             return frozenset()
         specs = DesiredSpecs.of(self.record)
-        return frozenset(instance for instance, tag in self._tags.items() if specs.is_master_outdated(tag))
+        return frozenset(instance for instance, tag in self._specs.items() if specs.is_master_outdated(tag))
 
     @cached_property
     def voters(self) -> tuple[Master, ...]:
@@ -58,10 +58,10 @@ class OutdatedMasters:
 
     @cached_property
     def failed(self) -> dict[str, str]:
-        """Why each master that a change has launched must be removed, by instance id."""
+        """The masters that a change launched and that must be removed again: the reason by instance id."""
         reasons = {instance: self._why_failed(instance) for instance in sorted(self.unchecked)}
         if self.record is not None and self.record.change is not None:
-            # The cluster's configuration for joins no longer fits them.
+            # These masters cannot finish joining: the cluster's join configuration no longer matches them.
             reasons |= {
                 master.id: f"{master.id} is outdated before it has joined"
                 for master in self.masters
@@ -91,15 +91,15 @@ class OutdatedMasters:
 
     @cached_property
     def _began(self) -> datetime | None:
-        """When the change began, while it has outdated masters to replace. Once the last one has left etcd,
-        there is nothing to return to, and new masters are healed like any other."""
+        """The change's start time, or None unless it is replacing outdated masters. After the last outdated
+        master has left etcd, there is none to roll back to, and new masters are healed as usual."""
         record = self.record
         if record is None or record.change is None or record.stage_kind is not StageKind.ROLL_MASTERS:
             return None
         return record.change.started if self.voters else None
 
     @cached_property
-    def _tags(self) -> dict[str, str]:
+    def _specs(self) -> dict[str, str]:
         known = self.memory.machines.items()
         remembered = {id_: machine.spec for id_, machine in known if machine.role == names.ROLE_MASTER}
         return remembered | {master.id: master.machine.spec for master in self.masters}
@@ -109,11 +109,11 @@ class OutdatedMasters:
         """The up-to-date masters that join, or have joined, during the change."""
         if self._began is None:
             return ()
-        # A pause may outlast the memory of the join.
+        # After a long pause the join attempt may have expired, so also check the load balancer.
         waiting = {master.id for master in self.masters if not master.is_backend}
         return tuple(
             instance
-            for instance in self._tags.keys() - self.ids
+            for instance in self._specs.keys() - self.ids
             if instance in waiting
             or instance not in self.memory.joined
             or self._tried(instance, StepKind.JOIN_CONTROL_PLANE)
@@ -129,7 +129,7 @@ class OutdatedMasters:
         return any(check.outcome is Outcome.DONE for check in self._tried(instance_id, StepKind.CHECK_MASTER))
 
     def _was_replaced(self, instance_id: str) -> bool:
-        """True if healing has begun to replace it. A new disk that made it a new master does not count."""
+        """True if healing has begun to replace the new master. Steps before it joined etcd do not count."""
         joins = self._tried(instance_id, StepKind.JOIN_ETCD)
         if not joins and instance_id in self.memory.joined:
             return False
@@ -137,7 +137,7 @@ class OutdatedMasters:
         return any(attempt.group == MASTERS for attempt in self.memory.tried(instance_id, _REMOVALS, since))
 
     def _why_failed(self, instance_id: str) -> str:
-        given_up = any(len(self._failures(instance_id, step)) >= MAX_FAILURES for step in _PROOFS)
+        given_up = any(len(self._failures(instance_id, step)) >= MAX_FAILURES for step in _FINAL_STEPS)
         if not given_up and not self._was_replaced(instance_id):
             return ""
         if failures := self._failures(instance_id, *_JOINS):
@@ -145,14 +145,15 @@ class OutdatedMasters:
         return f"the new master {instance_id} did not become healthy"
 
     def _is_unfinished(self, master: Master) -> bool:
-        last = self.memory.last(master.id, *_PROOFS)
+        """True if the master has not finished joining, and is not behind the load balancer."""
+        last = self.memory.last(master.id, *_FINAL_STEPS)
         has_failed = last is not None and last.outcome is Outcome.FAILED
         return not master.is_backend and (has_failed or master.id not in self.memory.joined)
 
     def _why_not_drained(self) -> str:
-        """Return what keeps the pods on an outdated master, once its drain has failed often enough."""
+        """Return the drain error of an outdated master that has failed MAX_TRIES drains; else empty."""
         for master in self.voters if self._began else ():
-            # The drains before a remediation have a group, and block nothing.
+            # Ignore the drains that healing ran, which have a group: their failures block nothing.
             failed = [one for one in list_failed_drains(self.memory, master.id, self._began) if not one.group]
             if len(failed) >= MAX_TRIES:
                 return f"master {master.id} stays: {failed[0].detail}"

@@ -59,7 +59,7 @@ def _pool_memory(
 
 
 def _count_ordered_removals(before: PoolMemory, limit: int, machines: int) -> int | None:
-    """Return how much of the surplus comes from a lower size, rather than from machines that wdrip added."""
+    """Count the surplus machines that are due to a user lowering the pool's size; None if unknown."""
     surplus = max(machines - limit, 0)
     if not surplus or not limit:
         return surplus
@@ -72,7 +72,7 @@ def _count_ordered_removals(before: PoolMemory, limit: int, machines: int) -> in
 def _update_stall(
     before: Stall | None, pool: NodePoolState, observed: PoolObservation, at: datetime
 ) -> Stall | None:
-    """Record a missed deadline. It is forgotten if the pods become Ready without their old machine."""
+    """Return a stall if evicted pods missed their deadline. Clear it once they are Ready on other Nodes."""
     wait, evicted = observed.workload_wait, pool.evicted
     if evicted is None:
         return before

@@ -55,12 +55,12 @@ def next_remediation(
     skipped: Collection[StepKind] = (),
     first: StepKind = REMEDIATIONS[0],
 ) -> Remediation:
-    """Return the remediation after the strongest recent one; `first` if there was none.
+    """Return the remediation that follows the strongest recent one; `first` if there was none.
 
-    skipped: those that must not run now, e.g. because of the quorum; never the last one. first: the mildest
-    that can help, e.g. a restart does not bring back a lost data directory.
+    skipped: remediations that must not run now, e.g. because of the quorum. Deletion is never skipped. first:
+    the mildest one that can help; e.g. a restart does not bring back a lost data directory.
 
-    After a pause the mildest comes first again, so that a new disk does not wipe a user's repair at once.
+    After a pause the sequence starts over, so that a new disk does not immediately wipe a user's repair.
     """
     tried = memory.tried(instance_id, REMEDIATIONS, memory.not_before_resume(at - RECENT, instance_id))
     strongest = max((REMEDIATIONS.index(attempt.step) for attempt in tried), default=-1)
@@ -77,7 +77,7 @@ def next_remediation(
 
 
 def grace_until(memory: Memory, instance_id: str, at: datetime) -> datetime | None:
-    """Return until when the machine's last remediation may take to help; None if that time is over."""
+    """Return when the grace period of the machine's last remediation ends; None if it has ended."""
     tried = memory.tried(instance_id, REMEDIATIONS, at - RECENT)
     if not tried or tried[-1].outcome is not Outcome.DONE:
         return None

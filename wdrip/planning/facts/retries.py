@@ -47,7 +47,7 @@ def pause_until(memory: Memory, subject: str, step: StepKind, at: datetime) -> d
 
 
 def join_grace(memory: Memory, master_id: str) -> datetime | None:
-    """Return until when a master that has joined may be NotReady."""
+    """Return when a master that has just joined must be Ready; None unless its last join succeeded."""
     joined = memory.last(master_id, StepKind.JOIN_CONTROL_PLANE)
     return joined.finished + JOIN_GRACE if joined is not None and joined.outcome is Outcome.DONE else None
 

@@ -42,7 +42,7 @@ CRD_MISSING = "definition-missing"
 API_UNLISTED = "api-unlisted"
 """A master's API server is missing from the Endpoints of the Service `kubernetes`, which list another one."""
 JOINS_DAMAGED = "joins-damaged"
-"""Makes the next observation read the objects that joins need, too."""
+"""Objects that `kubeadm join` needs are damaged. The symptom makes the next observation check them again."""
 
 JOIN_DEADLINE = timedelta(minutes=10)
 """From the start of a machine to its Ready Node; 90 s is usual. Cluster API allows a node the same time."""
@@ -77,7 +77,7 @@ def refresh_memory(
 
     pools: the observations of the pools that could be read, by name.
     """
-    memory = _without_future(memory, observation.at)
+    memory = _drop_future_entries(memory, observation.at)
     machines = _update_machines(memory, observation)
     joined = _update_joined(memory, observation, machines)
     first_seen = _update_first_seen(memory, observation, machines, joined)
@@ -148,18 +148,20 @@ def _update_mounted_claims(
 
 
 def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
+    """Return the new value of `Memory.masters_scaled_from`."""
     if observation.master_set is None:
         return memory.masters_scaled_from
     desired = observation.master_set.replicas
     masters = list_masters(observation)
     if len(masters) <= desired:
         return desired
-    # A new memory has not seen the user's edit, but a planned replacement adds only one serving master.
+    # Without a stored value, estimate it: a planned replacement explains at most one extra serving master.
     serving = sum(bool(master.is_backend and master.node and master.node.is_ready) for master in masters)
     return max(memory.masters_scaled_from or serving - 1, desired)
 
 
 def _update_lost_nodes(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
+    """Return the existing machines that have no Node because wdrip deleted it."""
     if observation.nodes is None:
         return memory.lost_nodes
     nodes = nodes_by_name(observation)
@@ -188,7 +190,7 @@ def _is_one_cluster(observation: ClusterObservation) -> bool:
     )
 
 
-def _without_future(memory: Memory, at: datetime) -> Memory:
+def _drop_future_entries(memory: Memory, at: datetime) -> Memory:
     latest = at + _MAX_CLOCK_SKEW
     changes = {
         "attempts": tuple(attempt for attempt in memory.attempts if attempt.finished <= latest),
@@ -202,10 +204,10 @@ def _without_future(memory: Memory, at: datetime) -> Memory:
 
 
 def retain_workers(memory: Memory) -> Memory:
-    """Return the memory that survives a recovery in place: that of the workers last observed.
+    """Return only the worker nodes' part of the memory, which stays valid after a recovery in place.
 
-    They keep running while etcd is restored, so a worker whose Node is not in the backup has joined all the
-    same.
+    Worker nodes keep running while etcd is restored, so one counts as joined even if the backup does not have
+    its Node.
     """
     newest = max((known.seen for known in memory.machines.values()), default=None)
     workers = {
@@ -216,7 +218,7 @@ def retain_workers(memory: Memory) -> Memory:
         and not was_removed_by_wdrip(memory, instance)
     }
     joined = tuple(id_ for id_ in memory.joined if id_ in workers)
-    # Nothing else says what machines without a spec tag were made from.
+    # Keep `first_spec`: it is the only record of the spec of machines that have no spec tag.
     pools = {name: PoolMemory(first_spec=pool.first_spec) for name, pool in (memory.pools or {}).items()}
     return Memory(
         machines=workers,
@@ -277,7 +279,7 @@ def _update_joined(
 
 
 def _predates_memory(memory: Memory, machine: MachineState, at: datetime) -> bool:
-    """True if it is a worker that existed, and had time to join, before this memory was created."""
+    """True if the machine is a worker node that had time to join before the memory was created."""
     is_new_memory = not memory.machines
     launched = memory.last(machine.instance_id, StepKind.GROW_POOLS) is not None
     in_time = at < machine.created + JOIN_DEADLINE
@@ -319,7 +321,7 @@ def _has_machine_without_node(observation: ClusterObservation) -> bool:
 
 
 def _lease_digest_symptom(observation: ClusterObservation) -> list[str]:
-    """Return a marker that changes when a kubelet renews its lease. If it stays, the API's data is stale."""
+    """Return a digest of all Node leases as a symptom. An unchanged digest means that API data is stale."""
     renewed = [f"{node.name} {node.lease_renewed}" for node in observation.nodes or () if node.lease_renewed]
     digest = sha256("; ".join(sorted(renewed)).encode()).hexdigest()[:16]
     return [symptom(leases.API_AS_OF, digest)] if renewed else []

@@ -1,4 +1,4 @@
-"""The cloud's planned maintenance and locks: when to ask, what to report, and which machine to replace first.
+"""ECS's planned maintenance and locks: when to read them, what to report, and which machine to replace.
 
 A machine that is due for a reboot or a redeployment is replaced like any other: the new one joins first, then
 the old one is drained and deleted. If that does not succeed in time, the event happens, and healing follows.
@@ -17,19 +17,19 @@ from wdrip.models.reconcile.system_events import SystemEvent
 from wdrip.planning.facts.maintenance_windows import closed_until
 
 READ_EVERY = timedelta(minutes=30)
-"""ECS announces maintenance days ahead, so an idle cluster asks rarely."""
+"""ECS announces maintenance days ahead, so the events are read rarely."""
 
 READ_DUE_EVERY = timedelta(minutes=4)
-"""While an event is near, so that no machine is replaced for one that was cancelled."""
+"""The interval while an event is near, so that no machine is replaced for a cancelled event."""
 
 REPLACE_WITHIN = timedelta(hours=48)
 """How long before its event a machine is replaced, in a maintenance window if the cluster has any."""
 
 URGENT_WITHIN = timedelta(hours=2)
-"""From then on, the replacement does not wait for a window."""
+"""This close to the event, the replacement does not wait for a maintenance window."""
 
 DEBT = "financial"
-"""The lock of a machine whose account owes money."""
+"""The reason that ECS gives for locking a machine whose account has an overdue payment."""
 
 _MAX_REPORTED = 5
 
@@ -49,7 +49,7 @@ def list_events(memory: Memory, instance_ids: Collection[str]) -> list[SystemEve
 
 
 def find_near(memory: Memory, instance_ids: Collection[str], at: datetime) -> list[SystemEvent]:
-    """Return the events for which these machines should go before others, the earliest first."""
+    """Return the events within REPLACE_WITHIN that replacing the machine would avoid, the earliest first."""
     return [
         event
         for event in list_events(memory, instance_ids)

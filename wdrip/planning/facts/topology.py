@@ -94,7 +94,7 @@ def list_masters(observation: ClusterObservation) -> tuple[Master, ...]:
 
 
 def with_retired(observation: ClusterObservation, retired: Sequence[RetiredMachine]) -> ClusterObservation:
-    """Add the retired machines, and move their Nodes to them, so that those do not count as orphans."""
+    """Add the retired machines to the observation. Their Nodes leave `nodes`, so that they are no orphans."""
     if not retired or observation.nodes is None:
         return observation
     nodes = {instance_of(node.name): node for node in observation.nodes}
@@ -139,7 +139,7 @@ def nodes_without_machine(observation: ClusterObservation) -> tuple[NodeState, .
 def is_orphaned(node_name: str, machines: Mapping[str, str]) -> bool:
     """True if wdrip named the Node and its machine is gone.
 
-    machines: the private address by instance id. While it is empty, a Node with any address may match.
+    machines: the private address by instance id. An empty address matches every Node of that instance.
     """
     instance, address = instance_of(node_name), address_of(node_name)
     return bool(instance) and machines.get(instance) not in ("", address)

@@ -25,11 +25,11 @@ RETRY_GAP = timedelta(seconds=30)
 Nodes, each waiting for a hanging webhook, would leave no time for anything else."""
 
 _SUSPICIOUS_REPEATS = 5
-"""This many repetitions take half a minute, which a lagging list does not explain."""
+"""After this many repetitions (half a minute), a lagging list no longer explains the missing effect."""
 
 
 def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memory:
-    """Return the memory with the workflow's last step counted. Idempotent.
+    """Return the memory with one more repetition of the workflow's last step. This is idempotent.
 
     key: see `Act.key`; empty if there is no such step. repeated: how often it ran in a row.
     """
@@ -50,13 +50,13 @@ def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memor
 
 
 def is_backoff_over(memory: Memory, key: str, waits: int) -> bool:
-    """True if the last step's backoff is over, because the workflow has waited once for each time it ran."""
+    """True if the last step's backoff is over: the workflow has waited as many times as the step has run."""
     repeat = memory.repeats.get(_digest(key))
     return repeat is not None and waits >= repeat.count
 
 
 def drop_finished_repeats(memory: Memory, pending: Collection[str]) -> Memory:
-    """Return the memory without the steps that no planner asks for. pending: see `Pacer.pending`."""
+    """Reset the backoff of the steps that no planner asks for any more. pending: see `Pacer.pending`."""
     repeats = {digest: repeat for digest, repeat in memory.repeats.items() if digest in pending}
     return memory.model_copy(update={"repeats": repeats})
 
@@ -95,6 +95,7 @@ class Pacer:
         return wait
 
     def _repeat_at(self, act: Act, repeat: Repeat | None) -> datetime:
+        """Return the earliest time at which a step that had no visible effect may run again."""
         now = self.plane.at
         # A time far ahead is from a clock that was wrong.
         if repeat is None or act.key == self.released or repeat.at > now + MAX_PAUSE:
@@ -102,6 +103,7 @@ class Pacer:
         return repeat.at + min(timedelta(seconds=2 ** min(repeat.count, 10) - 1), MAX_PAUSE)
 
     def _retry_at(self, act: Act, failure: Attempt | None) -> datetime:
+        """Return the earliest time at which a failed step may be retried."""
         target, times = act.target, [self.plane.at]
         # The pool planner counts its own failures and retries the first one at once.
         if not target.node_pool and not target.launches:

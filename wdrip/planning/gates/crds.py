@@ -1,7 +1,7 @@
 """What to do when the CRD of MasterSet or NodePool is terminating, missing, or was recreated.
 
-Deleting a CRD deletes all its objects, but is no request to delete machines. While a CRD is not established,
-no machine is deleted. The CRD and its objects are recreated from the stored copy.
+Deleting a CRD deletes all its objects, but is not a request to delete machines. While a CRD is not
+established, no machine is deleted. The CRD and its objects are recreated from the stored copy.
 """
 
 from collections.abc import Sequence
@@ -34,7 +34,7 @@ def plan_crds(plane: ControlPlane, stored: StoredObjects | None) -> Act | Wait |
     problem = "; ".join(map(_describe_crd, unusable))
     if stored is None and any(crd.terminating for crd in unusable):
         return _wait_without_copy(problem)
-    # A terminating CRD is certain. A missing one may be about to be created.
+    # Act at once on a terminating CRD, but wait for a missing one, which may be about to be created.
     since = max(
         (_missing_since(plane, crd) for crd in unusable if not crd.terminating),
         default=observation.at - CONFIRM_AFTER,
@@ -68,8 +68,8 @@ def _is_leftover(observation: ClusterObservation, pool: NodePoolState) -> bool:
 
 
 def _plan_leftovers(observation: ClusterObservation, stored: StoredObjects | None) -> Act | Wait | None:
-    """Handle a CRD whose own finalizer was removed and that was then recreated: its objects reappear, still
-    terminating."""
+    """Restore NodePools that are left terminating by an earlier CRD. This happens if a user removes the
+    finalizer of a deleted CRD, and the CRD is then recreated."""
     leftovers = [pool for pool in observation.node_pools or () if _is_leftover(observation, pool)]
     if not leftovers:
         return None
@@ -82,8 +82,8 @@ def _plan_leftovers(observation: ClusterObservation, stored: StoredObjects | Non
 
 def _wait_without_copy(problem: str) -> Wait:
     return Wait(
-        message=f"{problem}, and wdrip has no copy of them. No machine is deleted. Save the NodePools, "
-        "remove their finalizers, and apply the MasterSet and NodePools again",
+        message=f"{problem}, and wdrip has no copy of the objects. No machine is deleted. Save the "
+        "NodePools, remove their finalizers, and apply the MasterSet and NodePools again",
         reason_code=Reason.CRD_DELETED,
     )
 
@@ -94,8 +94,8 @@ def _describe_leftovers(pools: Sequence[NodePoolState]) -> str:
 
 
 def _plan_missing_objects(crds: tuple[CrdState, ...], stored: StoredObjects | None) -> Act | Settled:
-    """Handle a CRD that another client recreated without all of its objects. Until they all exist, the stored
-    copy has the UID of the earlier CRD."""
+    """Restore the missing objects of a CRD that another client has recreated. Until they all exist, the
+    stored copy keeps the UID of the earlier CRD."""
     if stored is None or not stored.definitions:
         return Settled()
     recreated = [crd.name for crd in crds if stored.definitions.get(crd.name, crd.uid) != crd.uid]

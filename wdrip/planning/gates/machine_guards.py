@@ -78,7 +78,7 @@ def _guard_destructive(plane: ControlPlane, decision: Act) -> Wait | None:
             reason_code=Reason.API_STALE,
         )
     targets = {decision.target.instance_id, *decision.target.instance_ids}
-    # A payment brings such a machine back with its data, and no replacement could be bought.
+    # A machine locked for an overdue payment returns with its data, and no replacement could be bought.
     if locked := [
         machine.instance_id
         for machine in plane.observation.machines
@@ -104,7 +104,7 @@ def _guard_destructive(plane: ControlPlane, decision: Act) -> Wait | None:
 
 
 def _depends_on_join(act: Act) -> bool:
-    """True if it adds a machine, or removes one to replace it. A step that scales down has no group."""
+    """True if the step adds a machine, or removes one to replace it. A step that scales down has no group."""
     return act.step in _JOINS or (act.step.traits.replaces and bool(act.group))
 
 
@@ -137,7 +137,7 @@ def wait_for_uncertain(plane: ControlPlane, machines: Sequence[MachineState]) ->
 def plan_tags(plane: ControlPlane) -> Act | Settled:
     """Restore tags that have been missing for RETAG_AFTER, for the masters or one pool at a time.
 
-    The spec's tag alone is restored at once: backups and plans read a machine's version from it.
+    If only the spec tag is missing, it is restored at once: backups and plans read the version from it.
     """
     due = [
         machine
@@ -161,7 +161,7 @@ def plan_tags(plane: ControlPlane) -> Act | Settled:
 
 
 def _can_be_tagged(machine: MachineState) -> bool:
-    """True if its tags are missing, and wdrip knows what they should be."""
+    """True if the machine's tags are missing, and wdrip knows what they should be."""
     known = machine.role == names.ROLE_MASTER or bool(machine.node_pool)
     return machine.discovery is Discovery.BY_ID and known
 
@@ -218,7 +218,7 @@ def wait_for_reads(plane: ControlPlane, *reads: ApiRead) -> Wait | Settled:
 
 
 def require_reads(plane: ControlPlane, decision: Decision) -> Decision:
-    """Return the decision, or a wait if it is a step that is unsafe without a read that failed."""
+    """Return the decision, or a wait if its step depends on an API read that failed."""
     if not isinstance(decision, Act) or not plane.observation.unreadable:
         return decision
     for read in _required_reads(plane, decision):
@@ -236,10 +236,10 @@ def _required_reads(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
         # The step lets objects be deleted, so their stored copy must be complete.
         yield from (ApiRead.MASTER_SET, ApiRead.NODE_POOLS)
     if act.step is StepKind.JOIN_WORKER:
-        # It reads the pool's spec.
+        # The step reads the pool's spec.
         yield ApiRead.NODE_POOLS
     if act.step in (StepKind.BACK_UP, StepKind.MOVE_LEADER):
-        # They prepare a destructive step, and would be repeated for as long as that waits.
+        # These steps prepare a destructive one, and would be repeated for as long as that one waits.
         yield ApiRead.NODES
     if not act.step.traits.destructive:
         return
@@ -254,8 +254,8 @@ def _required_reads(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
 
 
 def _depends_on_lease(plane: ControlPlane, instance_id: str) -> bool:
-    """True if a fresh lease would show that the machine is healthy. A controller manager that cannot read the
-    leases either marks healthy Nodes as Unknown."""
+    """True if only the Node's lease can show whether the machine is healthy. The Node may be Unknown just
+    because the controller manager cannot read the leases either."""
     machine = next((found for found in plane.observation.machines if found.instance_id == instance_id), None)
     node = plane.nodes.get(machine.node_name) if machine and machine.status == "Running" else None
     broken = any(master.id == instance_id and not master.etcd_healthy for master in plane.masters)

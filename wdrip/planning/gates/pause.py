@@ -1,4 +1,4 @@
-"""What a pause holds back, of the whole cluster or of one Node, and what starts again when it ends."""
+"""Which steps wait while a cluster or a Node is paused, and which timers restart when the pause ends."""
 
 from collections.abc import Iterator
 from datetime import datetime
@@ -31,16 +31,16 @@ _TIMED_SYMPTOMS = frozenset(
         symptoms.UNTAGGED,
     }
 )
-"""Those whose age ends a grace period, a deadline or a circuit breaker."""
+"""The symptoms whose age counts towards a grace period, a deadline or a circuit breaker."""
 
-_OUTSIDE_THE_MACHINE = frozenset({StepKind.SET_BACKENDS, StepKind.TAG_MACHINES})
+_ALLOWED_IF_PAUSED = frozenset({StepKind.SET_BACKENDS, StepKind.TAG_MACHINES})
 """Steps that name machines without touching them. A master under repair must leave the load balancer."""
 
 
 def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause | None) -> Memory:
     """Return the memory with what is paused now. Call it after `refresh_memory`.
 
-    When a pause ends, the waiting times of what it covered start again. Otherwise a learner would be removed
+    When a pause ends, the timers of the paused machines restart. Otherwise a learner would be removed
     because wdrip was not allowed to promote it, and a machine that a user has just repaired would get no time
     to become Ready.
     """
@@ -48,7 +48,7 @@ def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause 
     ended = set(memory.paused_machines) - set(machines)
     if memory.pause is not None and pause is None:
         ended.add("")
-    # During an outage, missing machines are the evidence for the recovery that is on offer.
+    # During an outage, keep the timers of missing machines: the offered recovery depends on them.
     kinds = _TIMED_SYMPTOMS | (set() if symptoms.since(memory, symptoms.API_DOWN) else {symptoms.GONE})
 
     def restart(key: str, since: datetime) -> datetime:
@@ -67,7 +67,8 @@ def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause 
 
 
 def _find_paused_machines(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
-    """While the Nodes cannot be read, the last known annotations hold: the repair may be the cause."""
+    """Return the machines whose Nodes are paused. If the Nodes cannot be read, return the last known ones,
+    because a user's repair may be the cause."""
     nodes = nodes_by_name(observation)
 
     def is_paused(instance_id: str, node_name: str) -> bool:
@@ -93,8 +94,8 @@ def hold_if_paused(memory: Memory, decision: _Decision) -> _Decision | Wait:
 
 
 def spare_paused_nodes(memory: Memory, decision: _Decision) -> _Decision | Act | Wait:
-    """Return the step without the machines whose Nodes are paused, or a wait if it cannot do without them."""
-    if not memory.paused_machines or not isinstance(decision, Act) or decision.step in _OUTSIDE_THE_MACHINE:
+    """Remove the machines of paused Nodes from the step. Return a wait if the step needs them."""
+    if not memory.paused_machines or not isinstance(decision, Act) or decision.step in _ALLOWED_IF_PAUSED:
         return decision
     target: Target = decision.target
     named = {target.instance_id, *target.instance_ids, *(launch.instance_id for launch in target.launches)}
@@ -103,7 +104,7 @@ def spare_paused_nodes(memory: Memory, decision: _Decision) -> _Decision | Act |
         return decision
     ids = tuple(instance_id for instance_id in target.instance_ids if instance_id not in paused)
     launches = tuple(launch for launch in target.launches if launch.instance_id not in paused)
-    # A new size counts on the removal of all its machines.
+    # A step that also sets the pool's size must remove all of its machines or none.
     if (ids or launches) and target.instance_id not in paused and target.desired is None:
         rest = target.model_copy(update={"instance_ids": ids, "launches": launches})
         return decision.model_copy(update={"target": rest})
@@ -111,8 +112,8 @@ def spare_paused_nodes(memory: Memory, decision: _Decision) -> _Decision | Act |
 
 
 def report_paused_masters(memory: Memory) -> Wait | Settled:
-    """Return a wait if a master would be healed but for its annotation. The planners skip such a master, so
-    that it does not delay the healing of the others."""
+    """Return a wait if an unhealthy master is not healed because its Node is paused. The planners skip such a
+    master, so that it does not delay the healing of the others."""
     kinds = (symptoms.STOPPED, symptoms.UNREADY, symptoms.MEMBER_UNHEALTHY)
     unhealthy = [
         instance_id
@@ -134,13 +135,13 @@ def wait_for_annotation(held: str) -> Wait:
 
 
 def pause_blockers(memory: Memory, observation: ClusterObservation) -> Iterator[Obstacle]:
-    """Yield what a user must not forget: paused Nodes, and a change to etcd that the pause interrupts."""
+    """Yield blockers for paused Nodes, and for an etcd membership change that the pause interrupts."""
     paused = sorted(
         machine.node_name for machine in observation.machines if machine.instance_id in memory.paused_machines
     )
     if paused:
         message = (
-            f"wdrip neither heals nor removes Node {abbreviate_list(paused, 2)}; to end that, run "
+            f"wdrip neither heals nor removes Node {abbreviate_list(paused, 2)}; to resume, run "
             f"`kubectl annotate node {paused[0]} {names.ANNOTATION_PAUSED}-`"
         )
         yield Obstacle(reason=Reason.NODE_PAUSED, message=message)

@@ -2,12 +2,6 @@
 
 The last remediation, a new machine, is not planned here: `ControlPlane.to_replace` names the master, and
 `plan_masters` replaces it with the steps that scale up and down.
-
-The load balancer checks only the port, and an API server without etcd still accepts connections.
-`plan_masters` adds a master back when it is healthy again.
-
-The cause may be the cluster's own rules, e.g. a webhook that refuses leases. So these repairs are only
-repeated, with growing pauses, and never escalate to a reboot or a replacement.
 """
 
 from collections.abc import Sequence
@@ -29,10 +23,11 @@ from wdrip.planning.masters.backup_first import backup_first, is_dead
 from wdrip.planning.masters.leave import leave_etcd, move_leader
 
 RESTART_PAUSES = (timedelta(minutes=2), timedelta(minutes=10), timedelta(hours=1))
-"""After the first, the second and every further restart that did not help."""
+"""The backoff of RestartControllers. Like RepairJoins, it never escalates to a reboot or a replacement: the
+cause may be one of the cluster's own rules, e.g. a webhook that rejects leases."""
 
 REPAIR_PAUSES = (*(timedelta(seconds=seconds) for seconds in (30, 60, 120, 300)), MAX_PAUSE)
-"""The same for RepairJoins. They also apply after a success: another client may revert every repair."""
+"""The backoff of RepairJoins. It also applies after a success: another client may revert every repair."""
 
 
 def heal_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
@@ -46,7 +41,7 @@ def heal_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
 
 
 def _finish_new_disk(plane: ControlPlane) -> Act | None:
-    """Replace the disk of a master that was removed from etcd for that: it may no longer show a symptom.
+    """Replace the disk of a master that has left etcd to get a new one, even if its symptom is gone.
 
     Skipped while the bucket is unreachable, so that other masters can be healed meanwhile.
     """
@@ -79,7 +74,7 @@ def _start_stopped(plane: ControlPlane) -> Act | Wait | None:
 def _register_nodes(plane: ControlPlane) -> Act | Wait | None:
     """Make kubelets register their Nodes again if many are missing at once.
 
-    That is not a user's deletion: etcd was restored from a snapshot older than these Nodes.
+    The likely cause is not a user, but that etcd was restored from a snapshot older than these Nodes.
     """
     if not plane.has_lost_master_nodes:
         return None
@@ -99,10 +94,10 @@ def _register_nodes(plane: ControlPlane) -> Act | Wait | None:
 def _remediate(plane: ControlPlane) -> Act | Wait | None:
     unhealthy = [master for master in plane.unhealthy_masters if master in plane.remaining_masters]
     if not unhealthy or plane.next_to_remove is not None:
-        # While one leaves, the others wait: one master at a time.
+        # While a master is being removed, no other master is remediated.
         return None
     for master in plane.masters:
-        # Even one that is rejoining: the next master waits until it is healthy or its grace period is over.
+        # Wait until a remediated or rejoining master is healthy, or its grace period is over.
         until = plane.grace_until(master)
         if until is not None and master not in plane.healthy_masters:
             message = f"{master.id} needs time to recover {plane.describe_remediations(master.id)}"
@@ -177,7 +172,11 @@ def _throttled_wait(plane: ControlPlane, master: Master, why: str) -> Wait:
 
 
 def _take_out_of_service(plane: ControlPlane) -> Act | Wait | None:
-    """Remove the masters whose API server probably fails all requests, if another master serves."""
+    """Take masters whose API server is probably down out of the load balancer, if another master serves.
+
+    The load balancer checks only the port, which an API server without etcd keeps open. Little evidence is
+    needed, because nothing is destroyed: `plan_masters` adds the master back when it is healthy.
+    """
     backends = [master for master in plane.masters if master.is_backend and master.running]
     unhealthy = [master for master in backends if _is_probably_down(plane, master)]
     if not plane.serving_masters:
@@ -196,8 +195,8 @@ def _take_out_of_service(plane: ControlPlane) -> Act | Wait | None:
 
 
 def remove_unhealthy_backends(plane: ControlPlane) -> Act | None:
-    """Remove the masters with an unhealthy etcd member. For when etcd has a quorum but the API server did not
-    respond: every request may have gone to these masters."""
+    """Take masters with an unhealthy etcd member out of the load balancer. Use this if etcd has a quorum but
+    the API server did not respond: every request may have gone to these masters."""
     unhealthy = [
         master
         for master in plane.masters
@@ -227,7 +226,7 @@ def _remove_backends(plane: ControlPlane, unhealthy: Sequence[Master]) -> Act | 
 def _restart_controllers(plane: ControlPlane) -> Act | Wait | None:
     """Plan the restart of a controller manager or scheduler that has no active instance.
 
-    It covers all masters at once: repairing only one would hide that there is no standby on the others.
+    The step covers all masters at once: repairing only one would hide that there is no standby on the others.
     """
     observation, memory = plane.observation, plane.memory
     stalled = leases.find_stalled(observation, memory)
@@ -251,7 +250,7 @@ def _restart_controllers(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _repair_joins(plane: ControlPlane) -> Act | Wait | None:
-    """Plan the repair of damaged objects that joins need, before a join needs them."""
+    """Plan the repair of damaged objects that `kubeadm join` needs, even if no machine is joining yet."""
     if not plane.observation.join_problem:
         return None
     rounds, until = _next_round(plane, StepKind.REPAIR_JOINS, plane.at - RECENT, REPAIR_PAUSES)

@@ -122,8 +122,8 @@ class _Outage:
     def start_stopped(self) -> Act | Wait | None:
         """Start stopped machines, one at a time.
 
-        One that is locked for debt is waited for. A payment brings it back with its data, which failed starts
-        would count as lost.
+        A machine that is locked for an overdue payment is not started. Failed starts would make its data
+        count as lost, although a payment brings the machine back.
         """
         locked = [master.id for master in self._masters if master.machine.lock == DEBT and not master.running]
         wait: Wait | None = None
@@ -153,7 +153,7 @@ class _Outage:
         return wait
 
     def wait_for_members(self) -> Wait:
-        """Wait: the API server is healthy, so etcd has a quorum, but its members could not be queried."""
+        """Return the wait for etcd members that cannot be queried although the API server is healthy."""
         return Wait(
             message="the API server responds, but no etcd quorum could be observed "
             f"({self._describe_outage()}); check Cloud Assistant on the masters",
@@ -231,7 +231,7 @@ class _Outage:
         )
 
     def wait_for_response(self) -> Wait:
-        """Wait, since the masters may still work while only the connections to them are broken."""
+        """Return the wait for masters that do not respond. Only the connections to them may be broken."""
         return Wait(
             message=f"{self._describe_outage()}; the masters may still be working, so wdrip waits. Check "
             "them in the ECS console, and the cloud's status; `wdrip recover` offers a recovery",
@@ -353,14 +353,14 @@ class _Outage:
         return master.id in self._plane.observation.responding_masters
 
     def _reports_own_status(self, master: Master) -> bool:
-        """True if its etcd reports its own status, so it only lacks peers and is not at fault."""
+        """True if the master's etcd reports its own status, so that it only lacks peers."""
         return self._listed and master.member is not None and master.member.revision is not None
 
     def _may_have_quorum(self) -> bool:
         """True if etcd may have a quorum, counting every voter that is not known to be unhealthy.
 
-        An isolated member reports all others as unhealthy, so only a master's own machine is trusted about
-        it. A single master counts as down if it responds on no channel, unless the cloud rejected the query.
+        An isolated member reports all others as unhealthy, so only a master's report about itself is trusted.
+        A single master counts as down if it responds on no channel, unless the cloud rejected the query.
         """
         if self._quorum_holds:
             return True
@@ -377,7 +377,7 @@ class _Outage:
 
     @property
     def _command_error(self) -> str:
-        """Why the cloud rejected the commands for the masters; empty if one has listed the members anyway."""
+        """Why the cloud rejected the commands for the masters; empty if a master listed the members."""
         return "" if self._listed else self._plane.observation.commands_refused
 
     @property
@@ -392,7 +392,7 @@ class _Outage:
         return not self._listed or (master.member is not None and master.member.health is Health.UNHEALTHY)
 
     def _has_tried_everything(self, master: Master) -> bool:
-        """True if every remediation that preserves its data was tried during this outage."""
+        """True if every remediation that preserves the master's data was tried during this outage."""
         return all(self._was_tried(master, remediation, self._since) for remediation in _REMEDIATIONS)
 
     def _describe_outage(self) -> str:

@@ -35,7 +35,7 @@ def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
 
 
 def record_held(plane: ControlPlane) -> Memory:
-    """Return the memory with the machines that healing would replace but for their local volumes.
+    """Return the memory with the held machines: broken ones that are kept because of their local volumes.
 
     A machine stays held until it is healthy or gone. Call this after `refresh_memory`.
     """
@@ -83,12 +83,12 @@ class _CircuitBreakers:
 
     @cached_property
     def node_missing(self) -> dict[str, str]:
-        """Separate, so that a user can approve one replacement by deleting one of many NotReady Nodes."""
+        """Counts only missing Nodes, so that a user can replace one of many NotReady Nodes by deleting it."""
         return self._find_tripped({symptoms.NODE_MISSING})
 
     @cached_property
     def stopped(self) -> dict[str, str]:
-        """Separate, so that machines which a user stopped do not block the healing of others."""
+        """Only this breaker counts stopped machines, so that they do not block the healing of others."""
         return self._find_tripped({symptoms.UNREADY, symptoms.NODE_MISSING, symptoms.STOPPED})
 
     def _find_tripped(self, kinds: Collection[str]) -> dict[str, str]:
@@ -98,7 +98,7 @@ class _CircuitBreakers:
         return {pool: message for pool, message in messages.items() if message}
 
     def _list_workers(self, pool: str) -> list[str]:
-        """Return the machines that count. Held ones and those in a disrupted zone must block no other."""
+        """Return the pool's machines that count for a breaker: not held, and not in a disrupted zone."""
         return [
             machine.instance_id
             for machine in self.plane.machines_by_pool.get(pool, ())
@@ -140,7 +140,7 @@ class _PoolHealer:
         if machine.status == "Stopped":
             return self._start(machine)
         if not self.plane.nodes_readable or find_refused_join(self.plane, machine):
-            # Its Node is unknown, or no remediation helps and `plan_pool` retries the join.
+            # No remediation helps after a rejected join, which `plan_pool` retries.
             return None
         if node is None:
             return self._handle_missing_node(machine)
@@ -149,7 +149,7 @@ class _PoolHealer:
         return self._handle_not_ready(machine, node)
 
     def _release(self, machine: MachineState, node: NodeState | None) -> Act | Wait | None:
-        """Delete a held machine once its data may go. Until then it is left alone, for a user to repair."""
+        """Delete a held machine once its volumes no longer protect it. Until then, a user can repair it."""
         if not self.plane.nodes_readable or not machine.is_confirmed or self.plane.why_held(machine):
             return None
         if node is None and machine.status == "Running":

@@ -1,8 +1,8 @@
 """The order of all decisions: from one observation to at most one step.
 
-Read `decide` from top to bottom. What may preempt a running step is decided in `preemption`.
+Read `decide` from top to bottom. What may preempt a running step is decided in `why_preempted`.
 
-Each subject's step passes a gate, which may turn it into a wait, before it is compared with the others. A
+Each planner's step passes a gate, which may turn it into a wait, before it is compared with the others. A
 step that has to wait therefore delays nothing else.
 """
 
@@ -53,7 +53,7 @@ class Plan:
     deferred: tuple[Obstacle, ...] = ()
     """The work that waits for a maintenance window."""
     waits: tuple[Wait, ...] = ()
-    """What each subject waits for, also if `chosen` hides it."""
+    """The waits of all planners, including those that `chosen` does not show."""
     complete: bool = False
     """True if all planners ran, and could read the Nodes and NodePools."""
 
@@ -78,8 +78,8 @@ def decide(
 
     memory: already updated with this observation. stored: the bucket's copy of MasterSet and NodePools, also
     updated. released: see `Pacer.released`. previous: the memory before the update, from which the autoscaler
-    continues. ignore_specs: MasterSet and NodePools are still a backup's, so no step may depend on them.
-    record: has the running change, and what new machines are made from.
+    continues. ignore_specs: MasterSet and NodePools still have a backup's values, so no step may depend on
+    them. record: has the running change, and the spec of new machines.
     """
     scaling = plan_autoscaling(observed, previous or Memory(), config, record)
     observation = observed.observation
@@ -88,7 +88,7 @@ def decide(
     plan = _choose(ControlPlane(observation, memory, config, record), observed, stored, released, scaling)
     if memory.pause is None:
         return plan
-    # A step that is held must not hide a lost quorum.
+    # A step that waits for the end of the pause must not hide a lost quorum.
     chosen = plan.masters if isinstance(plan.masters, QuorumLost) else hold_if_paused(memory, plan.chosen)
     return replace(plan, chosen=chosen, masters=hold_if_paused(memory, plan.masters))
 
@@ -176,7 +176,7 @@ def _make_gate(pacer: Pacer) -> Gate:
 
 
 def _settle_notice(decision: Decision) -> Decision:
-    """Return Settled in place of a notice, so that the cluster is idle and commands stop waiting."""
+    """Return Settled for a wait that only informs the user, so that commands stop waiting."""
     return Settled() if isinstance(decision, Wait) and decision.is_notice else decision
 
 
@@ -196,9 +196,9 @@ _PLANNERS: Mapping[Preemption, Callable[[ControlPlane], Act | Wait | Settled | Q
     Preemption.HEALING: plan_healing,
 }
 
-_WHOLE_STAGES = (StageKind.UPDATE_STACK, StageKind.WRITE_CONFIG)
-"""A wrong allow-list looks like an outage, and its stage takes it back. After half a configuration, healing
-would launch machines that cannot join."""
+_ATOMIC_STAGES = (StageKind.UPDATE_STACK, StageKind.WRITE_CONFIG)
+"""The stages that are never preempted. A wrong allow-list looks like an outage, but its stage rolls it back.
+With a half-written configuration, healing would launch machines that cannot join."""
 
 
 def why_preempted(plane: ControlPlane, step: Act) -> str:
@@ -207,7 +207,7 @@ def why_preempted(plane: ControlPlane, step: Act) -> str:
     plane: observed while the step runs. The step handles problems of its own machines, unless the quorum is
     lost.
     """
-    if step.step is StepKind.RUN_STAGE and plane.record and plane.record.stage_kind in _WHOLE_STAGES:
+    if step.step is StepKind.RUN_STAGE and plane.record and plane.record.stage_kind in _ATOMIC_STAGES:
         return ""
     urgent = _PLANNERS[step.step.traits.preempted_by](plane)
     if isinstance(urgent, QuorumLost):

@@ -28,10 +28,10 @@ def list_candidates(plane: ControlPlane, observed: Observed) -> list[Sequence[Ma
     failed_removals, scaled_down = find_failed_removals(plane.memory), _find_scaled_down(plane, observed)
     for pool in plane.observation.node_pools or ():
         machines = classify_machines(plane, pool.name)
-        well = {machine.instance_id for machine in machines.ready if _is_well(plane, machine)} - suspects
+        stable = {machine.instance_id for machine in machines.ready if _is_stable(plane, machine)} - suspects
         queue = _list_surplus(plane, pool, machines.active, scaled_down=pool.name in scaled_down)
         rollout = find_rollout(plane, pool)
-        urgent = [machine for machine in machines.all if machine.instance_id not in well]
+        urgent = [machine for machine in machines.all if machine.instance_id not in stable]
         urgent += [machine for machine in (*queue, *rollout.due) if machine.instance_id in failed_removals]
         groups += [*([machine] for machine in urgent), () if rollout.failure else rollout.replaceable, queue]
     had_node = {
@@ -41,7 +41,7 @@ def list_candidates(plane: ControlPlane, observed: Observed) -> list[Sequence[Ma
     return [joined for group in groups if (joined := [one for one in group if one.instance_id in had_node])]
 
 
-def _is_well(plane: ControlPlane, machine: MachineState) -> bool:
+def _is_stable(plane: ControlPlane, machine: MachineState) -> bool:
     return machine.status == "Running" and not plane.nodes[machine.node_name].crashing
 
 

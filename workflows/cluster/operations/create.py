@@ -141,7 +141,7 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
             await self._on_failure(error)
 
     async def _build(self) -> None:
-        """Each rollback is registered before its action, because a failed action may have had its effect."""
+        """Create the cluster. Each rollback is registered before its action, which may fail halfway."""
         cluster, name = self.cluster, self.cluster.name
         self._rollback.append(teardown.ENTRY)
         summary = f"Claim the name {name} in the index"
@@ -221,7 +221,7 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         summary = "Create the MasterSet and NodePool CRDs and the default objects"
         await self.tracker.run(steps.OBJECTS, Kubernetes.create_default_objects, self.cluster.record, summary)
         self._rollback.append(teardown.SCHEDULE)
-        # Any copy will do: the index has had all that a schedule needs since the name was claimed.
+        # A stale copy of the record will do: even the first one has all that a schedule needs.
         key, summary = self.cluster.record.key.any_copy, f"Schedule the backups of {self.cluster.name}"
         async with self.tracker.step(steps.SCHEDULE):
             await run_activity(BackupSchedules.schedule_backups, key, summary, steps.SCHEDULE.deadline)

@@ -70,7 +70,7 @@ class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
         return self.state.delete is not None
 
     def plan_progress(self) -> Sequence[StepInfo]:
-        # `tear_down` adds the others once the index entry is known to be this cluster's.
+        # `tear_down` adds the other steps once the index entry is known to be this cluster's.
         return [teardown.MARK_DELETING]
 
     async def run(self) -> str:

@@ -85,7 +85,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         plan, started = self._offer.plan, workflow.now()
         self.begin()
         await self._save_phase(Phase.RECOVERING, "Mark the cluster as being recovered")
-        # Any copy will do, because the write above may have failed.
+        # Accept a stale copy of the record, because the write above may have failed.
         key = self.cluster.record.key.any_copy
         task = RecoverTask(
             cluster=key, plan=plan, attempt_id=workflow.uuid4().hex[:16], automatic=self._is_automatic
@@ -119,7 +119,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         elif scale is not None:
             # That request was not made for the restored cluster.
             notes = (*notes, f"{scale.target} masters were requested before the recovery: request them again")
-        state.addons = result.addons or addons_unknown("no check of them finished in time")
+        state.addons = result.addons or addons_unknown("the check timed out")
         if result.unfinished is not None:
             state.unfinished = result.unfinished
             titles = ", ".join(STAGE_SPECS[stage].title for stage in result.unfinished.stages)
@@ -141,14 +141,14 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         self.state.reach(Phase.RUNNING)
 
     def _settle_change(self) -> None:
-        """End a change that was running, and begin the stages that the restored data lacks."""
+        """End a running change, and start one that brings the restored data up to date if that is needed."""
         plan, cluster = self._offer.plan, self.cluster
         if (change := cluster.record.change) is not None and change.is_active:
             why = f"the cluster was recovered from backup {plan.backup.date}; request the change again"
             cluster.add_notes(f"{change.summary} has stopped: {why}")
             end_change(cluster, why)
         if not plan.in_place:
-            # Its machines and its data are gone.
+            # No rollback is possible: the previous cluster's machines and data are gone.
             self.state.record = cluster.record.model_copy(update={"way_back": None})
         self.state.record = settle_rollback(cluster.record, workflow.now())
         if plan.settings and plan.settings.follow_up:

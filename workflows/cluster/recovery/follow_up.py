@@ -78,7 +78,7 @@ async def retire_old_machines(cluster: ManagedCluster) -> bool:
         )
         await cluster.tracker.run(BACK_UP_RESULT, Backups.take_backup, backup)
         if cluster.record.pause is not None:
-            # It arrived during the backup.
+            # The cluster was paused during the backup.
             return True
         await _retire(cluster, machines)
         cluster.state.retiring = None

@@ -50,7 +50,7 @@ class Offers:
 
     @property
     def _change_position(self) -> str:
-        """A change decides which package a recovery uses, so its progress makes an offer stale."""
+        """The running change's position. A new one makes an offer stale, as it may need another package."""
         change = self._cluster.record.change
         return change.position if change else ""
 
@@ -59,15 +59,15 @@ class Offers:
     ) -> OfferResponse:
         """Plan a recovery and offer it. For a recovery in place, first try to back up what etcd holds now.
 
-        only_while_lost: the offer lapses if the quorum returns. This is implied if a user requests a recovery
-        in place while the quorum is lost, and names no backup.
+        only_while_lost: the offer expires if the quorum returns. This is implied if a user requests a
+        recovery in place while the quorum is lost, and names no backup.
 
         Raises ActivityError if there is nothing to recover from. Raises ApplicationError if another recovery
-        was approved meanwhile, if `replaces` is no longer offered, or if the request approves too little.
+        was approved meanwhile, if `replaces` is no longer offered, or if shared resources were not allowed.
         """
         notes: tuple[str, ...] = ()
         if not request.source:
-            # Also if the user names an older backup, which may be the wrong one.
+            # Back up even if the user names an older backup, in case that is the wrong one.
             notes = await self._back_up_current_state()
             only_while_lost = only_while_lost or (request.date is None and self._is_quorum_lost())
         offer = await self._plan(request, only_while_lost=only_while_lost)
@@ -107,7 +107,7 @@ class Offers:
         That loses more data, so the approval carries over only if the user had named no backup.
         """
         named = failed.request.date is not None
-        # A user who named a backup wants to go back at least that far.
+        # A user who named a backup wants data that is at least that old.
         date = next(iter(failed.plan.fallbacks), failed.request.date) if named else None
         approved = failed.request.consented and not named
         request = failed.request.model_copy(update={"date": date, "consented": approved})
@@ -120,7 +120,7 @@ class Offers:
             offer = offer.model_copy(update={"request": request.model_copy(update={"consented": False})})
         self._publish(offer)
         if self.is_approved:
-            return "the next good one is used instead"
+            return "the next good backup is used instead"
         flag = f" {ALLOW_SHARED_RESOURCES}" if offer.plan.check_sharing(allowed=False) else ""
         return (
             f"backup {offer.plan.backup.date} is offered instead, which loses {offer.plan.loss}: "
@@ -164,8 +164,8 @@ class Offers:
         if fresh is None or not fresh.plan.is_equivalent_to(shown.plan):
             raise invalid_request(
                 "offered",
-                "the offer was old, and the plan has changed since",
-                f"review the new one with `wdrip approve {self._cluster.name}`",
+                "the plan has changed since the recovery was offered",
+                f"review the new plan with `wdrip approve {self._cluster.name}`",
             )
         return fresh
 

@@ -77,8 +77,8 @@ class QuorumLossHandler:
         return self._approve_by_policy(offer, approval.by)
 
     def _approve_by_policy(self, offer: Offer, policy: str) -> Wait:
-        """Approve only wdrip's own, fresh offer. Any other is dropped so that a new one is made: a user's
-        offer is the user's to approve, and a surviving member may have provided a newer backup by now."""
+        """Approve the offer if wdrip made it recently, and otherwise drop it so that a new one is made. Only
+        a user may approve a user's offer, and a stale offer may have missed a newer backup."""
         if offer.request != _AUTOMATIC_REQUEST or is_stale(offer):
             self._state.offer = self._offers.next_automatic_offer = None
             return Wait(
@@ -89,7 +89,7 @@ class QuorumLossHandler:
         return _wait_for_start(policy)
 
     def _clear_if_quorum_returned(self) -> None:
-        """Only an observed quorum ends the loss and the offer made for it. A failed observation does not."""
+        """Clear the quorum loss and its offer once a quorum is observed. A failed observation keeps them."""
         observed, offer = self._state.reconcile.looked, self._state.offer
         if observed is None or not observed.quorum:
             return
@@ -111,7 +111,7 @@ class QuorumLossHandler:
 def _wait_during_pause(lost: QuorumLost, offer: Offer) -> Wait:
     message = (
         f"approval of a recovery: {lost.reason}. It would lose {offer.plan.loss}. Approve it with "
-        f"`wdrip approve -n {offer.plan.target}`; no policy does so while the cluster is paused"
+        f"`wdrip approve -n {offer.plan.target}`; automatic approval is off while the cluster is paused"
     )
     return Wait(message=message, reason_code=Reason.APPROVAL_NEEDED)
 

@@ -108,6 +108,16 @@ def test_volume_that_is_bound_during_the_drain_saves_the_machine(cluster, monkey
     assert (cluster.nodes(), cluster.cordoned()) == ({node}, set())
 
 
+def test_volume_that_is_bound_after_the_decision_saves_the_system_disk(cluster, monkeypatch):
+    node, ecs, replaced = cluster.start(2)[0], cluster.cloud.machines, []
+    monkeypatch.setattr(ecs, "system_disk_gigabytes", lambda _: cluster.add_volume("late", node) and 40)
+    monkeypatch.setattr(ecs, "replace_system_disk", lambda instance_id, *_: replaced.append(instance_id))
+    cluster.set_ready(node, "False")
+    decision = cluster.run(14)
+    assert (cluster.count(StepKind.REPLACE_SYSTEM_DISK), replaced) == (1, [])
+    assert decision.reason_code == Reason.MACHINE_HELD
+
+
 def test_nothing_is_destroyed_while_volumes_cannot_be_read(cluster, monkeypatch):
     old = cluster.start(2)
     cluster.add_database(old[0], HOST_PATH, "")

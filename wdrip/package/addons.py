@@ -19,11 +19,11 @@ from wdrip.package.components import (
     layer_image,
     recipe,
 )
-from wdrip.package.container_image import TOOLS, packet_filter_layer
 from wdrip.package.debian import DebianArchive
 from wdrip.package.from_modules import build_project
 from wdrip.package.golang import Go, Project
 from wdrip.package.licences import debian_licences, describe, read_licences
+from wdrip.package.packet_filter_layer import TOOLS, packet_filter_layer
 from wdrip.package.store import Report, cached, recorded_sha256
 
 

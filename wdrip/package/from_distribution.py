@@ -1,28 +1,16 @@
-"""The source `distribution`: Kubernetes 1.20.2 and etcd 3.4 from Debian's source, the rest from modules.
+"""The source `distribution`: Kubernetes 1.20.2 and etcd 3.4 from Debian's source, the rest from modules."""
 
-Kubernetes 1.20 uses that minor version, which was never published as a module. Debian's own binaries need
-glibc 2.34, and CentOS 7 has 2.17.
-"""
-
-import tempfile
 from dataclasses import replace
 from pathlib import Path
 
 from wdrip.models.package import PackageVersions
-from wdrip.package import from_modules, kubernetes_source
+from wdrip.package import etcd_source, from_modules, kubernetes_source
 from wdrip.package.components import Components, recipe
-from wdrip.package.debian import DebianArchive, install_tools, installed_version, run_command
-from wdrip.package.elf import require_static
+from wdrip.package.debian import DebianArchive, installed_version
 from wdrip.package.golang import Go
 from wdrip.package.licences import Found, debian_licences
 from wdrip.package.store import Report, cached
 from wdrip.package.versions import companions
-
-SOURCE = "golang-etcd-server-dev"
-"""The Debian package with etcd's source; it depends on the source of what etcd imports."""
-
-_GO = "/usr/lib/go-1.19/bin/go"
-_PROGRAMS = {"etcd": "go.etcd.io/etcd", "etcdctl": "go.etcd.io/etcd/etcdctl"}
 
 
 def estimate_minutes() -> int:
@@ -33,13 +21,13 @@ def estimate_minutes() -> int:
 def collect(cache: Path, report: Report) -> Components:
     """Build what the cache does not have. Raises PermanentError."""
     version = kubernetes_source.VERSION
-    binaries = build_etcd(cache, report)
+    binaries = etcd_source.build_etcd(cache, report)
     kubernetes = _build_kubernetes(cache, DebianArchive(cache / "apt", report), report)
     binaries |= {name: kubernetes / name for name in kubernetes_source.PROGRAMS}
-    table = replace(companions(version), etcd=installed_version(SOURCE))
+    table = replace(companions(version), etcd=installed_version(etcd_source.SOURCE))
     licences = [
         Found("k8s.io/kubernetes", version, declared="Apache-2.0"),
-        *debian_licences(Path("/"), [(SOURCE, table.etcd)]),
+        *debian_licences(Path("/"), [(etcd_source.SOURCE, table.etcd)]),
     ]
     others = [
         project for project in from_modules.projects(version, table) if not project.programs.keys() & binaries
@@ -61,21 +49,3 @@ def _build_kubernetes(cache: Path, archive: DebianArchive, report: Report) -> Pa
         lambda target: kubernetes_source.build_kubernetes(target, work, archive, report),
         report,
     )
-
-
-def build_etcd(cache: Path, report: Report) -> dict[str, Path]:
-    """Return etcd's static binaries by name; build them unless they are cached. Raises PermanentError."""
-    install_tools(("golang-1.19-go", SOURCE), report)
-    version = installed_version(SOURCE)
-
-    def build(target: Path) -> None:
-        report(f"etcd {version}: compiling the distribution's source, about a minute")
-        with tempfile.TemporaryDirectory(prefix="wdrip-go-") as compiled:
-            settings = ("GOPATH=/usr/share/gocode", "GO111MODULE=off", "CGO_ENABLED=0", f"GOCACHE={compiled}")
-            command = (_GO, "build", "-trimpath", "-ldflags=-s -w", "-o", f"{target}/", *_PROGRAMS.values())
-            run_command(("env", "--ignore-environment", *settings, *command), f"building etcd {version}")
-        for name in _PROGRAMS:
-            require_static(target / name)
-
-    directory = cached(cache / "built" / f"etcd-{version}-{recipe(Path(__file__))}", build, report)
-    return {name: directory / name for name in _PROGRAMS}

@@ -23,10 +23,10 @@ from wdrip.package.components import (
     pause_binary,
     recipe,
 )
-from wdrip.package.container_image import TOOLS, packet_filter_layer
 from wdrip.package.debian import DebianArchive, install_tools, installed_version
 from wdrip.package.golang import Go, Project
 from wdrip.package.licences import Found, debian_licences, describe, read_licences
+from wdrip.package.packet_filter_layer import TOOLS, packet_filter_layer
 from wdrip.package.store import Report, cached
 from wdrip.package.versions import COMPANIONS, Companions, companions
 

@@ -41,15 +41,15 @@ class Sources:
             self._require(version, requested)
             self.report(f"Kubernetes {version}: {self._describe_source(requested)}")
             return requested
-        blockers = {}
+        obstacles = {}
         for source in SOURCES:
-            blocker = self._find_blocker(version, source)
-            if blocker is None:
+            obstacle = self._find_obstacle(version, source)
+            if obstacle is None:
                 self.report(f"Kubernetes {version}: {self._describe_source(source)}")
                 return source
-            blockers[source] = blocker
-            self.report(f"not from {source}: {blocker}")
-        reasons = "; ".join(f"{source}: {blocker}" for source, blocker in blockers.items())
+            obstacles[source] = obstacle
+            self.report(f"not from {source}: {obstacle}")
+        reasons = "; ".join(f"{source}: {obstacle}" for source, obstacle in obstacles.items())
         raise InvalidInput(
             "--kubernetes",
             f"Kubernetes {version} is not available ({reasons})",
@@ -66,25 +66,25 @@ class Sources:
 
     def _require(self, version: str, source: Source) -> None:
         if source == "official":
-            blocker = self.site.unreachable(version, ARCHITECTURE, PATIENT_DEADLINE)
-            if blocker is not None:
+            obstacle = self.site.unreachable(version, ARCHITECTURE, PATIENT_DEADLINE)
+            if obstacle is not None:
                 raise TemporaryError(
-                    f"the official downloads cannot be reached ({blocker}); run it again, name a mirror "
+                    f"the official downloads cannot be reached ({obstacle}); run it again, name a mirror "
                     f"with {MIRROR}, or choose another --from"
                 )
             return
-        blocker = _explain_missing_version(version, source)
-        if blocker is not None:
-            raise InvalidInput("--from", f"{source}: {blocker}", "choose one of these, or another --from")
+        obstacle = _explain_missing_version(version, source)
+        if obstacle is not None:
+            raise InvalidInput("--from", f"{source}: {obstacle}", "choose one of these, or another --from")
 
-    def _find_blocker(self, version: str, source: Source) -> str | None:
+    def _find_obstacle(self, version: str, source: Source) -> str | None:
         if source != "official":
             return _explain_missing_version(version, source)
         try:
-            blocker = self.site.unreachable(version, ARCHITECTURE, REACH_DEADLINE)
+            obstacle = self.site.unreachable(version, ARCHITECTURE, REACH_DEADLINE)
         except InvalidInput as error:
             return error.problem
-        return None if blocker is None else f"cannot be reached ({blocker})"
+        return None if obstacle is None else f"cannot be reached ({obstacle})"
 
     def _describe_source(self, source: Source) -> str:
         if source == "official":

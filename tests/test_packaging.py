@@ -63,7 +63,9 @@ def test_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Pat
     top = {file.split("/")[0] for file in files if ".dist-info/" not in file}
     assert top == {"activities", "localcloud", "starters", "wdrip", "workflows", "worker.py"}
     assert "wdrip/nodes/scripts/lib/snapshot.sh" in files
-    assert "wdrip/models/_moved/cluster_config.py" in files, "the import paths of 0.3.0"
+    old_paths = "from wdrip.models import cluster_config, kept_objects; print(kept_objects.__file__)"
+    program = f"import sys; sys.path.insert(0, {str(wheel)!r}); {old_paths}"
+    assert str(wheel) in subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, text=True)
 
 
 def test_up_says_how_to_install_what_it_lacks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 from temporalio import workflow
-from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
+from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner, SandboxRestrictions
 
 from tests.contract import current
 from tests.contract.releases import (
@@ -49,20 +49,32 @@ def test_released_names_can_be_imported_from_their_released_modules():
     assert sorted(missing) == []
 
 
-async def test_released_paths_can_be_imported_in_the_workflow_sandbox(tmp_path, monkeypatch):
+@pytest.mark.parametrize("shared", [(), ("wdrip",), ("wdrip.models.backup.requests",)], ids=str)
+async def test_released_paths_can_be_imported_in_the_workflow_sandbox(shared, tmp_path, monkeypatch):
     (tmp_path / "users_workflow.py").write_text(
         "from temporalio import workflow\n"
         "from wdrip.models.backup_request import BackupRequest\n"
         "from wdrip.models.cluster import ScaleRequest\n"
         "from wdrip.models import kept_objects, observation, workload\n"
+        "from wdrip.models.backup.requests import BackupRequest as Current\n"
+        "assert BackupRequest is Current\n"
+        "import sys\n"
+        "sys.imported_requests.append(BackupRequest)\n"
         "@workflow.defn\n"
         "class Nightly:\n"
         "    @workflow.run\n"
         "    async def run(self, scale: ScaleRequest, backup: BackupRequest) -> None: ...\n"
     )
     monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(sys, "imported_requests", [], raising=False)
+    sys.modules.pop("users_workflow", None)
     nightly = importlib.import_module("users_workflow").Nightly
-    SandboxedWorkflowRunner().prepare_workflow(workflow._Definition.must_from_class(nightly))
+    finders = list(sys.meta_path)
+    runner = SandboxedWorkflowRunner(SandboxRestrictions.default.with_passthrough_modules(*shared))
+    runner.prepare_workflow(workflow._Definition.must_from_class(nightly))
+    outside, inside = sys.imported_requests
+    assert (inside is outside) == bool(shared)
+    assert sys.meta_path == finders
 
 
 @pytest.mark.filterwarnings("ignore:.*found in sys.modules:RuntimeWarning")

@@ -1,3 +1,0 @@
-from wdrip.models.config.audit_policy import *
-
-MOST_CHARACTERS = MAX_CHARACTERS

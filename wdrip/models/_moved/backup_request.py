@@ -1,1 +1,0 @@
-from wdrip.models.backup.requests import *

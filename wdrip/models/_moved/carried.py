@@ -1,4 +1,0 @@
-from wdrip.models.base.workflow_state import *
-
-Carried = WorkflowState
-read_carried = read_workflow_state

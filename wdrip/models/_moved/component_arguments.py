@@ -1,1 +1,0 @@
-from wdrip.models.config.component_arguments import *

@@ -1,1 +1,0 @@
-from wdrip.models.base.cron import *

@@ -1,3 +1,0 @@
-from wdrip.models.reconcile.stored_memory import *
-
-KeptMemory = StoredMemory

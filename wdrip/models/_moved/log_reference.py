@@ -1,3 +1,0 @@
-from wdrip.models.base.log_reference import *
-
-with_log = append_log_reference

@@ -1,3 +1,0 @@
-from wdrip.models.cluster.operation import *
-
-MOST_OPERATIONS = MAX_OPERATIONS

@@ -1,4 +1,0 @@
-from wdrip.models.config.optional_addon import *
-
-chosen = enabled_addons
-with_packages = addons_of_packages

@@ -1,3 +1,0 @@
-from wdrip.models.base.refusal import *
-
-explain = describe_failure

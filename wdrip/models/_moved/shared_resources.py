@@ -1,1 +1,0 @@
-from wdrip.models.backup.shared_resources import *

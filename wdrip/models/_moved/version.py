@@ -1,3 +1,0 @@
-from wdrip.models.base.version import *
-
-numbers = parse_version

@@ -46,7 +46,7 @@ def command(config_file: Path, write: str | None, merge: bool) -> int:
     from starters.client.kubeconfig import write_kubeconfig
     from starters.client.session import load_config
     from wdrip.planning.create.arguments import require_valid_offline
-    from wdrip.security.kubeconfig_user import KubeconfigUser
+    from wdrip.security.access import KubeconfigUser
 
     file = read_cluster_file(config_file)
     require_valid_offline(file.config)

@@ -21,7 +21,7 @@ from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.process_exit import exit_process
-from wdrip.security.kubeconfig_user import KubeconfigUser
+from wdrip.security.access import KubeconfigUser
 
 if TYPE_CHECKING:
     from starters.client.management import ManagementState

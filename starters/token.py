@@ -5,7 +5,7 @@ import sys
 import click
 
 from starters.runtime.run import make_main
-from wdrip.security.tokens import new_token
+from wdrip.security.access import new_token
 
 
 @click.group(name="token")

@@ -29,7 +29,7 @@ from tests.world.stage import ENOUGH_SECONDS, POLL_SECONDS, Stage
 from tests.world.stocked import stock
 from tests.world.world import World
 from wdrip.build_id import build_id
-from wdrip.clients.ecs import CommandResult
+from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.temporal.worker_deployment import describe_deployment
 from wdrip.errors import PermanentError
 from wdrip.models.base.log_reference import log_command

@@ -9,9 +9,9 @@ from activities.support.clients import ActivityGroup
 from activities.tasks import SecretsTask, TransitObject
 from wdrip import names
 from wdrip.errors import PermanentError
+from wdrip.security.access import new_token
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
-from wdrip.security.tokens import new_token
 from wdrip.store.keys.master_key import ensure_key
 from wdrip.store.keys.secrets_lock import lock_secrets
 

@@ -12,14 +12,14 @@ from temporalio import activity
 
 from activities.store.logs import store_log
 from activities.support.waiting import FIRST_INTERVAL, Pending, check_deadline, pause, wait_for
-from wdrip.clients.ecs import CommandResult, EcsClient
+from wdrip.clients.ecs import EcsClient
+from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.errors import CredentialsError, ForbiddenError, QuotaExceededError, ThrottledError
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.models.base.log_reference import QUOTE_BYTES, append_log_reference
 from wdrip.models.base.renamed import alias_parameters
 from wdrip.models.base.text import truncate_bytes
-from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.launcher import NodeOperation, launch
+from wdrip.nodes.launcher import ExitCode, NodeOperation, launch
 from wdrip.security.redaction import redact
 
 LAUNCHER_SECONDS = 50

@@ -14,8 +14,8 @@ from wdrip.errors import PermanentError
 from wdrip.models.config.cluster import Network
 from wdrip.planning.backup.versions import can_read
 from wdrip.planning.recovery.plan import with_network_of
+from wdrip.security.access import new_token
 from wdrip.security.encryption import decrypt_object, encrypt_object
-from wdrip.security.tokens import new_token
 from wdrip.store.keys.master_key import require_key
 from wdrip.store.keys.secrets_lock import lock_secrets
 

@@ -6,9 +6,8 @@ from functools import lru_cache
 from logging import getLogger
 from typing import Protocol
 
-from wdrip.clients.account import AccountClient
+from wdrip.clients.account import AccountClient, OffersClient
 from wdrip.clients.ecs import EcsClient
-from wdrip.clients.ecs_offers import OffersClient
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.stream import ClusterStream
 from wdrip.clients.notifications.send import NotificationSettings, read_settings

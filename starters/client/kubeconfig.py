@@ -7,7 +7,7 @@ from starters.runtime.logging import log, log_verbose
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.config.provider import Provider
-from wdrip.security.kubeconfig_user import KubeconfigUser
+from wdrip.security.access import KubeconfigUser
 
 
 def write_kubeconfig(
@@ -17,9 +17,10 @@ def write_kubeconfig(
         raise InvalidInput("--name", "a kubeconfig belongs to one cluster", "add `-n NAME`")
     if path is None:
         raise InvalidInput("--write", "there is no file to write the kubeconfig to", "add `-w PATH`")
+    from wdrip.models.base.files.editing import to_yaml
     from wdrip.security.bundle import SecretsBundle
     from wdrip.security.encryption import decrypt_object, load_key
-    from wdrip.security.kubeconfig import signed_kubeconfig, to_yaml, write
+    from wdrip.security.kubeconfig import signed_kubeconfig, write
 
     bucket = open_bucket(provider)
     record = require_record(bucket, name)

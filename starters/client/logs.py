@@ -18,7 +18,8 @@ import time
 from dataclasses import dataclass, field
 from uuid import uuid4
 
-from wdrip.clients.ecs import CommandResult, EcsClient, Instance
+from wdrip.clients.ecs import EcsClient, Instance
+from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.errors import TemporaryError
 from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes.machine_logs import log_scripts, unpack_log

@@ -9,7 +9,7 @@ from starters.client.management import is_open, workflow_status
 from starters.client.session import cluster_ref, load_config, open_bucket, require_running
 from starters.client.temporal import connect_with_worker, translate_rpc_errors
 from starters.runtime.logging import log
-from wdrip.models.base.files.assignments import apply_assignment
+from wdrip.models.base.files.typed import apply_assignment
 from wdrip.models.base.parsing import read_document
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.settings import ConfigureRequest, Settings

@@ -8,7 +8,7 @@ from zoneinfo import ZoneInfo
 from pydantic import BaseModel, SecretStr
 
 from starters.view.tables import table
-from wdrip.models.base.files.writing import to_json, to_yaml
+from wdrip.models.base.files.editing import to_json, to_yaml
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.maintenance import MaintenanceWindow

@@ -56,7 +56,7 @@ def _serialize(content: object, output: str) -> str:
         return escape_json_controls(json.dumps(content, indent=2, ensure_ascii=False))
     import yaml
 
-    from wdrip.models.base.files.writing import to_yaml
+    from wdrip.models.base.files.editing import to_yaml
 
     text = yaml.safe_dump(content, sort_keys=False, allow_unicode=True)
     # PyYAML does not escape the characters that reverse the direction of text.

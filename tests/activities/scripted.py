@@ -9,7 +9,8 @@ from activities.support import clock
 from tests.world.addons import addon_item
 from tests.world.cloud import MemoryApi, MemoryCloud, MemoryMachines
 from wdrip import names
-from wdrip.clients.ecs import CommandResult, Instance, InstanceType, Zone
+from wdrip.clients.ecs import Instance, InstanceType, Zone
+from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.errors import OutOfStockError
 from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER, node_state
 from wdrip.errors import PermanentError, TemporaryError

@@ -19,9 +19,9 @@ from wdrip.nodes.kubeadm import JoinInput, KubeadmInput, NodeIdentity, init_conf
 from wdrip.nodes.launcher import NodeOperation, launch
 from wdrip.nodes.reports import read_report
 from wdrip.package.build import BuiltPackage
+from wdrip.security.access import new_token
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import encrypt_for_machine, master_archive
-from wdrip.security.tokens import new_token
 
 MACHINE = Path(__file__).parents[2] / "benchmarks/bare/machine.sh"
 ENDPOINT = "apiserver.bare.wdrip"

@@ -16,7 +16,8 @@ from tests.e2e.stack import Stack
 from tests.e2e.writer import Writer, tls_context
 from wdrip import names
 from wdrip.clients.alibaba import sdk_config
-from wdrip.clients.ecs import CommandResult, EcsClient, Instance
+from wdrip.clients.ecs import EcsClient, Instance
+from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.nodes.etcd_operations import list_etcd_members
 from wdrip.nodes.launcher import launch

@@ -22,7 +22,7 @@ from wdrip.clients.oss import Bucket
 from wdrip.clients.ros import RosClient
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.package import PackageIndex
-from wdrip.nodes.exit_codes import ExitCode
+from wdrip.nodes.launcher import ExitCode
 from wdrip.package import OLDEST_VERSION
 
 Output = pytest.CaptureFixture[str]

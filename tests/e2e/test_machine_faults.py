@@ -19,8 +19,7 @@ from tests.e2e.fault import tolerated, trigger_pass
 from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster, answered
 from wdrip.clients.ecs import Instance
 from wdrip.errors import WdripError
-from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.launcher import launch
+from wdrip.nodes.launcher import ExitCode, launch
 from wdrip.nodes.operations import restart_services
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]

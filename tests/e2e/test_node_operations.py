@@ -38,8 +38,8 @@ from tests.wdrip.nodes.node_ready import wait_node_ready
 from wdrip.models.api.node_pool import Taint
 from wdrip.models.reconcile.members import Health
 from wdrip.nodes import etcd_operations, operations
-from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.kubeadm import JoinInput, join_config
+from wdrip.nodes.launcher import ExitCode
 from wdrip.package.build import BuiltPackage, build_package
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import worker_archive

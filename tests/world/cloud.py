@@ -15,7 +15,8 @@ from pydantic import SecretStr
 from activities.support.clients import Clients
 from tests.world.addons import addon_item, addon_pod_item
 from tests.world.plenty import Plenty
-from wdrip.clients.ecs import CommandResult, EcsClient, Image, Instance, InstanceType, Zone
+from wdrip.clients.ecs import EcsClient, Image, Instance, InstanceType, Zone
+from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.errors import AlreadyExistsError, ImmutableError, NotFoundError, NothingToChangeError
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.stream import ClusterStream, StreamError, StreamProblem

@@ -1,8 +1,12 @@
-"""Whose credentials a provider has, and what its account may buy."""
+"""Reads an account's identity and quotas, and asks ECS which machines it could buy."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
+from types import SimpleNamespace
+from typing import Any
 
-from wdrip.clients.alibaba import CloudCalls, Parameters, RpcSender, sdk_config
+from wdrip.clients.alibaba import CloudCalls, EcsSdk, Parameters, RpcSender, sdk_config, unwrap
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
 
 
@@ -68,3 +72,92 @@ class AccountClient:
             # The third value, `unnecessary`, is that of a region outside the mainland.
             verified=None if verified is None else verified not in ("no", "none"),
         )
+
+
+@dataclass(frozen=True)
+class LaunchNetwork:
+    vswitch_id: str
+    security_group_id: str
+
+
+class OffersClient(EcsSdk):
+    """Pay-as-you-go offers in a provider's region. Every call raises wdrip's errors."""
+
+    def stock(self, type_id: str) -> dict[str, bool]:
+        """Return, by zone, whether the instance type is in stock. ECS may leave zones out."""
+        zones = self._available("InstanceType", type_id, None)
+        return {zone: values[type_id] for zone, values in zones.items() if type_id in values}
+
+    def system_disks(self, type_id: str, zone_id: str) -> dict[str, bool]:
+        """Return the disk categories that the instance type takes in a zone, and whether each is in stock."""
+        return self._available("SystemDisk", type_id, zone_id).get(zone_id, {})
+
+    def types_of_image(self, image_id: str) -> frozenset[str]:
+        """Return the instance types that can boot the image."""
+        request = self._models.DescribeImageSupportInstanceTypesRequest(
+            region_id=self._region, image_id=image_id
+        )
+        action = f"list the instance types of image {image_id}"
+        body = self._call(self._ecs.describe_image_support_instance_types, request, action).to_map()
+        return frozenset(entry["InstanceTypeId"] for entry in unwrap(body, "InstanceTypes", "InstanceType"))
+
+    def find_network(self, zone_id: str, vswitch_id: str | None) -> LaunchNetwork | None:
+        """Return the network of any machine in the zone, or in that vSwitch; None if there is no machine."""
+        request = self._models.DescribeInstancesRequest(
+            region_id=self._region, zone_id=zone_id, v_switch_id=vswitch_id, max_results=10
+        )
+        body = self._call(self._ecs.describe_instances, request, "list machines").to_map()
+        for entry in unwrap(body, "Instances", "Instance"):
+            groups = unwrap(entry, "SecurityGroupIds", "SecurityGroupId")
+            if groups and (found := entry.get("VpcAttributes", {}).get("VSwitchId")):
+                return LaunchNetwork(found, groups[0])
+        return None
+
+    def dry_run(self, config: ClusterConfig, network: LaunchNetwork | None, tags: Mapping[str, str]) -> None:
+        """Raise what launching the first master would raise. It has no role, which only the stack makes."""
+        models, iaas = self._models, config.iaas
+        request = models.RunInstancesRequest(
+            dry_run=True,
+            region_id=self._region,
+            zone_id=iaas.zoneid,
+            amount=1,
+            image_id=iaas.image,
+            instance_type=iaas.instance,
+            instance_charge_type="PostPaid",
+            v_switch_id=network and network.vswitch_id,
+            security_group_id=network and network.security_group_id,
+            system_disk=models.RunInstancesRequestSystemDisk(
+                category=iaas.disk.type, size=str(iaas.disk.gigabytes)
+            ),
+            http_endpoint="enabled",
+            http_tokens=iaas.metadata_tokens,
+            tag=[models.RunInstancesRequestTag(key=key, value=value) for key, value in tags.items()],
+        )
+        self._call(self._send_dry_run, request, f"launch {iaas.instance} in {iaas.zoneid}")
+
+    def _send_dry_run(self, request: Any) -> Any:
+        try:
+            return self._ecs.run_instances(request)
+        except Exception as error:
+            # ECS reports success as an error.
+            if getattr(error, "code", None) != "DryRunOperation":
+                raise
+            return SimpleNamespace(body=None)
+
+    def _available(self, resource: str, type_id: str, zone_id: str | None) -> dict[str, dict[str, bool]]:
+        request = self._models.DescribeAvailableResourceRequest(
+            region_id=self._region,
+            zone_id=zone_id,
+            destination_resource=resource,
+            instance_type=type_id,
+            instance_charge_type="PostPaid",
+        )
+        body = self._call(self._ecs.describe_available_resource, request, f"read the stock of {type_id}")
+        return {
+            zone["ZoneId"]: {
+                offer["Value"]: offer.get("Status") != "SoldOut"
+                for kind in unwrap(zone, "AvailableResources", "AvailableResource")
+                for offer in unwrap(kind, "SupportedResources", "SupportedResource")
+            }
+            for zone in unwrap(body.to_map(), "AvailableZones", "AvailableZone")
+        }

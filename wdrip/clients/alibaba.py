@@ -84,6 +84,32 @@ class CloudCalls:
             ).add(1, {**self._labels, "outcome": outcome})
 
 
+class EcsSdk:
+    """Base class of the clients that use the ECS SDK. It imports the SDK at the first call, which is slow."""
+
+    def __init__(self, provider: Provider) -> None:
+        self._provider = provider
+        self._region = provider.region
+        self._call = CloudCalls(provider)
+
+    @cached_property
+    def _ecs(self) -> Any:
+        from alibabacloud_ecs20140526.client import Client
+
+        return Client(sdk_config(self._provider, self._provider.endpoints.ecs))
+
+    @cached_property
+    def _models(self) -> Any:
+        from alibabacloud_ecs20140526 import models
+
+        return models
+
+
+def sdk_list(wrapper: Any, name: str) -> list[Any]:
+    """Return the list inside an SDK object such as `{"Zone": [...]}`. ECS may omit the object or the list."""
+    return list(getattr(wrapper, name, None) or [])
+
+
 class Parameters(dict[str, str]):
     """The parameters of a call. As in the SDKs, a subclass is named after its API, followed by `Request`."""
 

@@ -1,6 +1,5 @@
-"""Machines and commands on them: a typed interface to the ECS SDK."""
+"""Machines, their types and their images: a typed interface to the ECS SDK."""
 
-import base64
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -11,10 +10,10 @@ from functools import cached_property
 from time import monotonic
 from typing import Any
 
-from wdrip.clients.alibaba import CloudCalls, parse_time, sdk_config
+from wdrip.clients.alibaba import parse_time, sdk_list
+from wdrip.clients.ecs_assistant import AssistantClient
 from wdrip.clients.ecs_security_groups import SecurityGroupClient
 from wdrip.clients.errors import NotFoundError, TokenUsedUpError
-from wdrip.errors import PermanentError
 from wdrip.models.config.provider import Provider
 from wdrip.models.reconcile.system_events import SystemEvent
 
@@ -35,27 +34,6 @@ _TYPES_PAGE_SIZE = 1600
 
 CATALOGUE_SECONDS = 3600
 """How long the list of instance types is cached. It says nothing about stock, and rarely grows."""
-
-_UNFINISHED = frozenset({"Pending", "Scheduled", "Running", "Stopping"})
-"""States of an invocation that has not ended (DescribeInvocationResults)."""
-
-_UNDELIVERED = frozenset({"Pending", "Scheduled", "Invalid", "Aborted", "Cancelled"})
-"""States of an invocation that has not started on the machine, or never will."""
-
-_UNDELIVERED_CODES = frozenset(
-    {
-        "InstanceNotExists",
-        "InstanceReleased",
-        "InstanceNotRunning",
-        "CommandNotApplicable",
-        "ClientNotRunning",
-        "ClientNotResponse",
-        "ClientIsUpgrading",
-        "ClientNeedUpgrade",
-        "DeliveryTimeout",
-    }
-)
-"""Error codes of an invocation that did not start on any machine."""
 
 
 @dataclass(frozen=True)
@@ -122,38 +100,11 @@ class Instance:
         return self.charge_type == "PrePaid" and (self.expires is None or now < self.expires)
 
 
-@dataclass(frozen=True)
-class CommandResult:
-    instance_id: str
-    status: str
-    """InvocationStatus, e.g. `Success`, `Failed`, `Timeout`, `Aborted`, `Running`."""
-    exit_code: int | None
-    """None while it runs, and when it never ran."""
-    output: str
-    """The last 24 KB of the output."""
-    dropped: int
-    """How many bytes of output were cut off."""
-    error_code: str
-    """Why it did not complete, e.g. `ClientNotResponse`; otherwise empty."""
-    error_info: str
-
-    @property
-    def finished(self) -> bool:
-        return self.status not in _UNFINISHED
-
-    @property
-    def started(self) -> bool:
-        """True if the machine has started the command. With any result, that proves that it is alive."""
-        return self.status not in _UNDELIVERED and self.error_code not in _UNDELIVERED_CODES
-
-
-class EcsClient:
+class EcsClient(AssistantClient):
     """ECS and Cloud Assistant in a provider's region. Every call raises wdrip's errors."""
 
     def __init__(self, provider: Provider) -> None:
-        self._provider = provider
-        self._region = provider.region
-        self._call = CloudCalls(provider)
+        super().__init__(provider)
         self._types: dict[str, InstanceType] = {}
         """Every type that was read, by name. A type never changes."""
         self._catalogue: tuple[float, list[InstanceType]] | None = None
@@ -172,10 +123,10 @@ class EcsClient:
         return [
             Zone(
                 zone_id=zone.zone_id,
-                instance_types=frozenset(_unwrap(zone.available_instance_types, "instance_types")),
-                disk_types=frozenset(_unwrap(zone.available_disk_categories, "disk_categories")),
+                instance_types=frozenset(sdk_list(zone.available_instance_types, "instance_types")),
+                disk_types=frozenset(sdk_list(zone.available_disk_categories, "disk_categories")),
             )
-            for zone in _unwrap(body.zones, "zone")
+            for zone in sdk_list(body.zones, "zone")
         ]
 
     def image(self, image_id: str) -> Image | None:
@@ -190,7 +141,7 @@ class EcsClient:
             region_id=self._region, image_id=image_id, show_expired=True
         )
         body = self._call(self._ecs.describe_images, request, f"look up image {image_id}")
-        return next(map(_parse_image, _unwrap(body.images, "image")), None)
+        return next(map(_parse_image, sdk_list(body.images, "image")), None)
 
     def instance_type(self, type_id: str) -> InstanceType | None:
         """Return the instance type of this name; None if ECS does not know it."""
@@ -201,7 +152,7 @@ class EcsClient:
             body = self._call(self._ecs.describe_instance_types, request, f"look up instance type {type_id}")
         except NotFoundError:
             return None
-        for found in map(_parse_instance_type, _unwrap(body.instance_types, "instance_type")):
+        for found in map(_parse_instance_type, sdk_list(body.instance_types, "instance_type")):
             self._types[found.type_id] = found
         return self._types.get(type_id)
 
@@ -223,7 +174,7 @@ class EcsClient:
                 max_results=_TYPES_PAGE_SIZE, next_token=token
             )
             body = self._call(self._ecs.describe_instance_types, request, "list the instance types")
-            found += map(_parse_instance_type, _unwrap(body.instance_types, "instance_type"))
+            found += map(_parse_instance_type, sdk_list(body.instance_types, "instance_type"))
             token = body.next_token
             if not token:
                 return found
@@ -347,7 +298,7 @@ class EcsClient:
         """Return the size of a machine's system disk. Raises NotFoundError when ECS shows none."""
         request = self._models.DescribeDisksRequest(region_id=self._region, instance_id=instance_id)
         body = self._call(self._ecs.describe_disks, request, f"read the disks of {instance_id}")
-        sizes = [int(disk.size) for disk in _unwrap(body.disks, "disk") if disk.type == "system"]
+        sizes = [int(disk.size) for disk in sdk_list(body.disks, "disk") if disk.type == "system"]
         if not sizes:
             raise NotFoundError(f"machine {instance_id} has no system disk")
         return sizes[0]
@@ -388,71 +339,12 @@ class EcsClient:
                         status=entry.event_cycle_status.name,
                         not_before=parse_time(entry.not_before),
                     )
-                    for entry in _unwrap(body.instance_system_event_set, "instance_system_event_type")
+                    for entry in sdk_list(body.instance_system_event_set, "instance_system_event_type")
                 ]
                 if not body.next_token:
                     break
                 request.next_token = body.next_token
         return events
-
-    def assistant_ready(self, instance_id: str) -> bool:
-        """True if the machine's Cloud Assistant is connected, so that commands reach it."""
-        # The API returns the text "true", not a boolean.
-        return any(
-            str(entry.cloud_assistant_status).lower() == "true"
-            for entry in self._assistant_status(instance_id)
-        )
-
-    def assistant_heartbeat(self, instance_id: str) -> datetime | None:
-        """Return when the machine's Cloud Assistant last reported, by the cloud's clock; None if unknown."""
-        return next(
-            (parse_time(entry.last_heartbeat_time) for entry in self._assistant_status(instance_id)), None
-        )
-
-    def _assistant_status(self, instance_id: str) -> list[Any]:
-        request = self._models.DescribeCloudAssistantStatusRequest(
-            region_id=self._region, instance_id=[instance_id]
-        )
-        action = f"read the Cloud Assistant status of {instance_id}"
-        body = self._call(self._ecs.describe_cloud_assistant_status, request, action)
-        found = _unwrap(body.instance_cloud_assistant_status_set, "instance_cloud_assistant_status")
-        return [entry for entry in found if entry.instance_id == instance_id]
-
-    def run_command(
-        self, instance_id: str, content: str, *, name: str, timeout_seconds: int, client_token: str
-    ) -> str:
-        """Run a shell script as root on a machine; returns the id of the invocation, for `command_result`.
-
-        `content` is at most 24 KB after base64. Cloud Assistant ends it after `timeout_seconds`. The same
-        `client_token` returns the same invocation.
-        """
-        request = self._models.RunCommandRequest(
-            region_id=self._region,
-            type="RunShellScript",
-            name=name,
-            command_content=base64.b64encode(content.encode()).decode(),
-            content_encoding="Base64",
-            instance_id=[instance_id],
-            timeout=timeout_seconds,
-            client_token=client_token,
-        )
-        return str(self._call(self._ecs.run_command, request, f"run {name} on {instance_id}").invoke_id)
-
-    def command_result(self, invocation_id: str, instance_id: str) -> CommandResult | None:
-        """Return the state of an invocation on a machine; None if Cloud Assistant does not know it (yet)."""
-        request = self._models.DescribeInvocationResultsRequest(
-            region_id=self._region,
-            invoke_id=invocation_id,
-            instance_id=instance_id,
-            content_encoding="Base64",
-        )
-        action = f"read the result of {invocation_id} on {instance_id}"
-        try:
-            body = self._call(self._ecs.describe_invocation_results, request, action)
-        except NotFoundError:
-            return None
-        results = _unwrap(getattr(body.invocation, "invocation_results", None), "invocation_result")
-        return next((_parse_result(entry) for entry in results if entry.instance_id == instance_id), None)
 
     def _list_instances(self, ids: Sequence[str] | None, tags: Mapping[str, str]) -> Iterator[Instance]:
         models = self._models
@@ -466,7 +358,7 @@ class EcsClient:
                 next_token=token,
             )
             body = self._call(self._ecs.describe_instances, request, "list machines")
-            yield from (_parse_instance(entry) for entry in _unwrap(body.instances, "instance"))
+            yield from (_parse_instance(entry) for entry in sdk_list(body.instances, "instance"))
             token = body.next_token
             if not token:
                 return
@@ -482,7 +374,7 @@ class EcsClient:
                 next_token=token,
             )
             body = self._call(self._ecs.list_tag_resources, request, "list machines by their tags")
-            found.update(row.resource_id for row in _unwrap(body.tag_resources, "tag_resource"))
+            found.update(row.resource_id for row in sdk_list(body.tag_resources, "tag_resource"))
             token = body.next_token
             if not token:
                 return found
@@ -499,18 +391,6 @@ class EcsClient:
             except TokenUsedUpError:
                 request.client_token = hashlib.sha256(request.client_token.encode()).hexdigest()
         return self._call(operation, request, action)
-
-    @cached_property
-    def _ecs(self) -> Any:
-        from alibabacloud_ecs20140526.client import Client
-
-        return Client(sdk_config(self._provider, self._provider.endpoints.ecs))
-
-    @cached_property
-    def _models(self) -> Any:
-        from alibabacloud_ecs20140526 import models
-
-        return models
 
 
 def is_image_family(image: str) -> bool:
@@ -537,14 +417,9 @@ def _parse_instance_type(entry: Any) -> InstanceType:
     )
 
 
-def _unwrap(wrapper: Any, name: str) -> list[Any]:
-    """ECS wraps every list in an object (`{"Zones": {"Zone": [...]}}`) and may omit either."""
-    return list(getattr(wrapper, name, None) or [])
-
-
 def _parse_instance(entry: Any) -> Instance:
     vpc = entry.vpc_attributes
-    addresses = _unwrap(getattr(vpc, "private_ip_address", None), "ip_address")
+    addresses = sdk_list(getattr(vpc, "private_ip_address", None), "ip_address")
     return Instance(
         instance_id=entry.instance_id,
         name=entry.instance_name or "",
@@ -554,37 +429,14 @@ def _parse_instance(entry: Any) -> Instance:
         type_id=entry.instance_type or "",
         image_id=entry.image_id or "",
         vpc_id=getattr(vpc, "vpc_id", None) or "",
-        tags={tag.tag_key: tag.tag_value or "" for tag in _unwrap(entry.tags, "tag")},
+        tags={tag.tag_key: tag.tag_value or "" for tag in sdk_list(entry.tags, "tag")},
         created=parse_time(entry.creation_time),
         protected=bool(entry.deletion_protection),
-        security_group_ids=tuple(_unwrap(entry.security_group_ids, "security_group_id")),
+        security_group_ids=tuple(sdk_list(entry.security_group_ids, "security_group_id")),
         charge_type=entry.instance_charge_type or "PostPaid",
         expires=parse_time(entry.expired_time),
         lock=min(
-            (str(lock.lock_reason).lower() for lock in _unwrap(entry.operation_locks, "lock_reason")),
+            (str(lock.lock_reason).lower() for lock in sdk_list(entry.operation_locks, "lock_reason")),
             default="",
         ),
     )
-
-
-def _parse_result(entry: Any) -> CommandResult:
-    finished = entry.invocation_status not in _UNFINISHED
-    # Before the end Cloud Assistant reports exit code 0 or nothing, depending on the agent's version.
-    ran = finished and entry.invocation_status in ("Success", "Failed")
-    return CommandResult(
-        instance_id=entry.instance_id,
-        status=entry.invocation_status,
-        exit_code=entry.exit_code if ran else None,
-        output=_decode_output(entry.output or ""),
-        dropped=entry.dropped or 0,
-        error_code=entry.error_code or "",
-        error_info=entry.error_info or "",
-    )
-
-
-def _decode_output(encoded: str) -> str:
-    try:
-        # The cut to 24 KB may fall inside a character.
-        return base64.b64decode(encoded, validate=True).decode("utf-8", errors="replace")
-    except ValueError:
-        raise PermanentError("Cloud Assistant returned output that is not base64") from None

@@ -15,7 +15,7 @@ _PAGE_SIZE = 100
 _ENTRIES_PER_PAGE = 50
 _MAX_ENTRY_PAGES = 20
 
-SECONDS = 2.0
+_PROBE_SECONDS = 2.0
 
 _ECHO_REQUEST = b"\x08\x00\xf7\xff\x00\x00\x00\x00"
 """ICMP type 8 with its checksum."""
@@ -118,7 +118,7 @@ class Reachability(Enum):
 def probe(address: str, port: int) -> Reachability:
     """Connect, and ping if that times out: a load balancer without backends may ignore connections."""
     try:
-        socket.create_connection((address, port), SECONDS).close()
+        socket.create_connection((address, port), _PROBE_SECONDS).close()
     except ConnectionError:
         # A refusal is an answer too.
         return Reachability.REACHED
@@ -133,7 +133,7 @@ def _ping(address: str) -> Reachability:
     # The first kind needs a group in net.ipv4.ping_group_range, the second CAP_NET_RAW.
     for kind in (socket.SOCK_DGRAM, socket.SOCK_RAW):
         with suppress(PermissionError), socket.socket(socket.AF_INET, kind, socket.IPPROTO_ICMP) as icmp:
-            icmp.settimeout(SECONDS)
+            icmp.settimeout(_PROBE_SECONDS)
             try:
                 icmp.connect((address, 0))
                 icmp.send(_ECHO_REQUEST)

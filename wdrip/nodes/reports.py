@@ -18,7 +18,7 @@ _CORRUPT = "alarm:CORRUPT"
 
 _Json = Mapping[str, Any]
 
-_LINE = re.compile(r"^wdrip-certificate (\d+) (\d+) (\S+)$", re.MULTILINE)
+_CERTIFICATE_LINE = re.compile(r"^wdrip-certificate (\d+) (\d+) (\S+)$", re.MULTILINE)
 _RENEWED = re.compile(
     r"/etc/kubernetes/(pki/(apiserver|apiserver-kubelet-client|front-proxy-client)\.crt"
     r"|(admin|super-admin|controller-manager|scheduler)\.conf)"
@@ -116,7 +116,7 @@ def _evaluate_health(answer: _Json | None, learner: bool, status: _Json) -> Heal
 
 def parse_earliest_expiry(output: str, now: datetime) -> CertificateEnd | None:
     """Return the first to expire of the certificates that wdrip renews; None if the output lists none."""
-    found = [(int(end), int(written), file) for end, written, file in _LINE.findall(output)]
+    found = [(int(end), int(written), file) for end, written, file in _CERTIFICATE_LINE.findall(output)]
     renewed = [certificate for certificate in found if _RENEWED.fullmatch(certificate[2])]
     if not renewed:
         return None

@@ -6,14 +6,13 @@ from pathlib import Path
 from typing import Any
 
 from wdrip.errors import InvalidInput
-from wdrip.models.base.files import writing
-from wdrip.models.base.files.editing import NotEditableError, replace_private_file, rewrite
+from wdrip.models.base.files.editing import NotEditableError, replace_private_file, rewrite, to_yaml
 from wdrip.models.base.files.kubectl import read_as_kubectl
 from wdrip.models.base.files.source import MANIFESTS, Source
 from wdrip.models.base.files.tree import NodeError, parse_document
 from wdrip.security import pki
+from wdrip.security.access import KubeconfigUser
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.kubeconfig_user import KubeconfigUser
 
 _SECTIONS = ("clusters", "users", "contexts")
 _FIELDS = {"apiVersion", "kind", *_SECTIONS, "current-context", "preferences", "extensions"}
@@ -109,10 +108,6 @@ def write(path: Path, kubeconfig: dict[str, Any], *, merge: bool = False) -> Non
         path.write_bytes(content)
         return
     replace_private_file(path, content)
-
-
-def to_yaml(kubeconfig: dict[str, Any]) -> str:
-    return writing.to_yaml(kubeconfig)
 
 
 def _read(path: Path) -> Source:

@@ -17,7 +17,7 @@ from tests.activities.step_helpers import REPORT
 from tests.world.cloud import MemoryBucket
 from tests.world.stocked import stock
 from wdrip import names
-from wdrip.clients.ecs import CommandResult
+from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.requests import BackupRequest, RetentionResult, VerifyResult
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
@@ -25,7 +25,7 @@ from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
-from wdrip.nodes.exit_codes import ExitCode
+from wdrip.nodes.launcher import ExitCode
 from wdrip.store.backups import BackupStore
 
 SNAPSHOT = b"a snapshot of etcd"

@@ -37,7 +37,7 @@ from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, Qua
 from wdrip.models.backup.requests import BackupRequest, RetentionResult
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.nodes.exit_codes import ExitCode
+from wdrip.nodes.launcher import ExitCode
 from wdrip.store.backups import BackupStore
 
 __all__ = ["cloud", "harness", "record"]

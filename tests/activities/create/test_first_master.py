@@ -12,7 +12,7 @@ from wdrip import names
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.package import AddonEntry, PackageIndex
-from wdrip.nodes.exit_codes import ExitCode
+from wdrip.nodes.launcher import ExitCode
 
 
 @pytest.fixture

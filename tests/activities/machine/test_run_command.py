@@ -10,8 +10,7 @@ from tests.activities.conftest import Run
 from tests.world.cloud import MemoryCloud, answer
 from wdrip.clients.errors import ThrottledError
 from wdrip.errors import PermanentError, TemporaryError
-from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.launcher import NodeOperation
+from wdrip.nodes.launcher import ExitCode, NodeOperation
 
 OPERATION = NodeOperation(name="etcd", script="echo etcd\n")
 

@@ -21,7 +21,7 @@ from tests.activities.step_helpers import REPORT, indexed, tags, task
 from tests.world.cloud import MemoryCloud, answer
 from tests.world.stocked import stock
 from wdrip import names
-from wdrip.clients.ecs import CommandResult
+from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.errors import CredentialsError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
@@ -29,8 +29,7 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.launcher import NodeOperation
+from wdrip.nodes.launcher import ExitCode, NodeOperation
 
 OPERATION = NodeOperation(name="restart", script="echo restarted\n")
 NO_MEMBERS = (

@@ -21,8 +21,7 @@ from wdrip.models.base.log_reference import QUOTE_BYTES, log_command
 from wdrip.models.base.text import MAX_FAILURE_BYTES, truncate
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import ClusterRecord, Phase
-from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.launcher import NodeOperation
+from wdrip.nodes.launcher import ExitCode, NodeOperation
 
 OPERATION = NodeOperation(name="join-worker", script="echo join\n")
 LOG = "\n".join(

@@ -8,7 +8,7 @@ from wdrip import names
 from wdrip.models.base import patterns
 from wdrip.models.base.version import minor, parse_version
 from wdrip.planning.facts.topology import address_of, instance_of
-from wdrip.security.tokens import new_token
+from wdrip.security.access import new_token
 
 
 def fits(pattern: str, text: str) -> bool:

@@ -2,8 +2,7 @@
 
 from pathlib import Path
 
-from wdrip.nodes.exit_codes import render_exit_codes
-from wdrip.nodes.launcher import NodeOperation, render_standalone
+from wdrip.nodes.launcher import NodeOperation, render_exit_codes, render_standalone
 
 
 def wait_node_ready(node_name: str, deadline_seconds: int) -> NodeOperation:

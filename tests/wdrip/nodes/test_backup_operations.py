@@ -14,8 +14,7 @@ from tests.wdrip.nodes.put_server import PutServer, put_server
 from tests.wdrip.nodes.sandbox import Result, Sandbox
 from wdrip.nodes import backup_operations as backups
 from wdrip.nodes.backup_operations import PARTS_AHEAD, PARTS_PER_COMMAND
-from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.launcher import MAX_COMMAND_BYTES, NodeOperation, curl_config, launch
+from wdrip.nodes.launcher import MAX_COMMAND_BYTES, ExitCode, NodeOperation, curl_config, launch
 
 DATE = "20211002-1024"
 NODE = "192.168.0.77.i-bp12a2wcmbrd4383cai3"

@@ -8,7 +8,7 @@ import pytest
 
 from tests.activities.change.actions.changes import NEW
 from wdrip.nodes.change_operations import load_images
-from wdrip.nodes.exit_codes import ExitCode
+from wdrip.nodes.launcher import ExitCode
 
 _CTR = """#!/bin/bash
 case $4 in

@@ -7,7 +7,7 @@ import pytest
 from tests.wdrip.backup_entries import entry
 from tests.wdrip.nodes.sandbox import Result, Sandbox
 from wdrip.nodes import backup_operations as backups
-from wdrip.nodes.exit_codes import ExitCode
+from wdrip.nodes.launcher import ExitCode
 
 DATABASE = b"a database"
 SNAPSHOT = DATABASE + hashlib.sha256(DATABASE).digest()

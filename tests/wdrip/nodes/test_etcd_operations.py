@@ -6,7 +6,7 @@ import pytest
 
 from tests.wdrip.nodes.sandbox import Result, Sandbox
 from wdrip.nodes import etcd_operations
-from wdrip.nodes.exit_codes import ExitCode
+from wdrip.nodes.launcher import ExitCode
 
 FIRST = "c3ef4c84e94466d, started, n1, https://192.168.0.77:2380, https://192.168.0.77:2379, false"
 LEARNER = "f8e37c629f168165, started, n2, https://192.168.0.78:2380, https://192.168.0.78:2379, true"

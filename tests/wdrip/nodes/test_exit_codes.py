@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from wdrip.nodes.exit_codes import ExitCode, render_exit_codes
+from wdrip.nodes.launcher import ExitCode, render_exit_codes
 
 ROOT = Path(__file__).parents[3]
 SCRIPTS = sorted((ROOT / "wdrip/nodes/scripts").rglob("*.sh"))

@@ -2,7 +2,7 @@
 
 from tests.wdrip.nodes.addon_package import IMAGE, package
 from tests.wdrip.nodes.sandbox import Sandbox
-from wdrip.nodes.exit_codes import ExitCode
+from wdrip.nodes.launcher import ExitCode
 from wdrip.nodes.operations import install_addon
 
 CTR = """#!/bin/bash

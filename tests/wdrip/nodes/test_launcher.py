@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
-from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.launcher import NodeOperation, launch
+from wdrip.nodes.launcher import ExitCode, NodeOperation, launch
 
 
 def operation(script: str, **more: object) -> NodeOperation:

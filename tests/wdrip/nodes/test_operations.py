@@ -15,8 +15,7 @@ import pytest
 from tests.wdrip.nodes.node_ready import wait_node_ready
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.nodes import etcd_operations, operations, secret_files
-from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.launcher import MAX_COMMAND_BYTES, NodeOperation, launch
+from wdrip.nodes.launcher import MAX_COMMAND_BYTES, ExitCode, NodeOperation, launch
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import encrypt_for_machine, master_archive, worker_archive
 

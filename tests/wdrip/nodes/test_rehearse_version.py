@@ -16,8 +16,8 @@ from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.nodes import change_operations as operations
 from wdrip.nodes import sandbox_operations
-from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.kubeadm import shared_configurations
+from wdrip.nodes.launcher import ExitCode
 from wdrip.package import NEWEST_VERSION, build_package
 from wdrip.planning.change.rehearsal import judge_rehearsal
 

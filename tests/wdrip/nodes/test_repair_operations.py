@@ -22,8 +22,8 @@ from wdrip.models.base.refusal import find_refusal
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import LEADER_LEASES
 from wdrip.nodes import repair_operations as repairs
-from wdrip.nodes.exit_codes import ExitCode
 from wdrip.nodes.kubeadm import init_config
+from wdrip.nodes.launcher import ExitCode
 from wdrip.nodes.secret_files import BOOTSTRAP_GROUP
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
 from wdrip.package.extract import extract_binary

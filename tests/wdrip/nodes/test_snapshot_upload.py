@@ -12,7 +12,7 @@ from tests.localcloud.running import running_cloud
 from tests.wdrip.backup_entries import entry
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.nodes import backup_operations as backups
-from wdrip.nodes.exit_codes import ExitCode
+from wdrip.nodes.launcher import ExitCode
 
 DATE = "20211002-1024"
 KEY = f"wdrip/backup/kubernetes-id-001/{DATE}/snapshot.db"

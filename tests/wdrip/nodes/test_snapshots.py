@@ -14,8 +14,7 @@ from tests.wdrip.nodes.sandbox import Result
 from tests.wdrip.nodes.snapshot_claims import DATE, NOW, entry, served, verify_on
 from wdrip.models.backup.index import BackupEntry, SnapshotFacts, Verification, VerificationKind
 from wdrip.nodes import backup_operations as backups
-from wdrip.nodes.exit_codes import ExitCode
-from wdrip.nodes.launcher import launch
+from wdrip.nodes.launcher import ExitCode, launch
 from wdrip.security.bundle import SecretsBundle
 
 # They need the software package.

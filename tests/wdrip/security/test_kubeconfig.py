@@ -6,9 +6,9 @@ import pytest
 import yaml
 
 from wdrip.errors import InvalidInput
+from wdrip.security.access import KubeconfigUser
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.kubeconfig import merge_kubeconfig, signed_kubeconfig, write
-from wdrip.security.kubeconfig_user import KubeconfigUser
 
 
 @pytest.fixture(scope="module")

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from pydantic import Field, model_validator
 
-from wdrip.models.base.files.markers import Verbatim
+from wdrip.models.base.files.shapes import Verbatim
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
 
 MAX_CHARACTERS = 16_000

@@ -14,7 +14,7 @@ from pydantic import (
 )
 
 from wdrip.models.base.cron import Cron, normalize_cron
-from wdrip.models.base.files.markers import Ascii
+from wdrip.models.base.files.shapes import Ascii
 from wdrip.models.base.parsing import StoredDocument, field_error
 from wdrip.models.base.patterns import BUCKET, anchor
 from wdrip.models.base.times import duration_to_seconds

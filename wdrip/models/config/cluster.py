@@ -19,7 +19,7 @@ from pydantic import (
 )
 
 from wdrip.models.base import cidrs, patterns
-from wdrip.models.base.files.markers import Ascii, Verbatim
+from wdrip.models.base.files.shapes import Ascii, Verbatim
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error, read_yaml
 from wdrip.models.config import spellings
 from wdrip.models.config.api_endpoint import ApiEndpoint

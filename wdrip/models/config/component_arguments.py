@@ -6,7 +6,7 @@ from typing import Annotated, Self
 from pydantic import BeforeValidator, Field, field_validator, model_validator
 
 from wdrip.models.base.files.excerpts import format_key
-from wdrip.models.base.files.markers import Ascii
+from wdrip.models.base.files.shapes import Ascii
 from wdrip.models.base.files.typed import BOOLEANS
 from wdrip.models.base.parsing import StoredDocument, field_error
 from wdrip.models.config import spellings

@@ -7,7 +7,7 @@ from typing import Annotated, Self
 from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, Strict, model_validator
 
 from wdrip.errors import InvalidInput
-from wdrip.models.base.files.markers import Ascii, Verbatim
+from wdrip.models.base.files.shapes import Ascii, Verbatim
 from wdrip.models.base.parsing import Document, field_error
 from wdrip.models.base.times import duration_to_seconds
 from wdrip.models.config import spellings

@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 from pydantic import Field, field_validator, model_validator
 
 from wdrip.models.base.cron import Cron, normalize_cron
-from wdrip.models.base.files.markers import Suspicious
+from wdrip.models.base.files.shapes import Suspicious
 from wdrip.models.base.parsing import StoredDocument, field_error
 from wdrip.models.base.times import format_duration, parse_duration
 

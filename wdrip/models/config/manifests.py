@@ -14,7 +14,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.base.files.characters import Cause, find_lookalike
 from wdrip.models.base.files.excerpts import ITEM, Lines, nothing_is_public
 from wdrip.models.base.files.kubectl import read_as_kubectl
-from wdrip.models.base.files.markers import Verbatim
+from wdrip.models.base.files.shapes import Verbatim
 from wdrip.models.base.files.source import MANIFESTS, Source
 from wdrip.models.base.files.syntax_errors import syntax_error
 from wdrip.models.base.files.tree import MAPPING, Node, NodeError, parse_documents

@@ -10,7 +10,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, SecretStr, Strict, 
 
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.files.characters import Cause
-from wdrip.models.base.files.markers import Suspicious
+from wdrip.models.base.files.shapes import Suspicious
 from wdrip.models.base.parsing import Document, field_error
 from wdrip.models.base.times import duration_to_seconds
 from wdrip.models.config import spellings

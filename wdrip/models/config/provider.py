@@ -15,8 +15,8 @@ from pydantic import BeforeValidator, Field, SecretStr
 from wdrip.errors import InvalidInput, SeveralInvalid
 from wdrip.models.base import patterns
 from wdrip.models.base.files.characters import Cause, find_non_ascii, hide_secret
-from wdrip.models.base.files.markers import Ascii, OverriddenBy, Suspicious, UniqueBy, Verbatim
 from wdrip.models.base.files.paths import exists, expand_home, expand_path
+from wdrip.models.base.files.shapes import Ascii, OverriddenBy, Suspicious, UniqueBy, Verbatim
 from wdrip.models.base.files.source import Source
 from wdrip.models.base.parsing import Document, FileWarning, field_error, format_warnings, read_with_warnings
 from wdrip.models.config import spellings

@@ -6,7 +6,7 @@ from typing import Annotated, Self
 from pydantic import AfterValidator, Field, model_validator
 
 from wdrip.models.base.files.characters import Cause
-from wdrip.models.base.files.markers import Suspicious
+from wdrip.models.base.files.shapes import Suspicious
 from wdrip.models.base.parsing import StoredDocument, field_error
 from wdrip.models.config import spellings
 

@@ -6,8 +6,8 @@ from ipaddress import ip_address
 
 from wdrip.models.base import patterns
 from wdrip.models.base.files.characters import Cause, find_variable
-from wdrip.models.base.files.markers import Spelling, Suspicious
 from wdrip.models.base.files.paths import find_path_mistake
+from wdrip.models.base.files.shapes import Spelling, Suspicious
 from wdrip.models.base.parsing import field_error
 
 _BEGIN, _END = "-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"

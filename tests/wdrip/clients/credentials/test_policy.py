@@ -53,7 +53,7 @@ def called_actions() -> set[str]:
             if name[:-1] in (["self", "_oss"], ["self", "_management"]):
                 assert name[2] in OSS_ACTIONS, f"add oss2's {name[2]} to OSS_ACTIONS, and {ADD}"
                 found |= {f"oss:{action}" for action in OSS_ACTIONS[name[2]]}
-            elif name[-1].endswith("Request") and "CloudCalls" in source:
+            elif name[-1].endswith("Request") and "wdrip.clients.alibaba" in source:
                 api = name[-1].removesuffix("Request")
                 if api not in ("OpenApi", "GetCallerIdentity"):
                     assert module in SERVICES, f"add the service that {path.name} calls to SERVICES"

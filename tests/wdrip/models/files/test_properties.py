@@ -22,10 +22,9 @@ from tests.wdrip.models.files.samples import (
 )
 from tests.world.examples import ACCESS
 from wdrip.errors import InvalidInput
-from wdrip.models.base.files.editing import rewrite
+from wdrip.models.base.files.editing import rewrite, to_json, to_yaml
 from wdrip.models.base.files.kubectl import read_as_kubectl
 from wdrip.models.base.files.tree import parse_document
-from wdrip.models.base.files.writing import to_json, to_yaml
 from wdrip.models.base.parsing import read_document
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.config.cluster import ClusterConfig

@@ -23,14 +23,15 @@ from tests.world.adversarial.neighbours.timeline import Timeline
 from tests.world.adversarial.sources import HostileBucket
 from tests.world.machines import ZONES, Host
 from wdrip import names
-from wdrip.clients.ecs import CommandResult, Image, Instance, InstanceType, Zone
+from wdrip.clients.ecs import Image, Instance, InstanceType, Zone
+from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.errors import OutOfStockError
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.ros import Stack
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
-from wdrip.nodes.exit_codes import ExitCode
+from wdrip.nodes.launcher import ExitCode
 
 Ended = tuple[int, str]
 """Exit code and log of a script."""

@@ -1,6 +1,9 @@
-"""What a model's types say about each place in a file."""
+"""Describes what a model expects at each place in a file: the allowed types, and markers with more rules.
 
-from collections.abc import Iterable, Iterator, Mapping
+Markers apply only to a user's file, so a stored document is never rejected because of one.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum
 from functools import cache, cached_property
@@ -10,9 +13,50 @@ from typing import Annotated, Any, Literal, TypeVar, Union, get_args, get_origin
 from pydantic import BaseModel, SecretStr
 from pydantic.fields import FieldInfo
 
+from wdrip.models.base.files.characters import Cause
 from wdrip.models.base.files.excerpts import ITEM, IsPublic
 
 _Marker = TypeVar("_Marker")
+
+
+@dataclass(frozen=True)
+class Ascii:
+    """The text goes into a host name or an HTTP header, so it has only visible ASCII characters."""
+
+
+@dataclass(frozen=True)
+class Verbatim:
+    """`${VAR}` and any character can be meant here and in everything below."""
+
+
+@dataclass(frozen=True)
+class OverriddenBy:
+    """If one of these environment variables is set, the text is not used, and may be a placeholder."""
+
+    variables: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class UniqueBy:
+    """Of the items of this list that have the same value for `key`, only the first is used."""
+
+    key: str
+
+
+@dataclass(frozen=True)
+class Spelling:
+    """`normalize` turns the text into its usual spelling, or raises the result of `field_error`."""
+
+    normalize: Callable[[str], str]
+
+
+@dataclass(frozen=True)
+class Suspicious:
+    """`find` says why the text probably does not do what the user meant. The file is read with a warning."""
+
+    find: Callable[[str], Cause | None]
+    unusable: bool = False
+    """True if nothing that needs the value can work."""
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""Reads the values of wdrip's own files as typed: the field's type decides, not how a value looks."""
+"""Reads the values of wdrip's own files and of `--set`. The field's type decides how a value is parsed."""
 
 import math
 import re
@@ -9,14 +9,34 @@ from pathlib import PurePath
 from types import NoneType
 from typing import Any
 
-from pydantic import AwareDatetime, SecretStr
+from pydantic import AwareDatetime, BaseModel, SecretStr
 from pydantic_core import PydanticCustomError
 
+from wdrip.errors import InvalidInput
 from wdrip.models.base.files import characters
+from wdrip.models.base.files.characters import find_lookalike
 from wdrip.models.base.files.kubectl import decode_binary
-from wdrip.models.base.files.markers import Ascii, OverriddenBy, Spelling, Suspicious, UniqueBy, Verbatim
-from wdrip.models.base.files.shapes import Shape
-from wdrip.models.base.files.tree import LIST, MAPPING, SCALAR, TAG_PREFIX, Node, NodeError
+from wdrip.models.base.files.shapes import (
+    Ascii,
+    OverriddenBy,
+    Shape,
+    Spelling,
+    Suspicious,
+    UniqueBy,
+    Verbatim,
+    shape_of,
+)
+from wdrip.models.base.files.source import Source
+from wdrip.models.base.files.tree import (
+    LIST,
+    MAPPING,
+    NULLS,
+    SCALAR,
+    TAG_PREFIX,
+    Node,
+    NodeError,
+    parse_document,
+)
 from wdrip.models.base.times import parse_time
 
 Location = tuple[int | str, ...]
@@ -259,3 +279,53 @@ def _read_time(text: str) -> datetime | str:
         problem = "is not a valid date and time"
     context = {"problem": problem, "remedy": "write one such as 2026-12-21T08:00:00Z"}
     raise PydanticCustomError("time", "{problem}; {remedy}", context)
+
+
+def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignment: str) -> list[str]:
+    """Change `document`, the input of `model`. The value `null` removes the key.
+
+    Returns the warnings about the value. Raises InvalidInput.
+    """
+    key, equals, text = (part.strip(" \t\r\n") for part in assignment.partition("="))
+    *parents, last = key.split(".")
+    section: Any = document
+    shape = shape_of(model)
+    for parent in parents:
+        section = section.setdefault(parent, {}) if isinstance(section, dict) else None
+        shape = shape.below(parent)
+    if not equals or not isinstance(section, dict):
+        problem, remedy = f"`{assignment}` is not KEY=VALUE", "write e.g. `--set keep=8`"
+        if cause := find_lookalike(assignment):
+            problem, remedy = f"{problem}: it {cause[0]}", cause[1]
+        raise InvalidInput("--set", problem, remedy)
+    if not text:
+        # Probably an unset variable of the shell.
+        raise InvalidInput(key, "has no value", f"write one, or `--set {key}=null` for the default")
+    if text not in NULLS:
+        section[last], warnings = _read_value(key, text, shape.below(last))
+        return warnings
+    if last in section or last in shape.keys:
+        section.pop(last, None)
+    else:
+        # For the model to reject as unknown.
+        section[last] = None
+    return []
+
+
+def _read_value(key: str, text: str, shape: Shape) -> tuple[Any, list[str]]:
+    source, reader = Source.of_text(text, key), TypedReader()
+    try:
+        node = parse_document(source)
+    except InvalidInput:
+        node = None
+    # Text that a file would need quotes for, e.g. `*/5 * * * *`.
+    node = node or Node(SCALAR, text, (), False, None, 0, 0, len(text))
+    try:
+        value = reader.read(node, shape)
+    except NodeError as error:
+        raise InvalidInput(key, error.problem, error.remedy) from None
+    # Where no text is allowed, the warning is the reason why the value is not a number or a boolean.
+    is_other_type = not shape.allows(str) and not shape.is_mapping
+    if problems := [found for found in reader.warnings if found.unusable or is_other_type] + reader.problems:
+        raise InvalidInput(key, problems[0].problem, problems[0].remedy)
+    return value, [f"{key}: {found.problem}; {found.remedy}" for found in reader.warnings]

@@ -152,7 +152,7 @@ class _Activities:
         return StepResult(attempts=())
 
     async def first_step(self, stage: Stage, more: int) -> float:
-        """Seconds from requesting `more` workers until the step begins."""
+        """Return the seconds from requesting `more` workers until the step begins."""
         await self.rest(stage)
         self._steps.clear()
         began = time.monotonic()
@@ -214,7 +214,7 @@ def main(nodes: int, pods: int, passes: int, *, autoscaled: bool) -> None:
 async def _measure_worker(
     work: _Activities, record: ClusterRecord, edits: tuple[int, ...], passes: int, used: Callable[[], Usage]
 ) -> Usage:
-    """Print what the edits take; return the usage during `passes` idle passes."""
+    """Print how long the edits take, and return the usage during `passes` idle passes."""
     async with temporal_server() as temporal, running_workers(temporal.client, work.all_of()):
         stage = Stage(temporal.client, name=record.name, queue=names.TASK_QUEUE)
         stage.world.index[record.name] = record.without_workers

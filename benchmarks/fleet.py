@@ -318,8 +318,8 @@ class _Activities:
 
 
 async def serve(count: int) -> None:
-    """Print the cas, and serve until the input ends; each line there is the number of a cluster that
-    a user scales."""
+    """Print the CAs, and serve until standard input ends. Each input line is the number of a cluster to
+    scale."""
     servers = [_create_api_server() for _ in range(count)]
     async with AsyncExitStack() as cleanup:
         cas = {}

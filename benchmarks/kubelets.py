@@ -147,7 +147,7 @@ class _Kubelets:
 
 
 async def _ignore_disconnect(work: Coroutine[Any, Any, None]) -> None:
-    """Either side may close the connection."""
+    """Ignore a closed connection, which either side may cause."""
     with suppress(ConnectionError):
         await work
 

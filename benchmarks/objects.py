@@ -1,4 +1,4 @@
-"""How long `wdrip restore` takes against a recovery, and how `diff` and `export` grow with the cluster."""
+"""Compares the time of `wdrip restore` with a recovery's, and measures how `diff` and `export` scale."""
 
 import json
 from collections.abc import Callable, Iterable

@@ -38,7 +38,7 @@ _RUN = "Temporal's limit for a run"
 
 
 def measure() -> list[Ratio]:
-    """Sizes do not depend on the host, so their baselines are Temporal's limits."""
+    """Measure the cost of passes. Sizes are compared with Temporal's limits."""
     # Texts are cut by characters, and a Chinese one has three bytes.
     days = [a_day_of_failed_joins(letter * 16_000) for letter in "x机"]
     state = max(len(day.trimmed().model_dump_json().encode()) for day in days) / 1000
@@ -78,7 +78,7 @@ async def _measure_pass(size: Size) -> list[Ratio]:
 
 
 async def _measure_drain() -> list[Ratio]:
-    """The cluster is observed and backed up every minute during the drain."""
+    """Measure the history of a 24-hour drain, with an observation and a backup every minute."""
     async with _stage() as stage:
         await stage.create()
         await stage.until(Phase.RUNNING)

@@ -133,7 +133,7 @@ def _upgrade(cluster: LiveCluster) -> None:
 
 @contextmanager
 def _count_requests(cluster: LiveCluster) -> Iterator[Counter[str]]:
-    """Ask a Service from a pod. When the block has ended, the counter has the `ok` and `failed` requests."""
+    """Send requests to a Service from a pod during the block, and count them as `ok` or `failed`."""
     dns = cluster.get("--namespace", "kube-system", "deployment", "coredns")
     image = dns["spec"]["template"]["spec"]["containers"][0]["image"]
     served, _, client = _WORKLOAD.replace("IMAGE", image).rpartition("---")

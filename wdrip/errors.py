@@ -17,7 +17,7 @@ class PermanentError(WdripError):
     remedy = ""
 
     def __init__(self, *args: object, remedy: str = "") -> None:
-        """A `remedy` is appended to the message. Views can also show it apart from the `problem`."""
+        """Append `remedy` to the message, and also keep it separate from `problem` for views."""
         super().__init__(*args)
         self.problem = super().__str__()
         if remedy:
@@ -25,7 +25,7 @@ class PermanentError(WdripError):
 
 
 class QuorumBackError(PermanentError):
-    """etcd regained its quorum, the only reason for the recovery, before the recovery changed anything."""
+    """etcd regained its quorum before the recovery changed anything, so the recovery is no longer needed."""
 
 
 class RecordGoneError(PermanentError):

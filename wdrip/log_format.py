@@ -11,7 +11,7 @@ ENV_LOG_FORMAT = "WDRIP_LOG_FORMAT"
 
 
 class JsonFormatter(logging.Formatter):
-    """Adds the record's `fields`, and puts a traceback on the same line."""
+    """Formats a log record as one line of JSON, including its `fields` and any traceback."""
 
     def format(self, record: logging.LogRecord) -> str:
         entry = {

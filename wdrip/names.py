@@ -29,7 +29,7 @@ class Queue(StrEnum):
 
 
 DEPLOYMENT = "wdrip"
-"""The Temporal Worker Deployment of all workers, so that a version is rolled out on all queues at once."""
+"""The Temporal Worker Deployment of all workers, so that a version is deployed on all queues at once."""
 
 _WORKER_MARK = " wdrip/"
 
@@ -48,7 +48,7 @@ QUERY_OFFER = "offer"
 """Queries of a cluster's workflow: its progress, its index entry, the recovery offer that awaits approval."""
 
 MEMO_CLUSTER_UID = "wdrip-cluster-uid"
-"""Memo of workflows whose id has only the cluster's name: the uid of the cluster."""
+"""The memo key for the cluster's uid, on workflows whose ID has only the cluster's name."""
 
 METRIC_LAST_GOOD_BACKUP = "wdrip_last_good_backup_timestamp_seconds"
 METRIC_BACKUP_ALARMS = "wdrip_backup_alarms"
@@ -109,9 +109,9 @@ TAG_FORMER_ROLE = "wdrip/former-role"
 TAG_RECOVERY = "wdrip/recovery"
 """Which recovery built a machine, or retired it."""
 TAG_HELD = "wdrip/held"
-"""On a retired machine that stays because of its local volumes. The value identifies them."""
+"""On a retired machine that is kept because of its local volumes. The value identifies the volumes."""
 TAG_SPEC = "wdrip/spec"
-"""The digest of what the machine was made from."""
+"""The digest of the specification from which the machine was created."""
 TAG_SANDBOX = "wdrip/sandbox"
 """The purpose of a sandbox's machine. Its role is ROLE_COMING, which no version of wdrip reconciles."""
 
@@ -127,7 +127,7 @@ PACKAGES_PREFIX = f"{BUCKET_PREFIX}/packages/"
 PACKAGE_INDEX_KEY = f"{PACKAGES_PREFIX}index.json"
 PACKAGE_HASHES_KEY = f"{PACKAGES_PREFIX}hashes.sealed"
 NEUTRAL_REPOSITORY = "wdrip.local"
-"""Repository of every image in a package. Machines also tag Kubernetes' images with the cluster's."""
+"""Repository of every image in a package. Machines also tag Kubernetes' images for the cluster's registry."""
 TRANSIT_PREFIX = f"{BUCKET_PREFIX}/transit/"
 BACKUP_PREFIX = f"{BUCKET_PREFIX}/backup"
 SECRETS_PREFIX = f"{BUCKET_PREFIX}/secrets/"
@@ -256,7 +256,7 @@ def key_report_key(worker: str) -> str:
 
 
 def key_locks_prefix(subject: str) -> str:
-    """Prefix of the lock markers (empty objects) of those that write a cluster's encrypted secrets."""
+    """Prefix of the lock markers (empty objects) that guard writes to a cluster's encrypted secrets."""
     return f"{BUCKET_PREFIX}/keys/locks/{subject}/"
 
 
@@ -287,7 +287,7 @@ def backup_key(cluster: str, date: str) -> str:
 
 
 def backup_entry_key(cluster: str, date: str) -> str:
-    """Bucket key of the snapshot's own index entry beside it, from which a lost index is rebuilt."""
+    """Bucket key of the copy of a backup's index entry. A lost index is rebuilt from these copies."""
     return f"{backup_folder(cluster)}{date}/backup.json"
 
 
@@ -322,7 +322,7 @@ def backup_hold_key(cluster: str, date: str, user: str = "") -> str:
 
 
 def backup_dump_key(cluster: str, date: str, token: str) -> str:
-    """Bucket key of an encrypted dump of the backup's objects. It goes with the backup at the latest."""
+    """Bucket key of an encrypted dump of the backup's objects, which never outlives the backup."""
     return f"{backup_folder(cluster)}{date}/dump-{token}.enc"
 
 

@@ -24,7 +24,7 @@ class Permission:
 
 
 def find_denial(policy: Policy | None, needed: Permission) -> Denial | None:
-    """Return why the policy denies it, or None. The account's own key has no policy, and may do anything."""
+    """Return why the policy denies a permission, or None. The account's own key may do anything."""
     if policy is None:
         return None
     effects = {statement["Effect"] for statement in policy["Statement"] if _applies(statement, needed)}

@@ -66,7 +66,7 @@ class CatalogueActions:
 
     @action("DescribeImageFromFamily")
     async def describe_image_from_family(self, request: RpcRequest) -> dict[str, Any]:
-        """The family's last image in the configuration counts as its newest. Without one, no error."""
+        """Return the family's last configured image as its newest; an empty answer if it has none."""
         region_of(request, self.context.config)
         family = request.string("ImageFamily", required=True)
         found = [_image(image) for image in self.context.config.images if image.family == family]

@@ -17,7 +17,7 @@ def _records(context: Context) -> Records:
 
 
 def describe_data_disks(context: Context, instances: Instances) -> list[Document]:
-    """Return them as DescribeDisks does. A deleted machine's disks are detached, and stay."""
+    """List the data disks for DescribeDisks. A deleted machine's disks remain, detached."""
     existing = {instance["InstanceId"] for instance in instances.visible()}
     return [
         disk

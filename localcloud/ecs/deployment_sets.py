@@ -23,7 +23,7 @@ class DeploymentSets:
         return str(found["DeploymentSetId"])
 
     def delete(self, set_id: str) -> None:
-        """Raises DeploymentSet.NotFound (404), DependencyViolation (403)."""
+        """Delete an empty set. Raises DeploymentSet.NotFound (404), DependencyViolation (403)."""
         if self._members(set_id):
             raise ApiError(403, "DependencyViolation", f"The deployment set {set_id} has instances.")
         self._sets.delete(set_id)

@@ -20,7 +20,7 @@ class EventActions:
 
     @action("DescribeInstanceHistoryEvents")
     async def describe_instance_history_events(self, request: RpcRequest) -> dict[str, Any]:
-        """Without InstanceEventCycleStatus it lists only the events that have ended."""
+        """List system events. Without InstanceEventCycleStatus, list only those that have ended."""
         region_of(request, self.context.config)
         ids = request.strings("ResourceId", maximum=100)
         statuses = request.strings("InstanceEventCycleStatus") or _ENDED

@@ -189,7 +189,7 @@ def supports_jumbo_frames(instance_type: InstanceType) -> bool:
 
 
 def _jumbo_frames(request: RpcRequest, instance_type: InstanceType) -> bool:
-    """They are on by default where the type has them."""
+    """Return whether to enable jumbo frames. They are on by default if the type supports them."""
     name = "NetworkOptions.EnableJumboFrame"
     if name not in request.params:
         return supports_jumbo_frames(instance_type)

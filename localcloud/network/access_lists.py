@@ -33,14 +33,14 @@ class AccessLists:
         return created
 
     async def set_entries(self, list_id: str, entries: Sequence[str]) -> None:
-        """Raises AclNotExist (404), InvalidParameter (400)."""
+        """Replace a list's entries. Raises AclNotExist (404), InvalidParameter (400)."""
         self.lists.save({**self.lists.get(list_id), "Entries": _check(entries)})
         for balancer_id in self._users(list_id):
             for callback in self._callbacks:
                 await callback(balancer_id)
 
     def delete(self, list_id: str) -> None:
-        """Raises AclNotExist (404), DependencyViolation (400)."""
+        """Delete an unused list. Raises AclNotExist (404), DependencyViolation (400)."""
         self.lists.get(list_id)
         if users := self._users(list_id):
             raise ApiError(400, "DependencyViolation", f"{list_id} is used by a listener of {users[0]}.")

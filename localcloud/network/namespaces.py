@@ -112,7 +112,7 @@ class NamespaceFabric:
         return netns.socket_in(self._namespace(vpc_id), address, port, kind)
 
     async def ensure_balancer(self, balancer: Balancer) -> None:
-        """As with a CLB, a backend cannot reach the private address of its own load balancer."""
+        """Run the load balancer. As with a CLB, its backends cannot reach its private address."""
         await self._balancers.ensure(balancer)
         if balancer.vpc_id is not None:
             await self._run_nft(balancer.vpc_id, haproxy.render_backend_isolation_rules(balancer))

@@ -13,7 +13,7 @@ _SHOWN = ("LoadBalancerId", "LoadBalancerName", "LoadBalancerStatus", "Address",
 
 
 class SlbService(RpcService):
-    """CLB, at the address of ECS."""
+    """The CLB API, served on the same port as ECS."""
 
     name: ClassVar[str] = "slb"
     version: ClassVar[str] = "2014-05-15"
@@ -26,7 +26,7 @@ class SlbService(RpcService):
 
     @action("DescribeLoadBalancers")
     async def describe_load_balancers(self, request: RpcRequest) -> dict[str, Any]:
-        """Load balancers by VPC and tags."""
+        """List load balancers by VPC and tags."""
         self.require_region(request)
         if unknown := sorted(name for name in request.params if name.partition(".")[0] not in _KNOWN):
             raise ApiError(400, "InvalidParameter", f"{unknown[0]} is not emulated by the local cloud.")

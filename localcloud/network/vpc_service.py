@@ -17,7 +17,7 @@ _PAGING = frozenset({"RegionId", "PageNumber", "PageSize"})
 
 
 class VpcService(RpcService):
-    """VPC, at the address of ECS."""
+    """The VPC API, served on the same port as ECS."""
 
     name: ClassVar[str] = "vpc"
     version: ClassVar[str] = "2016-04-28"
@@ -29,13 +29,13 @@ class VpcService(RpcService):
 
     @action("DescribeVpcs")
     async def describe_vpcs(self, request: RpcRequest) -> dict[str, Any]:
-        """VPCs by id or name. An unknown id matches nothing."""
+        """List VPCs by ID or name. An unknown ID matches nothing."""
         found, fields = self._select(request, self._network.vpcs.vpcs.all(), ("VpcId", "VpcName"))
         return {"Vpcs": {"Vpc": [self._describe_vpc(vpc, request) for vpc in found]}, **fields}
 
     @action("DescribeVSwitches")
     async def describe_vswitches(self, request: RpcRequest) -> dict[str, Any]:
-        """vSwitches by id, VPC, zone or name."""
+        """List vSwitches by ID, VPC, zone or name."""
         filters = ("VSwitchId", "VpcId", "ZoneId", "VSwitchName")
         found, fields = self._select(request, self._network.vpcs.vswitches.all(), filters)
         return {"VSwitches": {"VSwitch": [self._describe_vswitch(vswitch) for vswitch in found]}, **fields}

@@ -63,7 +63,7 @@ def _permission(request: OssRequest, operation: Operation, account_id: str) -> P
 
 
 def _denied(needed: Permission, detail: dict[str, str]) -> OssError:
-    """The messages are those of the real OSS, and misleading: only the detail names the cause."""
+    """Return AccessDenied with the real OSS's misleading message. Only the detail names the cause."""
     if detail["NoPermissionType"] == "ExplicitDeny":
         message, ec = "Access denied by bucket policy.", "0003-00000201"
     elif "/" in needed.resource:

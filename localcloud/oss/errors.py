@@ -55,7 +55,7 @@ def no_such_bucket(bucket: str) -> OssError:
 
 
 def no_such_key(key: str, *, deleted: bool = False) -> OssError:
-    """`deleted` means that the object's current version is a delete marker."""
+    """Return a NoSuchKey error. `deleted` means that the current version is a delete marker."""
     return OssError(
         404,
         "NoSuchKey",
@@ -86,7 +86,7 @@ def marker_not_allowed() -> OssError:
 
 
 def no_such_upload(upload_id: str) -> OssError:
-    """The multipart upload was never started, or is completed or aborted."""
+    """Return the error for a multipart upload that was never started, or is completed or aborted."""
     return OssError(
         404,
         "NoSuchUpload",

@@ -85,7 +85,7 @@ class Ram:
         return role
 
     async def get_role(self, name: str) -> dict[str, Any]:
-        """Raises EntityNotExist.Role (404)."""
+        """Return the role. Raises EntityNotExist.Role (404)."""
         role = self._store.get(_ROLES, name)
         if role is None:
             raise ApiError(404, "EntityNotExist.Role", f"The role not exists: {name}.")

@@ -55,7 +55,7 @@ class StsService(RpcService):
 
     @action("AssumeRoleWithOIDC")
     async def assume_role_with_oidc(self, request: RpcRequest) -> dict[str, Any]:
-        """The token is compared with the role's, where the real STS verifies it with its issuer."""
+        """Assume a role if the token equals the role's. The real STS verifies it with its issuer."""
         role = self._role(request)
         if request.string("OIDCProviderArn", required=True) != role.oidc_provider_arn:
             raise ApiError(404, "EntityNotExist.OIDCProvider", "The OIDC provider does not exist.")

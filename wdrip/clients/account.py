@@ -24,27 +24,27 @@ class AccountLimits:
     """An account's quotas in a region. A field is None if ECS does not report it."""
 
     max_vcpus: int | None
-    """Of pay-as-you-go machines, as is `used_vcpus`."""
+    """The vCPU quota for pay-as-you-go machines. `used_vcpus` counts the same machines."""
     used_vcpus: int | None
     max_daily_commands: int | None
     """Cloud Assistant's quota."""
     verified: bool | None
-    """False if the account lacks the real-name authentication, and so gets no machine in the mainland."""
+    """False without real-name authentication, which an account needs to buy machines in mainland China."""
 
 
 class GetCallerIdentityRequest(Parameters):
-    """STS's own SDK is not worth a dependency for this one call."""
+    """The only STS call, sent without the STS SDK to save a dependency."""
 
 
 class AccountClient:
-    """Every call raises wdrip's errors, and buys nothing."""
+    """Reads an account's identity and quotas. Every call raises wdrip's errors."""
 
     def __init__(self, provider: Provider) -> None:
         self._provider = provider
         self._call = CloudCalls(provider)
 
     def identity(self) -> Identity:
-        """Return whose credentials these are. It needs no permission."""
+        """Return the identity behind the credentials. The call needs no permission."""
         send = RpcSender(self._provider, self._provider.sts_endpoint, "2015-04-01", regional=False)
         body = self._call(send, GetCallerIdentityRequest(), "identify the credentials")
         return Identity(body["AccountId"], body["Arn"], body["IdentityType"])
@@ -114,7 +114,7 @@ class OffersClient(EcsSdk):
         return None
 
     def dry_run(self, config: ClusterConfig, network: LaunchNetwork | None, tags: Mapping[str, str]) -> None:
-        """Raise what launching the first master would raise. It has no role, which only the stack makes."""
+        """Launch the first master as a dry run, without its RAM role, which does not exist yet."""
         models, iaas = self._models, config.iaas
         request = models.RunInstancesRequest(
             dry_run=True,

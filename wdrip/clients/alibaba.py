@@ -1,4 +1,4 @@
-"""What the RPC clients (ECS, ROS) share: the SDK's settings and how one call is made."""
+"""SDK settings and request handling that the clients of Alibaba's RPC APIs share."""
 
 from collections.abc import Callable
 from datetime import UTC, datetime
@@ -55,13 +55,13 @@ class CloudCalls:
         self._labels = {"provider": provider.key, "region": provider.region}
 
     def __call__(self, operation: Callable[[Any], Any], request: Any, action: str) -> Any:
-        """Send one request and return the response body. Raises wdrip's errors; `action` follows "cannot"."""
+        """Send a request and return the response body. Errors are wdrip's, and say "cannot `action`"."""
         from temporalio import activity
 
         api = type(request).__name__.removesuffix("Request")
         workflow_id = (activity.in_activity() and activity.info().workflow_id) or ""
         try:
-            # Backups and recoveries have workflows below their cluster's.
+            # The workflow ID of a backup or a recovery starts with the cluster's name and a slash.
             throttling(*self._account).admit(api, cluster=workflow_id.partition("/")[0])
         except ThrottledError:
             self._count_throttled("postponed")
@@ -150,7 +150,7 @@ class RpcSender:
 
 
 def unwrap(parent: dict[str, Any], outer: str, inner: str) -> list[Any]:
-    """The APIs wrap every list in an object, and may omit either."""
+    """Return the list at `parent[outer][inner]`. The APIs may omit either key if the list is empty."""
     return list((parent.get(outer) or {}).get(inner) or [])
 
 

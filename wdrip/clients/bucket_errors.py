@@ -1,4 +1,4 @@
-"""Says why OSS refuses a call. Its own messages mislead: a missing permission reads as a foreign bucket."""
+"""Explains why OSS denies a call. OSS itself reports a missing permission as another account's bucket."""
 
 import base64
 import re
@@ -17,11 +17,11 @@ _DENIED_BY = {
     "0003-00000203": "both the bucket's policy and a RAM policy",
     "0003-00000301": "the policy of the STS session",
 }
-"""By the error's EC (OSS's reference of errors)."""
+"""The policy that denied a call, by the error's EC code (see the OSS error reference)."""
 
 
 class BucketDeniedError(ForbiddenError):
-    """An AccessDenied of OSS, with the key of the configuration that it concerns."""
+    """An OSS AccessDenied error, with the configuration key that the user should check."""
 
     def __init__(self, action: str, field: str, problem: str, remedy: str) -> None:
         self.field, self.problem, self.remedy = field, problem, remedy
@@ -34,7 +34,7 @@ class BucketDeniedError(ForbiddenError):
 
 
 class UnusableBucketError(BucketDeniedError, InvalidInput):
-    """The bucket is another account's, or in another region."""
+    """The bucket belongs to another account, or is in another region."""
 
 
 @contextmanager

@@ -24,7 +24,7 @@ _MAX_TAGGED_PER_CALL = 50
 """Maximum of machines per call (TagResources, ResourceId)."""
 
 _MAX_CLIENT_TOKENS = 20
-"""Client tokens that one request may use up by failed calls."""
+"""How many client tokens one request may try. Each failed call uses one up."""
 
 _TAG_FILTER_LIMIT = 1000
 """A filter by tags finds at most this many machines (DescribeInstances, Tag). ListTagResources finds all."""
@@ -96,7 +96,7 @@ class Instance:
     expires: datetime | None = None
 
     def is_subscribed(self, now: datetime) -> bool:
-        """True if it is a subscription that has not expired. ECS does not delete such a machine."""
+        """True if the machine has an unexpired subscription. ECS does not delete such a machine."""
         return self.charge_type == "PrePaid" and (self.expires is None or now < self.expires)
 
 
@@ -108,7 +108,7 @@ class EcsClient(AssistantClient):
         self._types: dict[str, InstanceType] = {}
         """Every type that was read, by name. A type never changes."""
         self._catalogue: tuple[float, list[InstanceType]] | None = None
-        """When the list of all types expires, and the list."""
+        """The expiry time of the cached list of instance types, and that list."""
 
     @cached_property
     def security_groups(self) -> SecurityGroupClient:
@@ -157,7 +157,7 @@ class EcsClient(AssistantClient):
         return self._types.get(type_id)
 
     def instance_types(self) -> list[InstanceType]:
-        """Return all instance types, as of at most `CATALOGUE_SECONDS` ago."""
+        """Return all instance types. The list is cached for `CATALOGUE_SECONDS`."""
         if self._catalogue is not None and monotonic() < self._catalogue[0]:
             return list(self._catalogue[1])
         found = self._list_instance_types()
@@ -394,7 +394,7 @@ class EcsClient(AssistantClient):
 
 
 def is_image_family(image: str) -> bool:
-    """True for a family of Alibaba's public images."""
+    """True if `image` names a family of Alibaba's public images, and not one image."""
     return image.startswith("acs:")
 
 

@@ -52,7 +52,7 @@ class CommandResult:
 
     @property
     def started(self) -> bool:
-        """True if the machine has started the command. With any result, that proves that it is alive."""
+        """True if the machine has started the command, which proves that the machine is alive."""
         return self.status not in _UNDELIVERED and self.error_code not in _UNDELIVERED_CODES
 
 

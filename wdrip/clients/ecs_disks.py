@@ -1,4 +1,4 @@
-"""Lists disks by tag, without the ECS SDK, which takes a command long to import."""
+"""Lists disks by tag. It avoids the ECS SDK, whose import would slow down a command."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass

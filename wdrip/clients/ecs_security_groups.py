@@ -11,7 +11,7 @@ from wdrip.models.config.provider import Provider
 
 
 class SecurityGroupClient:
-    """Every call raises wdrip's errors. Get it from `EcsClient.security_groups`."""
+    """Finds, creates and deletes security groups. Get it from `EcsClient.security_groups`."""
 
     def __init__(self, provider: Provider, sdk: Any, models: Any) -> None:
         self._region = provider.region
@@ -20,7 +20,7 @@ class SecurityGroupClient:
         self._models = models
 
     def find(self, tags: Mapping[str, str]) -> dict[str, Mapping[str, str]]:
-        """Return all tags, by group id, of at most 100 groups that have these tags."""
+        """Find up to 100 groups that have these tags. Return all tags of each, by group ID."""
         tag = self._models.DescribeSecurityGroupsRequestTag
         request = self._models.DescribeSecurityGroupsRequest(
             region_id=self._region, tag=[tag(key=key, value=tags[key]) for key in tags], max_results=100

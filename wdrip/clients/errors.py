@@ -65,7 +65,7 @@ _FORBIDDEN = re.compile(
     r"^Forbb?id+en|NoPermission|PermissionDenied|AccessDenied|PassRoleForbidden|NotAuthorized|Unauthorized$"
 )
 _BAD_REQUEST = re.compile(r"^(Invalid|Missing|IoOptimized|DependencyViolation)")
-"""ECS answers some requests that can never work with 404, e.g. for a disk smaller than its image."""
+"""Codes of invalid requests. ECS returns some with status 404, e.g. for a disk smaller than its image."""
 _SAME_STACK = re.compile(r"completely same stack", re.IGNORECASE)
 """ROS has one code, `NotSupported`, for an update without a change and for updates that it rejects."""
 _OTHER_REGION = re.compile(r"signing region", re.IGNORECASE)
@@ -243,7 +243,7 @@ def describe_network_failure(error: BaseException) -> str:
 
 
 def _classify_refusal(refusal: Refusal, status: int, action: str) -> WdripError:
-    """A webhook chooses the status code of its denial, so it must not be read as "not found" or "exists"."""
+    """Convert an admission or RBAC denial. A webhook picks any status, so 404 does not mean "not found"."""
     text = refusal.describe(f"cannot {action}: ")
     if status == 429:
         return ThrottledError(text)
@@ -268,7 +268,7 @@ def _classify_code(code: str, status: int, text: str, retry_after: float | None)
     if _NOT_FOUND.search(code) or (status == 404 and not _BAD_REQUEST.search(code)):
         return NotFoundError(text)
     if _FORBIDDEN.search(code):
-        # An API server also uses this code for refusals, which no permission of the cloud changes.
+        # An API server also uses this code for admission and RBAC denials, which no cloud permission fixes.
         remedy = "" if find_refusal(text) else "grant the access key's user the permission for it"
         return ForbiddenError(text, remedy=remedy)
     return PermanentError(text)
@@ -305,7 +305,7 @@ def translate_errors(action: str) -> Iterator[None]:
 
 
 def _is_sdk_or_network_error(error: Exception) -> bool:
-    """Other exceptions are bugs in wdrip, and must not be reported as temporary."""
+    """True if an SDK or the network raised the error. Any other error is a bug, and is not temporary."""
     return isinstance(error, OSError) or type(error).__module__.partition(".")[0] in _SDK_MODULES
 
 

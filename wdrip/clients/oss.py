@@ -19,7 +19,7 @@ from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.config.provider import Provider
 
 TIMEOUT_SECONDS = (5, 30)
-"""For connecting, and for each read. oss2 documents one number only, but passes both on to requests."""
+"""Connect and read timeouts. oss2 documents one number only, but passes both on to requests."""
 
 PART_BYTES = 8 * 1024 * 1024
 """Part size of multipart uploads; OSS allows 100 KB to 5 GB and 10 000 parts: files of up to 80 GB."""
@@ -29,7 +29,7 @@ _SHA256 = "x-oss-meta-sha256"
 
 @dataclass(frozen=True)
 class ObjectInfo:
-    """An object's entry in a listing or its head."""
+    """An object's metadata, from a listing or a HEAD request."""
 
     key: str
     size: int
@@ -254,7 +254,7 @@ class Bucket:
     ) -> str:
         keys, seconds = session(self._provider).for_url(seconds)
         provider = self._provider
-        # Machines reach another region by its public endpoint, for which the custom domain stands in.
+        # For another region, machines use the public endpoint, or the custom domain if there is one.
         if internal and provider.oss_internal_endpoint != provider.oss_endpoint:
             bucket = self._client(provider.oss_internal_endpoint, keys)
         else:
@@ -335,7 +335,7 @@ class Bucket:
 
     @cached_property
     def _management(self) -> Any:
-        """For calls about the bucket itself: no domain can be bound to it before it exists."""
+        """The client for bucket-level calls. It avoids the custom domain, which a new bucket cannot have."""
         if self._provider.endpoints.oss_domain is None:
             return self._oss
         return self._client(self._provider.oss_endpoint, session(self._provider))

@@ -39,7 +39,7 @@ class Stack:
 
     @property
     def created(self) -> bool:
-        """True if it exists as requested; a rolled-back create does not count."""
+        """True if the stack exists as requested. A create that was rolled back does not count."""
         return self.status in ("CREATE_COMPLETE", "UPDATE_COMPLETE", "CHECK_COMPLETE")
 
     @property

@@ -116,11 +116,11 @@ class Reachability(Enum):
 
 
 def probe(address: str, port: int) -> Reachability:
-    """Connect, and ping if that times out: a load balancer without backends may ignore connections."""
+    """Probe an address by TCP, then by ping: a load balancer without backends may ignore connections."""
     try:
         socket.create_connection((address, port), _PROBE_SECONDS).close()
     except ConnectionError:
-        # A refusal is an answer too.
+        # A refused connection proves that the address is reachable.
         return Reachability.REACHED
     except TimeoutError:
         return _ping(address)
@@ -130,7 +130,7 @@ def probe(address: str, port: int) -> Reachability:
 
 
 def _ping(address: str) -> Reachability:
-    # The first kind needs a group in net.ipv4.ping_group_range, the second CAP_NET_RAW.
+    # SOCK_DGRAM needs a group in net.ipv4.ping_group_range, and SOCK_RAW needs CAP_NET_RAW.
     for kind in (socket.SOCK_DGRAM, socket.SOCK_RAW):
         with suppress(PermissionError), socket.socket(socket.AF_INET, kind, socket.IPPROTO_ICMP) as icmp:
             icmp.settimeout(_PROBE_SECONDS)

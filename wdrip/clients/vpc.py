@@ -86,6 +86,6 @@ class VpcClient:
 
 
 def vpc_endpoint(provider: Provider) -> str:
-    """Return the URL of the VPC API. Unlike an SDK, the core does not derive it from the region."""
+    """Return the URL of the VPC API. The generic OpenAPI client does not derive it from the region."""
     endpoints = provider.endpoints
     return endpoints.shared(endpoints.vpc) or f"https://vpc.{provider.region}.aliyuncs.com"

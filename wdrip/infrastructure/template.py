@@ -172,7 +172,7 @@ def _network(config: ClusterConfig) -> dict[str, Any]:
 
 
 def _security_group(config: ClusterConfig) -> dict[str, Any]:
-    # Between machines everything is open, and pods use their own addresses; from outside nothing is.
+    # Allow all traffic from the VPC and from pods, which use their own addresses.
     ingress = [
         {
             "IpProtocol": "all",
@@ -345,7 +345,7 @@ def _address(config: ClusterConfig, suffix: str) -> dict[str, Any]:
 
 
 def _role_name(cluster: str, role: str) -> str:
-    """Return a name that is unique in the account. A hash replaces the end of a long cluster name."""
+    """Return a role name that is unique in the account. A hash replaces the end of a long cluster name."""
     name = f"{cluster}-{role}-role"
     if len(name) <= _ROLE_NAME_LENGTH:
         return name

@@ -187,8 +187,8 @@ class _Finder:
 
 def _import(path: str) -> ModuleType:
     """Import a module as an import statement does."""
-    # `importlib.import_module` ignores the modules that Temporal's sandbox passes through, and would
-    # create second copies of their classes.
+    # `importlib.import_module` bypasses the import hook of Temporal's sandbox, and could create a second
+    # copy of a module that should be passed through.
     return __import__(path, fromlist=["*"])
 
 

@@ -13,9 +13,9 @@ class VersionState(StrEnum):
     CURRENT = "current"
     """New workflows start on it, and clusters' workflows move to it."""
     RAMPING = "ramping"
-    """It gets a share of what the current version would get."""
+    """The version gets a percentage of the workflows that would go to the current version."""
     DRAINING = "draining"
-    """It gets nothing new. What is pinned to it continues."""
+    """The version gets no new workflows. Those that are pinned to it continue."""
     DRAINED = "drained"
     """Temporal finds no open workflow on it any more."""
     INACTIVE = "inactive"
@@ -49,7 +49,7 @@ class Version:
     created: datetime
     """When its first worker started."""
     activated: datetime | None = None
-    """When it first became current or ramping; None: never."""
+    """When the version first became current or ramping; None if it never did."""
 
 
 @dataclass(frozen=True)
@@ -61,7 +61,7 @@ class Deployment:
     current: str = ""
     """Build ID. If it is empty, no versioned worker receives tasks."""
     ramping: str = ""
-    """Build id; empty: none."""
+    """Build ID of the ramping version; empty if there is none."""
     percentage: float = 0.0
     """Share of the ramping version, 0 to 100."""
     propagated: bool = True
@@ -82,7 +82,7 @@ class OpenWorkflow:
     type: str
     """`Cluster`, `Backup`, …"""
     build_id: str
-    """The version that it is pinned to; empty: none yet, or it is a workflow of wdrip 0.2.0 or earlier."""
+    """The pinned worker version. Empty if there is none yet, or for wdrip 0.2.0 and earlier."""
     operation: str = ""
     """For a `Cluster` workflow, its current operation in one word."""
     failing: bool = False

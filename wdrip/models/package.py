@@ -116,16 +116,16 @@ class PackageEntry(_Entry):
 
     @property
     def worker_key(self) -> str:
-        """Key of the archive with only what a worker node needs. An upload by an earlier version has none."""
+        """Bucket key of the smaller archive for worker nodes. Earlier wdrip versions did not upload one."""
         return self.key.removesuffix(".tar.gz") + "-worker.tar"
 
     @property
     def images_key(self) -> str:
-        """Like `worker_key`, for the archive with only the images of kube-proxy and CoreDNS."""
+        """Bucket key of the archive with only the kube-proxy and CoreDNS images. It may be missing."""
         return self.key.removesuffix(".tar.gz") + "-images.tar"
 
     def for_part(self, key: str, size: int, sha256: str) -> "PackageEntry":
-        """Describe such an archive. It has the package's name, so that it is signed under the same rules."""
+        """Return a partial archive's entry. It has the package's name, and so its signing rules."""
         return self.model_copy(update={"key": key, "size": size, "sha256": sha256})
 
     def for_workers(self, size: int, sha256: str) -> "PackageEntry":

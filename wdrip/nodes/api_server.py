@@ -9,10 +9,10 @@ from wdrip.models.config.spellings import wrap_certificates
 
 AUDIT_POLICY_FILE = "etc/kubernetes/audit/policy.json"
 OIDC_CA_FILE = "etc/kubernetes/pki/oidc-ca.crt"
-"""In a master's secrets archive, if configured. kubeadm mounts the pki folder into the API server's pod."""
+"""Paths in a master's secrets archive, if configured. kubeadm mounts the pki folder into the API server."""
 
 ENCRYPTION_FILE = "etc/kubernetes/pki/encryption-config.yaml"
-"""The EncryptionConfiguration. It is in that archive if the cluster's secrets include a key for it."""
+"""The EncryptionConfiguration. A master gets it if the cluster's secrets include an encryption key."""
 
 ISSUER = "service-account-issuer"
 """The argument can be repeated: the first issuer signs, and all are accepted."""

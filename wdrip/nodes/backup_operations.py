@@ -27,7 +27,7 @@ PARTS_PER_COMMAND = 4
 """How many part URLs go into one command, whose size is limited."""
 
 PARTS_AHEAD = 3
-"""The same for the commands that take or copy a snapshot, whose scripts are longer."""
+"""How many part URLs go into a command that takes or copies a snapshot, whose script is longer."""
 
 REVISION_BUMP = 1_000_000_000
 """How far a restore raises the revision: years of changes, as etcd's documentation recommends."""

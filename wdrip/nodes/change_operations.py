@@ -13,11 +13,11 @@ from wdrip.planning.change.addons import addon_tags
 Side = Literal["old", "new"]
 
 INVENTORY_PAGE = 15_000
-"""Characters. The launcher prints 16,000 bytes."""
+"""Characters in one page of the API inventory. The launcher prints at most 16,000 bytes."""
 
 _SETTINGS = "etc/wdrip/rehearsal"
 _MAX_NAME_LENGTH = 100
-"""Of a file in an archive for a machine."""
+"""The longest file name in an archive for a machine."""
 
 
 def load_images(
@@ -34,17 +34,17 @@ def load_images(
 
 
 def lift_network_policies(image: str) -> NodeOperation:
-    """Disable the rules that the add-on with this image left behind. Its pod must be gone."""
+    """Remove the firewall rules that the NetworkPolicy add-on left behind. Its pod must be gone."""
     return render("lift-network-policies", {"IMAGE": image}, parts=("snapshotter",), caches_success=False)
 
 
 def check_master() -> NodeOperation:
-    """Print what does not work: Secrets or logs through this master's API server, or its other components."""
+    """Check that a master's API server can read Secrets and logs, and that its other components run."""
     return render("check-master", {}, parts=("containers",), caches_success=False)
 
 
 def parse_master_problems(output: str) -> dict[str, str]:
-    """Parse the problems from the output of `check_master`, by what was checked."""
+    """Parse the output of `check_master` into a problem for each failed check."""
     return dict(re.findall(r"^wdrip-problem (\S+) (.+)$", output, re.MULTILINE))
 
 
@@ -54,7 +54,7 @@ def stop_api_server() -> NodeOperation:
 
 
 def version_files(side: Side, cluster: dict[str, Any], kubelet: dict[str, Any], ip: str) -> dict[str, str]:
-    """Return the files with a ClusterConfiguration and a KubeletConfiguration, by path relative to `/`."""
+    """Return one version's kubeadm and kubelet configuration for a rehearsal, by path relative to `/`."""
     init = {
         "apiVersion": cluster["apiVersion"],
         "kind": "InitConfiguration",
@@ -68,13 +68,13 @@ def version_files(side: Side, cluster: dict[str, Any], kubelet: dict[str, Any], 
 
 
 def shared_files(pools: Mapping[str, Mapping[str, str]], coredns: Mapping[str, str]) -> dict[str, str]:
-    """Return the files for both versions. pools: each one's kubelet arguments. coredns: its ConfigMap's data.
+    """Return the rehearsal files that both versions use: each pool's kubelet flags, and CoreDNS's ConfigMap.
 
     Flags that no pool may set are left out: no machine joins with them, and a kubelet runs as root.
     """
     files = {f"coredns/{name}": text for name, text in coredns.items() if len(name) <= _MAX_NAME_LENGTH}
     for pool, arguments in pools.items():
-        # One a line on the machine.
+        # The script reads one flag per line.
         lines = [
             " ".join(f"--{name}={value}".splitlines())
             for name, value in arguments.items()
@@ -86,10 +86,10 @@ def shared_files(pools: Mapping[str, Mapping[str, str]], coredns: Mapping[str, s
 
 
 def rehearse_version(side: Side, package: str, ip: str, size: int) -> NodeOperation:
-    """Start a version's components on the open backup, and list its objects. The old version comes first.
+    """Start one version's components on the restored backup, and list the objects. Run `old` first.
 
-    package: the sha256 of an installed package. size: of the backup. Needs the files above from
-    `receive_secrets`. Fails with NOT_IN_TIME or MACHINE_FAILED if the API server stops answering.
+    package: an installed package's sha256. size: the backup's bytes. Needs `version_files` and `shared_files`
+    from `receive_secrets`. Fails with NOT_IN_TIME or MACHINE_FAILED if the API server stops answering.
     """
     parameters = {"SIDE": side, "PACKAGE": package, "IP": ip, "SIZE": str(size)}
     parts = ("isolation", "snapshot", "reasons", "listing")
@@ -97,7 +97,7 @@ def rehearse_version(side: Side, package: str, ip: str, size: int) -> NodeOperat
 
 
 def read_inventory(side: Side, page: int) -> NodeOperation:
-    """Print a page of what `rehearse_version` found, from 0. The last one is shorter than INVENTORY_PAGE."""
+    """Print one page of the API inventory, counted from 0. The last page is shorter than INVENTORY_PAGE."""
     columns = f"{page * INVENTORY_PAGE + 1}-{(page + 1) * INVENTORY_PAGE}"
     return render("read-inventory", {"SIDE": side, "COLUMNS": columns}, parts=("isolation",))
 

@@ -16,7 +16,7 @@ from wdrip.nodes.launcher import NodeOperation, render
 
 
 def list_etcd_members(endpoints: Sequence[str] = ()) -> NodeOperation:
-    """Print the members with their health (see `etcd_report`) and the machine's certificates.
+    """Print the members with their health (see `read_report`) and the machine's certificates.
 
     The list comes from this machine's member, or else from the first of `endpoints` (client URLs) that
     responds. Takes a few seconds at most, and succeeds even if all members are down.

@@ -216,8 +216,8 @@ def _cluster_configuration(settings: KubeadmInput, version: str) -> _Document:
         "controllerManager": _component(
             {
                 "node-cidr-mask-size": str(settings.node_mask),
-                # At startup it requests an account and a token for each controller. With the default of 30
-                # that takes five seconds, in which no pod is created. The steady rate is unchanged.
+                # At startup, the controller manager requests an account and a token per controller. The
+                # default burst of 30 delays all pods by five seconds. The steady rate is unchanged.
                 "kube-api-burst": "200",
                 **settings.kubernetes.controller_manager.extra_args,
             },
@@ -302,7 +302,7 @@ def _node_registration(node: NodeIdentity, version: str) -> _Document:
 
 
 def _arguments(arguments: Mapping[str, str], version: str) -> dict[str, str] | list[dict[str, str]]:
-    """v1beta4 turned every map of extra arguments into a list, so that one can be given twice."""
+    """Format extra arguments for this kubeadm API version: a list in v1beta4, and a map before."""
     if version == _V1BETA4:
         return [{"name": name, "value": value} for name, value in arguments.items()]
     return dict(arguments)

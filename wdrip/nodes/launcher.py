@@ -106,7 +106,7 @@ def launch(operation: NodeOperation, wait_seconds: int) -> str:
         f"    printf '%s\\n' {shlex.quote(content)} >\"$private/{name}\"\n"
         for name, content in operation.private.items()
     )
-    # Unlike the operations, it contains no text whose indentation matters.
+    # Remove the launcher's indentation to save space. Unlike the operations, it does not depend on it.
     launcher = re.sub(r"(?m)^ +", "", _without_comments(_read_script("launcher")))
     body = (
         f"{render_exit_codes(launcher)}{launcher}\n"
@@ -126,7 +126,7 @@ def launch(operation: NodeOperation, wait_seconds: int) -> str:
 
 
 def _self_extracting(script: str) -> str:
-    """Compress a script as a whole, so that a security token that several URLs repeat takes its room once."""
+    """Wrap a script in a self-extracting gzip, in which a token that several URLs repeat is stored once."""
     compressed = base64.b64encode(gzip.compress(script.encode(), mtime=0)).decode()
     # printf is a builtin: the URLs appear in no process's arguments.
     return (

@@ -37,7 +37,7 @@ def log_scripts(role: str) -> dict[str, str]:
 
 
 def unpack_log(output: str) -> str | None:
-    """Return the log in a script's output, with any secrets that it has; None if there is none."""
+    """Extract the log from a script's output, without redacting secrets; None if there is no log."""
     found = re.search(r"^wdrip-log (\S+)$", output, re.MULTILINE)
     if found is None:
         return None

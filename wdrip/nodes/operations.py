@@ -167,7 +167,7 @@ def check_pod(domain: str, seconds: int = 180) -> NodeOperation:
 
 
 def parse_services_result(output: str) -> str:
-    """Return `ok`, the problem, or `none…` (no DNS) from `try_services`. Raises ValueError if it has none."""
+    """Parse the result of `try_services`: `ok`, `none…` (no DNS), or the problem. Raises ValueError."""
     match = re.search(r"^wdrip-services (.+)$", output, re.MULTILINE)
     if match is None:
         raise ValueError("the machine did not say whether Services work")

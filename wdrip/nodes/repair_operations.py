@@ -19,7 +19,7 @@ def kubelet_config_map_name(version: str) -> str:
 
 
 def find_unelected() -> NodeOperation:
-    """Print the components that a user runs without their usual leader lease."""
+    """Print the components whose leader election a user has turned off or moved to another lease."""
     return render("find-unelected", {}, caches_success=False)
 
 

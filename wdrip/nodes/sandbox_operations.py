@@ -1,4 +1,4 @@
-"""Operations on a sandbox's machine. Whatever runs on a backup's data runs in a network without a route."""
+"""Operations on a sandbox's machine. Every process that uses a backup's data runs in an isolated network."""
 
 import re
 from collections.abc import Sequence
@@ -29,7 +29,7 @@ _MASTER_KUBECONFIG = "/etc/kubernetes/admin.conf"
 _NOT_FOR_READING = re.compile(
     r"(oidc|audit|authentication|authorization|etcd)-.*|.*(admission|watch-cache).*"
 )
-"""The cluster's arguments about its clients and its own etcd. The sandbox has neither."""
+"""API server arguments that a sandbox omits, because it has neither the cluster's clients nor its etcd."""
 
 _OWN_ARGUMENTS = {
     "etcd-servers": "http://127.0.0.1:2379",
@@ -49,7 +49,7 @@ _OWN_ARGUMENTS = {
 def install_sandbox(
     url: str, sha256: str, version: str, etcd_version: str = "3.5.0", *, rehearsal: bool = False
 ) -> NodeOperation:
-    """Take the binaries that `open_backup` needs from a package. A machine can have those of several.
+    """Install the binaries that `open_backup` needs from a package. Several versions can be installed.
 
     rehearsal: also those that `rehearse_version` needs. Fails with PACKAGE_CORRUPTED or DOWNLOAD_FAILED.
     """
@@ -68,22 +68,22 @@ def install_sandbox(
 
 
 def sandbox_arguments(config: ClusterConfig, ip: str, transition: Transition | None = None) -> list[str]:
-    """Return the API server's arguments: the cluster's, as far as they affect how objects are read."""
+    """Return the sandbox API server's arguments, including the cluster's that affect reading objects."""
     configured = api_server_arguments(config.kubernetes, transition)
     arguments = {
         "service-account-issuer": default_issuer(config.network.domain),
         **{name: value for name, value in configured.items() if not _NOT_FOR_READING.fullmatch(name)},
         "service-cluster-ip-range": str(config.network.svccidr),
-        # It would otherwise look for a default route.
+        # Without this address, the API server would look for a default route.
         "advertise-address": ip,
         **_OWN_ARGUMENTS,
     }
-    # One a line on the machine.
+    # The script reads one flag per line.
     return [" ".join(f"--{name}={value}".splitlines()) for name, value in arguments.items()]
 
 
 def open_backup(entry: BackupEntry, url: str, package: str, arguments: Sequence[str] = ()) -> NodeOperation:
-    """Restore a backup, and start etcd and an API server on it, without controllers. Closes the open one.
+    """Restore a backup in place of any previous one, and start only etcd and an API server on it.
 
     package: the sha256 of an installed package. Needs the backup's keys from `receive_secrets`. Fails with
     DOWNLOAD_FAILED, NO_SPACE, WRONG_KEY, SNAPSHOT_CORRUPTED or NOT_IN_TIME; also see `find_rejection`.
@@ -94,7 +94,7 @@ def open_backup(entry: BackupEntry, url: str, package: str, arguments: Sequence[
 
 
 def find_rejection(output: str) -> str:
-    """Return why `open_backup` found the backup bad; empty if it opened it."""
+    """Return why `open_backup` rejected the backup; empty if the backup was opened."""
     match = re.search(r"^wdrip-rejected (.+)$", output, re.MULTILINE)
     return match[1] if match else ""
 

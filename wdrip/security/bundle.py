@@ -38,7 +38,7 @@ class SecretsBundle:
     secretbox_key: str = ""
     """Base64 of the key with which the API servers encrypt Secrets in etcd; empty when they do not."""
     packages: tuple[str, ...] = ()
-    """Hashes of the packages that the bucket had at the create; empty if an earlier version created it."""
+    """Hashes of the bucket's packages when the cluster was created; empty for older clusters."""
 
     @property
     def backup_key(self) -> str:

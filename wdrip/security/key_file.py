@@ -114,7 +114,7 @@ def parse_keys(content: bytes, source: str, field: str = FIELD) -> MasterKey:
 
 
 def is_missing(path: Path) -> bool:
-    """True if there is certainly no such file. One in a folder that this user cannot enter may exist."""
+    """True if the file certainly does not exist. False if that is unknown, e.g. without permission."""
     try:
         path.stat()
     except OSError as error:
@@ -170,7 +170,7 @@ def lock_key_file(path: Path) -> Iterator[None]:
 
     Raises InvalidInput if another process holds it.
     """
-    # The folder, because the file itself is replaced.
+    # Lock the folder, because the file itself is replaced.
     descriptor = os.open(path.resolve().parent, os.O_RDONLY)
     try:
         try:
@@ -219,7 +219,7 @@ def _publish(temporary: Path, path: Path) -> None:
 
 
 def _sync_directory(folder: Path) -> None:
-    """Make a new name survive a power failure: the bucket is about to depend on it."""
+    """Flush a directory to disk, so that a new key file survives a power failure."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(descriptor)

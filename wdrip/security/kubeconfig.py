@@ -79,7 +79,7 @@ def merge_kubeconfig(existing: str, kubeconfig: dict[str, Any]) -> dict[str, Any
 
 
 def _is_kubeconfig(document: Any) -> bool:
-    """True if it has only kubeconfig fields, unlike a cluster's configuration, for example."""
+    """True if the document has only kubeconfig fields, unlike a cluster's configuration, for example."""
     if not isinstance(document, dict) or not document.keys() <= _FIELDS:
         return False
     lists = [document.get(section) or [] for section in _SECTIONS]

@@ -1,4 +1,4 @@
-"""The files of the cluster's secrets that a machine gets, as one archive."""
+"""Builds and encrypts the archive of secrets that each machine gets."""
 
 import io
 import tarfile
@@ -82,7 +82,7 @@ def worker_archive(bundle: SecretsBundle, node_name: str, private_ip: str) -> by
 
 
 def sandbox_archive(bundle: SecretsBundle, configured: Mapping[str, str] = MappingProxyType({})) -> bytes:
-    """Return a tar of the keys that read a backup. None of them gives access to the cluster."""
+    """Return a tar of the keys that decrypt a backup. None of them gives access to the cluster."""
     encryption = {ENCRYPTION_FILE: bundle.encryption_configuration()} if bundle.secretbox_key else {}
     return _archive({BACKUP_KEY_FILE: bundle.backup_key + "\n"} | dict(configured) | encryption)
 

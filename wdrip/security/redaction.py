@@ -7,12 +7,12 @@ HIDDEN = "[hidden]"
 _PATTERNS = (
     # A private key, also if its end was cut off.
     (r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\Z)", HIDDEN),
-    # Its end, where the beginning was cut off: machines send the ends of their logs.
+    # The end of a private key whose beginning was cut off: machines send only the ends of their logs.
     (
         r"\A((?:wdrip [^\n]*\n)?)(?:[ \t]*[A-Za-z0-9+/=]+\r?\n)+[ \t]*-----END [A-Z ]*PRIVATE KEY-----",
         rf"\1{HIDDEN}",
     ),
-    # The same in base64, as Secrets hold it. Certificates are public.
+    # A private key in base64, as Secrets hold it. Certificates are public.
     (r"\bLS0tLS1CRUdJTiB(?!DRVJU)[\w+/=]+", HIDDEN),
     # The query of a pre-signed URL, with its signature.
     (r"(https?://[^\s?\"'<>]+)\?[^\s\"'<>]*", rf"\1?{HIDDEN}"),
@@ -59,7 +59,7 @@ def redact(log: str) -> str:
 
 
 def redact_document(document: object, key: str = "") -> object:
-    """Like `redact`, for each text of a JSON document. key: the name under which `document` stands."""
+    """Redact every string of a JSON document. `key` is the document's key in its parent."""
     if isinstance(document, dict):
         return {name: redact_document(value, str(name)) for name, value in document.items()}
     if isinstance(document, list):

@@ -29,7 +29,7 @@ def read_decrypted(source: Path, password: str) -> Iterator[bytes]:
         header = encrypted.read(16)
         if not header.startswith(_MAGIC):
             raise PermanentError(f"{source} is not an encrypted snapshot")
-        # openssl derives both from password and salt (EVP_BytesToKey).
+        # openssl derives the key and the IV from the password and the salt (EVP_BytesToKey).
         salted = password.encode() + header[len(_MAGIC) :]
         key = hashlib.sha256(salted).digest()
         vector = hashlib.sha256(key + salted).digest()[:16]

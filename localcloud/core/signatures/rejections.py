@@ -41,7 +41,7 @@ def unsupported_algorithm(name: str) -> ApiError:
 
 
 def security_token_unknown() -> ApiError:
-    """The request has a security token that was not issued with its key."""
+    """Return the error for a security token that was not issued with the request's key."""
     return ApiError(
         400,
         "InvalidSecurityToken.MismatchWithAccessKey",

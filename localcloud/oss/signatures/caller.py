@@ -63,7 +63,7 @@ def check_skew(sent: datetime, now: datetime) -> None:
 
 
 def expired(until: datetime, now: datetime) -> OssError:
-    """The pre-signed URL has expired."""
+    """Return the error for a pre-signed URL that has expired."""
     return OssError(
         403,
         "AccessDenied",
@@ -74,7 +74,7 @@ def expired(until: datetime, now: datetime) -> OssError:
 
 
 def malformed_authorization() -> OssError:
-    """The Authorization header or the pre-signed URL is incomplete."""
+    """Return the error for an incomplete Authorization header or pre-signed URL."""
     return OssError(
         400, "InvalidArgument", "Authorization header or signed URL is invalid.", ec="0002-00000201"
     )

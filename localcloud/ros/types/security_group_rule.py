@@ -41,7 +41,7 @@ def check_rule_peer(rule: Any, direction: str) -> str | None:
 
 
 def security_rule(properties: Mapping[str, Any], direction: str) -> dict[str, Any]:
-    """A rule as the network stores it: the reference's properties with their defaults, and a direction."""
+    """Return a rule as the network stores it: its properties with defaults, and its direction."""
     rule = {name: properties[name] for name in (*_COMMON, *_PEERS[direction]) if name in properties}
     return {"Policy": "accept", "Priority": 1, **rule, "Direction": direction.lower()}
 
@@ -52,7 +52,7 @@ class _Rule(ResourceType):
     direction: ClassVar[str]
 
     def check(self, properties: Mapping[str, Any]) -> str | None:
-        """A rule needs a source or destination."""
+        """Return a problem unless the rule has a source or destination."""
         return check_rule_peer(dict(properties), self.direction)
 
     async def create(self, step: Step) -> ResourceResult:

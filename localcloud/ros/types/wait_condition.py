@@ -29,7 +29,7 @@ class WaitConditionHandle(ResourceType):
         self._signals = signals
 
     async def create(self, step: Step) -> ResourceResult:
-        """A handle consists only of an ID."""
+        """Create the handle, which consists only of an ID."""
         return ResourceResult(f"{step.stack_id}-{step.logical_id}-{step.token}")
 
     async def delete(self, step: Step) -> None:

@@ -1,4 +1,4 @@
-"""The least RAM policy under which wdrip works: `ram-policy.json`, for the buckets of a user."""
+"""Builds wdrip's least-privilege RAM policy from `ram-policy.json` and the user's bucket names."""
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
@@ -28,7 +28,7 @@ def least_policy(
 
 
 def list_missing_actions(policy: Mapping[str, Any], actions: Iterable[str]) -> list[str]:
-    """Return the actions that no statement of a `least_policy` allows, on whichever resource."""
+    """Return the actions that no statement of the policy allows. Resources are not compared."""
     allowed = [pattern.lower() for statement in policy["Statement"] for pattern in statement["Action"]]
     return sorted(
         action for action in actions if not any(fnmatchcase(action.lower(), pattern) for pattern in allowed)

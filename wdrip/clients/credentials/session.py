@@ -13,19 +13,19 @@ from wdrip.clients.errors import CredentialsError, KeyRejectedError, translate_e
 from wdrip.models.config.provider import Provider
 
 RETRY_SECONDS = 5
-"""The minimum time between two requests to a source, so that one in trouble is not flooded."""
+"""The minimum time between two requests to a credential source, so that a failing one is not flooded."""
 
 UNKNOWN_EXPIRY_SECONDS = 120
 """How often to ask a source that does not say when its credentials expire."""
 
 MIN_URL_SECONDS = 30
-"""A URL with a shorter life is not signed: its command takes seconds to reach the machine."""
+"""The shortest useful lifetime of a pre-signed URL: a command takes seconds to reach its machine."""
 
 _log = getLogger(__name__)
 
 
 class Session:
-    """Renews credentials after half of their lifetime, and uses them to their end while the source fails."""
+    """Renews credentials at half of their lifetime. If that fails, it uses them until they expire."""
 
     def __init__(self, source: Source) -> None:
         self._source = source
@@ -49,7 +49,7 @@ class Session:
             finally:
                 self._lock.release()
         if (keys := self._valid_keys()) is None:
-            raise self._lapse("the token has expired")
+            raise self._unusable_error("the token has expired")
         return keys
 
     def for_url(self, seconds: int) -> tuple[Keys, int]:
@@ -62,12 +62,12 @@ class Session:
             return keys, seconds
         left = int(keys.expires - time.time())
         if left < min(seconds, MIN_URL_SECONDS):
-            raise self._lapse(f"the token expires in {left} s, too soon for a machine to use a URL")
+            raise self._unusable_error(f"the token expires in {left} s, too soon for a machine to use a URL")
         return keys, min(seconds, left)
 
     @contextmanager
     def translate_errors(self, action: str) -> Iterator[None]:
-        """Like `wdrip.clients.errors.translate_errors`. Rejected temporary credentials are fetched again."""
+        """Convert SDK exceptions to wdrip's errors, and schedule a renewal if a token is rejected."""
         try:
             with translate_errors(action):
                 yield
@@ -78,7 +78,7 @@ class Session:
             if not source.is_fixed:
                 self._renew_at = min(self._renew_at, self._asked_at + RETRY_SECONDS)
             if self._error is not None:
-                raise self._lapse("the token was rejected") from None
+                raise self._unusable_error("the token was rejected") from None
             # OSS also reports an expired token as an unknown key.
             problem = "has expired" if "Expired" in error.code else "has expired, was revoked, or is wrong"
             remedy = "get a new one, or let wdrip renew it" if source.is_fixed else "renew it at its source"
@@ -101,17 +101,17 @@ class Session:
         except CredentialsError as error:
             self._error, wait = error, 0.0
             if self._valid_keys() is not None:
-                _log.warning("the credentials are not renewed, and the previous ones are used: %s", error)
+                _log.warning("cannot renew the credentials, so the previous ones stay in use: %s", error)
         else:
             self._keys, self._error = keys, None
             wait = UNKNOWN_EXPIRY_SECONDS if keys.expires is None else (keys.expires - time.time()) / 2
-        # Read afterwards: some profiles write their new token to the file.
+        # Check the file after the fetch, because some profiles write their new token to it.
         self._file_version = self._source.file_version()
         self._asked_at = time.time()
         self._renew_at = self._asked_at + max(wait, RETRY_SECONDS)
 
-    def _lapse(self, problem: str) -> CredentialsError:
-        """Return why there are no usable credentials. A new exception each time: threads share the last."""
+    def _unusable_error(self, problem: str) -> CredentialsError:
+        """Return an error that explains why no credentials are usable. It is a copy, for thread safety."""
         if (error := self._error) is not None:
             return CredentialsError(error.field, error.problem, error.remedy)
         return CredentialsError(self._source.field, problem, "check why its source does not renew it")

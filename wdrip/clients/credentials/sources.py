@@ -1,7 +1,7 @@
 """Fetches credentials from a provider's source, with the providers of `alibabacloud-credentials`.
 
-The library's default chain is never used: it asks the metadata address whenever no other source answers.
-Nor is its cache: in a token's last 15 minutes it fetches for each call, and fails if that does.
+wdrip avoids the library's default chain, which falls back to the metadata service. It also avoids the
+library's cache, which fetches on every call in a token's last 15 minutes and fails if that fetch fails.
 """
 
 import logging
@@ -22,15 +22,15 @@ from wdrip.models.config.profiles import read_profile
 from wdrip.models.config.provider import Provider
 
 _SELF_CONTAINED_MODES = frozenset({"CloudSSO", "OAuth", "External"})
-"""Modes of a profile that the library serves as a whole. It does not pass on when their tokens expire."""
+"""Profile modes that are left entirely to the library, which does not report when their tokens expire."""
 
 _METADATA_HOST = "_EcsRamRoleCredentialsProvider__metadata_service_host"
-"""The library has no parameter for it."""
+"""The library's private attribute for the metadata host. There is no public parameter."""
 
 
 @dataclass(frozen=True)
 class Keys:
-    """Credentials as they sign a request, with the methods that the SDKs call."""
+    """The credentials that sign a request, with the methods that the SDKs call."""
 
     access_key_id: str
     secret: str = field(repr=False)
@@ -56,7 +56,7 @@ class Keys:
 
 @dataclass(frozen=True)
 class Source:
-    """All that decides which credentials a provider gets. Providers with the same source share them."""
+    """The settings that determine a provider's credentials. Providers with equal sources share a session."""
 
     credentials: Credentials
     access_key: Keys
@@ -76,13 +76,13 @@ class Source:
 
     @property
     def field(self) -> str:
-        """The key of the configuration that an error about the credentials names."""
+        """The configuration key to name in an error about these credentials."""
         if self.is_fixed:
             return "securityToken" if self.access_key.token else "accessKeyId"
         return f"credentials.{'assumeRole' if self.credentials.assume_role else self.credentials.source}"
 
     def file_version(self) -> int:
-        """Return a number that changes whenever the file with the profile does."""
+        """Return a number that changes whenever the profile file is modified."""
         if self.credentials.profile is None:
             return 0
         try:
@@ -91,7 +91,7 @@ class Source:
             return 0
 
     def fetch(self) -> Keys:
-        """Ask the source now. Raises CredentialsError."""
+        """Fetch new credentials from the source. Raises CredentialsError."""
         keys, role = self._fetch_first(), self.credentials.assume_role
         if role is None:
             return keys
@@ -107,7 +107,7 @@ class Source:
             return self._from_profile(credentials.profile)
         if credentials.uri is not None:
             uri = credentials.uri.get_secret_value()
-            # Its path and query may be secret.
+            # Name only the host, because the URL's path and query may be secret.
             what = f"cannot get credentials from {urlsplit(uri).hostname}"
             with _translate_errors("credentials.uri", what, "check the URL and its server"):
                 return _ask(_library().URLCredentialsProvider(uri=uri))
@@ -129,7 +129,7 @@ class Source:
                 role_name=role, disable_imds_v1=True, async_update_enabled=False
             )
             if self.metadata_endpoint is not None:
-                # Fails if the library has renamed it, instead of asking the default address.
+                # Fail if the library has renamed the attribute. It would otherwise use the default address.
                 getattr(provider, _METADATA_HOST)
                 setattr(provider, _METADATA_HOST, _host(self.metadata_endpoint, "http"))
             return _ask(provider)
@@ -223,7 +223,7 @@ class Source:
 def _library() -> Any:
     from alibabacloud_credentials import provider
 
-    # It logs responses and URLs, which contain secrets.
+    # The library logs responses and URLs, which contain secrets.
     logging.getLogger("credentials").disabled = True
     return provider
 
@@ -235,7 +235,7 @@ def _ask(provider: Any) -> Keys:
 
 
 def _host(endpoint: str, usual_scheme: str) -> str:
-    """The library takes a host, or a URL if the scheme is not its usual one."""
+    """Format an endpoint for the library, which expects a bare host unless the scheme is unusual."""
     return endpoint.removeprefix(f"{usual_scheme}://").rstrip("/")
 
 
@@ -254,7 +254,7 @@ def _translate_errors(key: str, what: str, remedy: str) -> Iterator[None]:
 
 
 def _describe(error: Exception) -> str:
-    """Say why the library failed. Its own text is never quoted: it has the URL or the response."""
+    """Describe why the library failed, without its own message, which contains the URL or the response."""
     text = str(getattr(error, "message", None) or error)
     if isinstance(error, OSError) and error.filename:
         return f"{error.filename} cannot be read ({error.strerror})"

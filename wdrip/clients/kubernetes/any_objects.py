@@ -1,4 +1,4 @@
-"""Reads and writes objects of any kind by their paths, and reports refusals in the API server's words."""
+"""Reads and writes objects of any kind by API path. A rejected write keeps the API server's message."""
 
 import json
 from collections.abc import Iterator
@@ -18,21 +18,21 @@ _METADATA_LIST = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.
 
 @dataclass
 class RejectedError(Exception):
-    """The Status with which an API server answered a write."""
+    """The API server rejected a write. The fields are those of its Status object."""
 
     status: int
     reason: str
     message: str
     fields: tuple[str, ...] = ()
-    """The fields that it found invalid."""
+    """The fields that the API server found invalid."""
 
 
 class ObjectsApi(ApiTransport):
-    """Raises wdrip's errors if there is no answer, and RejectedError if a write is refused."""
+    """Reads and writes any object. A rejected write raises RejectedError."""
 
     @classmethod
     def sharing(cls, session: ApiTransport) -> Self:
-        """Use the connections of an open session."""
+        """Return a client that uses the connections of an open session."""
         return cls(session._api)
 
     def list_resources(self) -> list[ApiResource]:
@@ -80,7 +80,7 @@ class ObjectsApi(ApiTransport):
         return self._read(path, f"read {'/'.join(path.split('/')[-2:])}")
 
     def create(self, path: str, content: Json) -> Json:
-        """Create the object that will have this path."""
+        """Create an object. `path` is the object's own path, including its name."""
         return self._write("POST", path.rpartition("/")[0], content)
 
     def replace(self, path: str, content: Json) -> Json:

@@ -26,7 +26,7 @@ REACH_SECONDS = 5
 """Time limit of a request that the server can serve from memory."""
 
 WEBHOOK_SECONDS = 35
-"""Time limit of a request whose refusal must be reported: a webhook may take 30 s to time out."""
+"""Timeout of a request whose denial must be reported: an admission webhook may take 30 s to time out."""
 
 ETCD_CHECK = "/readyz/etcd"
 """The API server's etcd health check. It does a quorum read and responds with `ok`."""
@@ -60,12 +60,12 @@ _APPLY = "application/apply-patch+yaml"
 """Media type of a server-side apply; JSON is YAML, too."""
 
 _MAX_SINGLE_NODE_READS = 10
-"""More Nodes than this are read in one list."""
+"""To read more Nodes than this, one list request replaces the single reads."""
 
 _CRON_JOB_V1_SINCE = 21
 
 _POLICY_V1_SINCE = 22
-"""Minor version from which the eviction of policy/v1 is served; before, v1beta1's."""
+"""The first minor version that serves policy/v1 evictions. Older versions use v1beta1."""
 
 
 class ClusterApi(ApiTransport):
@@ -284,11 +284,11 @@ class ClusterApi(ApiTransport):
         return [row["Name"] for row in rows]
 
     def system_object(self, plural: str, name: str) -> Json | None:
-        """Read one of `list_system_objects`, or return None if it does not exist."""
+        """Read a DaemonSet, Deployment or ConfigMap of kube-system; None if it does not exist."""
         return self._read(f"{_SYSTEM_OBJECTS[plural]}/{name}", f"read {plural} {name}")
 
     def change_system_object(self, plural: str, found: Json, changes: Json) -> None:
-        """Patch an object of kube-system. Raises TemporaryError if it changed since it was read."""
+        """Patch an object of kube-system. Raises TemporaryError if it has changed since `found` was read."""
         metadata = found["metadata"]
         body = {**changes, "metadata": {"resourceVersion": metadata["resourceVersion"]}}
         self._patch(
@@ -407,7 +407,7 @@ class ClusterApi(ApiTransport):
         self._patch(f"{NODE_POOLS}/{name}", changes, f"change node pool {name}")
 
     def delete_pods(self, namespace: str, labels: str, except_on: str = "") -> None:
-        """Delete the pods with these labels (`key=value`), except on that Node; controllers recreate them."""
+        """Delete the pods that match `labels` (`key=value`), except those on the Node `except_on`."""
         path = f"/api/v1/namespaces/{namespace}/pods?labelSelector={quote(labels)}"
         if except_on:
             # Pods that are not scheduled yet have not run, so they need no restart.
@@ -415,7 +415,7 @@ class ClusterApi(ApiTransport):
         self._call("DELETE", path, f"delete the pods {labels}")
 
     def delete_pod(self, namespace: str, name: str) -> None:
-        """Delete a pod with its grace period, whatever its budget allows; one that is gone is ignored."""
+        """Delete a pod gracefully, ignoring its PodDisruptionBudget. A missing pod is ignored."""
         with suppress(NotFoundError):
             self._call(
                 "DELETE", f"/api/v1/namespaces/{namespace}/pods/{name}", f"delete pod {namespace}/{name}"

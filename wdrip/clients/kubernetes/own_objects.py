@@ -17,13 +17,13 @@ def describe_object(manifest: Json) -> str:
 
 
 def is_ours(found: Json) -> bool | None:
-    """True if wdrip has written any field of the object. None for a ServiceAccount without fields."""
+    """True if wdrip manages any field of the object. None for a ServiceAccount without managedFields."""
     managers = {entry.get("manager") for entry in found["metadata"].get("managedFields") or ()}
     return FIELD_MANAGER in managers if managers or found["kind"] != "ServiceAccount" else None
 
 
 class OwnObjectsApi(ObjectsApi):
-    """These calls raise PermanentError and TemporaryError only."""
+    """Manages the objects that wdrip installs. Raises only PermanentError and TemporaryError."""
 
     def find(self, manifest: Json) -> Json | None:
         """Return the object of the manifest's kind and name, or None."""
@@ -57,7 +57,7 @@ class OwnObjectsApi(ObjectsApi):
 
 
 def _path(manifest: Json) -> str:
-    """All kinds that wdrip installs have regular plurals."""
+    """Return the object's API path. All kinds that wdrip installs have regular plurals."""
     version, metadata = manifest["apiVersion"], manifest["metadata"]
     root = f"/apis/{version}" if "/" in version else f"/api/{version}"
     namespace = f"namespaces/{metadata['namespace']}/" if "namespace" in metadata else ""

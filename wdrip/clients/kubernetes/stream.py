@@ -98,7 +98,7 @@ class Kind:
 
     @property
     def may_be_unknown(self) -> bool:
-        """True for wdrip's own kinds, whose CRDs may have been deleted."""
+        """True if the server may not know the kind: wdrip's CRDs can be deleted."""
         return self.path.startswith("/apis/")
 
 
@@ -140,7 +140,7 @@ class ClusterStream:
                 ca_cert_data=bundle.cluster_ca.certificate,
                 cert_file=transport.write_secret(folder, "client.crt", pair.certificate),
                 key_file=transport.write_secret(folder, "client.key", pair.key),
-                # It would read the environment and ~/.netrc for every request, in threads that may be busy.
+                # With trust_env, each request would read the environment and ~/.netrc in a busy thread pool.
                 client_session_kwargs={"read_bufsize": 2**16, "trust_env": False},
             )
             api = ApiClient(configuration)
@@ -283,7 +283,7 @@ def _from_object(item: Json, gone: bool = False) -> WatchedObject:
 
 
 def _from_row(row: Json, version: str, gone: bool = False) -> WatchedObject:
-    """Name and status are the first columns of a Node in every version."""
+    """Convert a row of a Node table. Name and status are the first columns in every version."""
     name, status = row["cells"][:2]
     return WatchedObject(str(name), version, None if gone else {"status": str(status)})
 

@@ -1,4 +1,4 @@
-"""The request that each service expects for a message, and how it reports a refusal.
+"""Builds the request for each chat service or webhook, and interprets the response.
 
 Messages are sent as plain text, so that Markdown and mentions in a cluster's text have no effect.
 """
@@ -18,7 +18,7 @@ from wdrip.planning.events.messages import Item, Message
 _MAX_WECOM_BYTES = 2048
 
 RATE_LIMIT_CODES = {"dingtalk": ("130101", "410100"), "wecom": ("45009",)}
-"""The services that take 20 messages a minute for each robot, with their error codes for more."""
+"""The rate limit error codes of the services that allow each robot 20 messages a minute."""
 
 
 @dataclass(frozen=True)
@@ -31,14 +31,18 @@ class Request:
 
 
 def _dingtalk(message: Message, secret: str, now: float) -> Request:
-    body = {"msgtype": "text", "text": {"content": _disarm(message.text)}, "at": {"isAtAll": False}}
+    body = {
+        "msgtype": "text",
+        "text": {"content": _neutralize_markup(message.text)},
+        "at": {"isAtAll": False},
+    }
     timestamp = str(int(now * 1000))
     signature = base64.b64encode(_sign(secret, f"{timestamp}\n{secret}".encode())).decode()
     return Request(_encode(body), {"timestamp": timestamp, "sign": signature} if secret else {})
 
 
 def _feishu(message: Message, secret: str, now: float) -> Request:
-    body: dict[str, Any] = {"msg_type": "text", "content": {"text": _disarm(message.text)}}
+    body: dict[str, Any] = {"msg_type": "text", "content": {"text": _neutralize_markup(message.text)}}
     if secret:
         timestamp = str(int(now))
         body |= {
@@ -49,8 +53,8 @@ def _feishu(message: Message, secret: str, now: float) -> Request:
 
 
 def _wecom(message: Message, _secret: str, _now: float) -> Request:
-    # The replacements are longer than the originals, and WeCom counts bytes. The command must stay.
-    text = _disarm(message.text)
+    # Escaping adds bytes, which WeCom limits. Shorten the longest line, so that the suggested command stays.
+    text = _neutralize_markup(message.text)
     if (excess := len(text.encode()) - _MAX_WECOM_BYTES) > 0:
         longest = max(text.split("\n"), key=lambda line: len(line.encode()))
         text = text.replace(longest, truncate_bytes(longest, len(longest.encode()) - excess), 1)
@@ -130,9 +134,9 @@ def _describe_item(item: Item) -> dict[str, object]:
     }
 
 
-def _disarm(text: str) -> str:
-    """Break up what these services interpret even in plain text: `<at …>`, `<@user>`, `<a href>`, `@all` and
-    `[text](url)`. They have no escapes."""
+def _neutralize_markup(text: str) -> str:
+    """Neutralize the markup that chat services interpret even in plain text: `<at …>`, `<@user>`, `<a href>`,
+    `@all` and `[text](url)`. The services have no escape syntax."""
     text = text.replace("<", "\N{FULLWIDTH LESS-THAN SIGN}").replace("@", "\N{FULLWIDTH COMMERCIAL AT}")
     return text.replace("](", "] (")
 

@@ -1,4 +1,4 @@
-"""Calls a monitor's URL while the worker is well, so that the monitor notices when it no longer is."""
+"""Calls a monitor's URL while the worker is healthy, so that the monitor can alert when the calls stop."""
 
 import asyncio
 import logging
@@ -13,7 +13,7 @@ from wdrip.errors import WdripError
 from wdrip.models.config.provider import WdripConfig
 
 _RECHECK_SECONDS = 30
-"""How soon a heartbeat that was added to the configuration begins."""
+"""How often to check whether a heartbeat was added to the configuration."""
 
 _FIRST_POLL_SECONDS = 3
 """Temporal lists a worker only after its first poll."""
@@ -24,13 +24,13 @@ _log = logging.getLogger("wdrip.heartbeat")
 async def send_heartbeats(
     client: Client, environment: Mapping[str, str], sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
 ) -> None:
-    """Run forever. Logs a problem once, and when it is over."""
+    """Send heartbeats forever. Log a problem once when it starts, and once when it ends."""
     logged = ""
     await sleep(_FIRST_POLL_SECONDS)
     while True:
         seconds, problem = _RECHECK_SECONDS, ""
         try:
-            # A worker that cannot read its configuration would not start again.
+            # An unreadable configuration stops the heartbeats too, because the worker could not restart.
             if heartbeat := WdripConfig.load(environment).file.notifications.heartbeat:
                 seconds, problem = heartbeat.every_seconds, await _check_worker(client)
                 if not problem:
@@ -46,7 +46,7 @@ async def send_heartbeats(
 
 
 async def _check_worker(client: Client) -> str:
-    """Return why this worker gets no tasks; empty if it does."""
+    """Return why this worker gets no tasks from Temporal; empty if the worker is polling."""
     try:
         workers = await asyncio.wait_for(live_workers(client), DEADLINE_SECONDS)
     except (RPCError, TimeoutError):

@@ -26,7 +26,7 @@ from wdrip.planning.events.messages import Message
 from wdrip.security.redaction import HIDDEN
 
 DEADLINE_SECONDS = 10.0
-"""For the whole exchange, so that a server that answers byte by byte cannot hold it up."""
+"""Timeout of the whole exchange, which also ends a response that arrives byte by byte."""
 
 _MAX_ANSWER_BYTES = 16_384
 _MAX_QUOTE = 160
@@ -43,7 +43,7 @@ _CLOUD_HOSTS = (".tmprl.cloud", ".api.temporal.io")
 
 
 async def send(receiver: Receiver, message: Message) -> None:
-    """Raises TemporaryError unless the receiver has confirmed the message."""
+    """Send a message. Raises TemporaryError unless the receiver confirms it."""
     url = receiver.url.get_secret_value()
     secret = receiver.secret.get_secret_value() if receiver.secret else ""
     if receiver.type == "email":
@@ -139,7 +139,7 @@ def _submit(receiver: Receiver, url: str, secret: str, message: Message) -> None
             # Not an error: a retry would repeat the message to all others.
             numbers = ", ".join(f"to[{receiver.to.index(mailbox)}]" for mailbox in refused)
             _log.warning("the server of receiver %s refused the recipients %s", receiver.name, numbers)
-        # The message is accepted, and must not be sent again because the goodbye failed.
+        # The message is accepted, and must not be sent again because QUIT failed.
         with suppress(OSError):
             server.quit()
 
@@ -194,7 +194,7 @@ def _describe(error: BaseException) -> str:
 
 
 def _quote(answer: bytes, url: str, secret: str) -> str:
-    """Return the start of a server's answer. Error pages often repeat the request's address."""
+    """Return the start of a response, hiding the secret and the URL, which error pages often repeat."""
     text, address = answer.decode(errors="replace"), urlsplit(url)
     words = re.split(r"[/?&=#:@]", f"{address.netloc}/{address.path}/{address.query}")
     for hidden in sorted({secret, *(word for word in words if len(word) > 5)} - {""}, key=len, reverse=True):
@@ -215,7 +215,7 @@ class NotificationSettings:
 
 
 def read_settings(config: WdripConfig) -> NotificationSettings:
-    """Raises InvalidInput if Temporal's settings cannot be read."""
+    """Read the notification settings. Raises InvalidInput if Temporal's settings cannot be read."""
     section = config.file.notifications
     if not section.receivers:
         return NotificationSettings(section)

@@ -17,7 +17,7 @@ _FIELD = re.compile(rf"{_PART}(?:,{_PART})*")
 """The syntax that cronsim and Temporal interpret alike. Only cronsim knows names, `L` and `#`."""
 
 _SUNDAY_AS_SEVEN = re.compile(r"(?:^|[,-])7(?!\d)")
-"""Older versions of wdrip, which also read stored schedules, reject it. `normalize_cron` replaces it."""
+"""Sunday written as 7. `normalize_cron` replaces it, because older wdrip versions could not read it."""
 
 _MONTHS = ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC")
 _WEEKDAYS = ("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT")
@@ -47,7 +47,7 @@ class Cron:
     """
 
     def __init__(self, expression: str) -> None:
-        """Raises ValueError that describes the problem."""
+        """Parse the expression. Raises ValueError with a description of the problem."""
         fields = expression.split()
         if len(fields) != len(_FIELDS):
             raise ValueError(f"must have five fields (minute hour day month weekday), not {len(fields)}")

@@ -1,4 +1,4 @@
-"""How a message refers to the stored log of a failure: by the command that prints it."""
+"""Formats the `wdrip logs` command with which a failure's message refers to its stored log."""
 
 import re
 

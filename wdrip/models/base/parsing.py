@@ -58,7 +58,7 @@ _MESSAGES = {
     "less_than_equal": ("is too large", "write {le} or less"),
     "too_long": ("has too many entries", "list at most {max_length}"),
 }
-"""FieldProblem and remedy by pydantic's type of error."""
+"""The problem and the remedy for each type of pydantic error."""
 
 Model = TypeVar("Model", bound=BaseModel)
 
@@ -126,7 +126,7 @@ class FileWarning:
     remedy: str
     """Ends with the file and the line."""
     unusable: bool
-    """True if nothing that needs the value can work."""
+    """True if the mistake makes every use of the value fail."""
 
     def as_error(self) -> InvalidInput:
         return InvalidInput(_format_path(self.location), self.problem, self.remedy)
@@ -136,7 +136,7 @@ class FileWarning:
 
 
 def format_warnings(warnings: Sequence[FileWarning]) -> list[str]:
-    """Return a line for each of the first warnings of a file."""
+    """Format up to `_MAX_PROBLEMS` warnings, one line each."""
     return [str(warning) for warning in warnings[:_MAX_PROBLEMS]]
 
 
@@ -147,12 +147,12 @@ def field_error(problem: str, remedy: str, field: str = "") -> PydanticCustomErr
 
 
 def read_yaml(model: type[Model], text: str, what: str) -> Model:
-    """Like `read_source`, for text. `what` names the file in messages."""
+    """Parse YAML text into `model`. `what` names the file in messages. Raises InvalidInput."""
     return read_source(model, Source.of_text(text, what))
 
 
 def read_source(model: type[Model], source: Source, variables: Collection[str] = ()) -> Model:
-    """Like `read_with_warnings`, but return only the model."""
+    """Parse a user's file into `model`, and discard the warnings. Raises InvalidInput."""
     return read_with_warnings(model, source, variables)[0]
 
 
@@ -178,7 +178,7 @@ def read_with_warnings(
     warnings = {warning.location: warning for warning in reader.warnings}
     if result is not None and not reader.problems:
         return result, tuple(_to_warning(warning, source) for warning in warnings.values())
-    # What the reader has found is the cause of whatever the model says about the same value.
+    # If both the reader and the model object to a value, report the reader's problem, which is the cause.
     found = {problem.location: problem for problem in reader.problems[:_MAX_PROBLEMS]}
     for problem in (*found.values(), *problems):
         if (
@@ -187,7 +187,7 @@ def read_with_warnings(
             and (warning := warnings.get(problem.location))
         ):
             found[problem.location] = replace(warning, remedy=warning.remedy.removesuffix(OR_QUOTE))
-    others = [_name_cause(problem, root, model) for problem in problems if problem.location not in found]
+    others = [_add_cause(problem, root, model) for problem in problems if problem.location not in found]
     lines = Lines.of(source, is_public)
     raise _to_invalid_input(
         [
@@ -198,7 +198,7 @@ def read_with_warnings(
 
 
 def read_document(model: type[Model], document: Mapping[str, Any]) -> Model:
-    """Like `read_source`, for data that is already parsed."""
+    """Validate already parsed user input as `model`. Raises InvalidInput."""
     result, problems = _validate(model, document)
     if result is None:
         raise _to_invalid_input(problems) from None
@@ -235,7 +235,7 @@ def _validate(model: type[Model], document: Mapping[str, Any]) -> tuple[Model | 
 
 
 def _describe_errors(errors: Sequence[ErrorDetails], model: type[BaseModel]) -> Iterator[FieldProblem]:
-    """Yield unknown keys first: a misspelled key is often why another one is missing."""
+    """Convert pydantic's errors, unknown keys first: a misspelled key is often why another is missing."""
     meant = set[Location]()
     for error in errors:
         if error["type"] == "extra_forbidden":
@@ -277,8 +277,8 @@ def _describe_error(error: ErrorDetails, model: type[BaseModel]) -> FieldProblem
     return FieldProblem(location, problem, remedy.format_map(context))
 
 
-def _name_cause(problem: FieldProblem, root: Node, model: type[BaseModel]) -> FieldProblem:
-    """Add what is hard to see in a rejected key or value, such as a full-width character."""
+def _add_cause(problem: FieldProblem, root: Node, model: type[BaseModel]) -> FieldProblem:
+    """Add a cause that is hard to see, such as a full-width character, to a rejected key or value."""
     node, _ = find_node(root, problem.location)
     if node is None:
         return problem
@@ -286,7 +286,7 @@ def _name_cause(problem: FieldProblem, root: Node, model: type[BaseModel]) -> Fi
     text = str(problem.location[-1]) if is_key else node.text
     shape = _shape_at(model, problem.location)
     lacks_keys = node.kind is SCALAR and problem.problem == _KEYS[0]
-    # Other punctuation would not turn a Chinese name into an id.
+    # Do not blame the punctuation in a Chinese name: the name would still be invalid without it.
     is_name = is_other_script(text) and not is_key and not lacks_keys
     cause = (None if is_name else find_lookalike(text)) or find_variable(text)
     key = re.match(r"([\w-]+):(?!//)\S", text)
@@ -315,7 +315,7 @@ def _locate(problem: FieldProblem, root: Node, lines: Lines) -> FieldProblem:
 
 
 def _hide_stray_text(problem: FieldProblem, root: Node, source: Source) -> FieldProblem:
-    """YAML reads `b` in `{secret: a,b}` as a key, which the message must not name."""
+    """Hide an unknown key that may be part of a secret: YAML reads `b` in `{secret: a,b}` as a key."""
     node, _ = find_node(root, problem.location)
     if problem.problem != "is unknown" or node is None or node.start != node.end:
         return problem

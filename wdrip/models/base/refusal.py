@@ -12,7 +12,7 @@ from wdrip.models.base.log_reference import REFERENCE
 from wdrip.models.base.text import MAX_TEXT_LENGTH
 
 _MIN_MESSAGE_LENGTH = 40
-"""So much of the refuser's message is shown even if the text then exceeds its limit."""
+"""At least this many characters of a denial's message are shown, even beyond the text's limit."""
 
 
 class RefuserKind(StrEnum):
@@ -73,14 +73,14 @@ class Refusal:
 
     @property
     def refuser(self) -> str:
-        """For example `admission webhook "guard.example.com"`."""
+        """The rule that denied the request, e.g. `admission webhook "guard.example.com"`."""
         if self.kind is RefuserKind.RBAC:
             return f'RBAC for "{self.name}"'
         return f'{self.kind.value} "{self.name}"'
 
     @property
     def remedy(self) -> str:
-        """The kubectl command that shows the refuser."""
+        """The kubectl command that shows the rule that denied the request."""
         return _REMEDIES[self.kind].format(name=self.name)
 
     def describe(self, prefix: str = "", limit: int = MAX_TEXT_LENGTH) -> str:
@@ -119,7 +119,7 @@ def find_refusal(text: str) -> Refusal | None:
 
 
 def describe_failure(prefix: str, text: str) -> str:
-    """Return `prefix` and `text`. A refusal is shortened so that its refuser and remedy fit into a `Text`."""
+    """Join `prefix` and `text`. Shorten a denial's message, so that its rule and remedy fit into a `Text`."""
     refusal, log = find_refusal(text), REFERENCE.search(text)
     if refusal is None:
         return f"{prefix}{text}"

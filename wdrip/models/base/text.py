@@ -16,7 +16,7 @@ MAX_TEXT_LENGTH = 300
 """Characters of a stored text."""
 
 MAX_FAILURE_BYTES = 840
-"""Limit of a text that refers to a log. A truncated Chinese text is as large, so no payload grows."""
+"""Size limit of a text that refers to a log. It equals the size of a truncated text in Chinese."""
 
 _TAIL_LENGTH = 190
 """Characters that remain of the end of a truncated text."""

@@ -17,7 +17,7 @@ _UNIX_TIME = re.compile(r"(1[0-9]{9})(?:([0-9]{3})|\.([0-9]+))?")
 """Seconds or milliseconds from 2001 to 2033. Other digits are more likely a date without hyphens."""
 _DATE_WITH_ZONE = re.compile(r"([0-9]{4}(?:-[0-9]{2}-[0-9]{2}|[0-9]{4}|-?W[0-9]{2}-?[0-9]))(Z|[-+][0-9:]+)")
 _LOOKALIKES = str.maketrans("\uff0b\uff0d\u2212\u2013\uff1a", "+---:")
-"""Full-width and typographic signs. One that was not recognized would turn an offset into a time of day."""
+"""Maps full-width and typographic signs to ASCII. Otherwise a UTC offset would be read as a time of day."""
 _SINGLE_DIGIT = re.compile(r"(?<=[-+T ])[0-9](?![0-9])")
 
 

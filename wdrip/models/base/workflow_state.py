@@ -1,7 +1,7 @@
 """The state that one run of a cluster's workflow passes to the next, which may be an older or newer version.
 
-The reading version drops what it cannot parse, unless that is essential: otherwise a rollout could not be
-rolled back. The cluster's identity and the user's requests are never dropped.
+The reading version drops the optional parts that it cannot parse, so that a worker version can be rolled
+back. The cluster's identity and the user's requests are never dropped.
 """
 
 import copy
@@ -47,7 +47,7 @@ def read_workflow_state(
             if round_ == 0:
                 document = copy.deepcopy(document)
             problems = error.errors(include_url=False, include_input=False, include_context=False)
-            # The last items of a list first: the indexes of the others stay the same.
+            # Remove the last items of a list first, so that the indexes of the others stay the same.
             found = {
                 _find_part_to_drop(problem["loc"], problem["type"], memory, notes) for problem in problems
             }

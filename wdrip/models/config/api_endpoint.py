@@ -60,10 +60,10 @@ class ApiEndpoint(StoredDocument):
     @field_validator("allowed_sources", mode="before")
     @classmethod
     def _reject_null(cls, sources: object) -> object:
-        """A key whose entries are all commented out must not open the port."""
+        """Make null an empty list, which is rejected: commenting out entries must not open the port."""
         return [] if sources is None else sources
 
     @property
     def is_restricted(self) -> bool:
-        """True if not every address can reach it."""
+        """True if the endpoint is private or has an allow-list."""
         return not self.public or self.allowed_sources is not None

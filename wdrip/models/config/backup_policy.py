@@ -50,7 +50,7 @@ class CopyTarget(StoredDocument):
 
 
 _Seconds = Annotated[StrictInt, Field(le=366 * 86_400), BeforeValidator(duration_to_seconds)]
-"""More than a year between backups is as good as none."""
+"""A duration of at most a year. Backups that are further apart would be useless."""
 
 
 class BackupPolicy(StoredDocument):
@@ -131,7 +131,7 @@ class BackupPolicy(StoredDocument):
 
     @property
     def is_understood(self) -> bool:
-        """True if this version knows every setting in it."""
+        """True if this version of wdrip knows every setting of the policy."""
         parts = (self, self.tiers, self.copy_to)
         return not any(part.model_extra for part in parts if part is not None)
 

@@ -193,7 +193,7 @@ class Iaas(StoredDocument):
 
     @property
     def all_zones(self) -> tuple[str, ...]:
-        """Every zone with a vSwitch, the first master's first."""
+        """Every zone with a vSwitch, starting with the zone of the first master."""
         return tuple(dict.fromkeys((self.zoneid, *self.zones)))
 
     @model_validator(mode="after")

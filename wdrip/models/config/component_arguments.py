@@ -26,7 +26,7 @@ _BOOLEAN_FLAG = re.compile(
     | service-account-(extend-token-expiration|lookup) | shutdown-send-retry-after | watch-cache""",
     re.VERBOSE,
 )
-"""The boolean flags of the three components. It also matches a few lists, in which `on` means nothing."""
+"""Matches the components' boolean flags, and a few list flags for which `on` is not a valid value anyway."""
 
 
 def _as_text(value: object) -> object:
@@ -55,7 +55,7 @@ class Component(StoredDocument):
     @field_validator("extra_args")
     @classmethod
     def _spell_booleans(cls, arguments: dict[str, str]) -> dict[str, str]:
-        """A component does not start with `--profiling=off`."""
+        """Rewrite YAML booleans as `true` or `false`: a component does not start with `--profiling=off`."""
         return {
             name: str(BOOLEANS[value]).lower()
             if value in BOOLEANS and _BOOLEAN_FLAG.fullmatch(name)

@@ -28,7 +28,7 @@ class ExistingVpc(StoredDocument):
         return self
 
     def require_fit(self, zones: tuple[str, ...], *, has_range: bool) -> None:
-        """For the validator of `iaas`: require its range, and a vSwitch in exactly the cluster's zones."""
+        """Raise a field error unless `vpccidr` is set and the vSwitches match the cluster's zones exactly."""
         if not has_range:
             raise field_error("is missing", f"write the range of {self.id}", "vpccidr")
         if missing := [zone for zone in zones if zone not in self.vswitches]:

@@ -1,4 +1,4 @@
-"""Maintenance windows: when wdrip may begin work that can wait."""
+"""Maintenance windows: the times at which wdrip may start work that is not urgent."""
 
 import re
 from datetime import UTC, datetime, timedelta
@@ -15,7 +15,7 @@ from wdrip.models.base.times import format_duration, parse_duration
 
 MAX_WINDOWS = 10
 MIN_DURATION = timedelta(minutes=30)
-"""The passes over an idle cluster are five minutes apart, and each master needs a step of its own."""
+"""Reconcile passes of an idle cluster are five minutes apart, and each master needs its own step."""
 MAX_DURATION = timedelta(days=7)
 
 _STORED_DURATION = re.compile(r"(?:([0-9]{1,3})d)?(?:([0-9]{1,3})h)?(?:([0-9]{1,5})m)?")

@@ -69,7 +69,7 @@ _MANIFESTS = TypeAdapter(list[Manifest])
 
 
 def read_manifests(field: str, name: str, text: str) -> Iterator[Manifest]:
-    """Like `parse_manifests`, for the text of the file `name`."""
+    """Parse manifests from `text`, the content of the file `name`. See `parse_manifests`."""
     return parse_manifests(field, Source.of_text(text, name, MANIFESTS))
 
 
@@ -113,7 +113,7 @@ def pack_manifests(manifests: Iterable[Manifest]) -> bytes:
         content = manifest.model_dump_json().encode()
         size += len(content) + len(",")
         if size > MAX_BYTES:
-            problem = f"has more than {MAX_BYTES / 1e6:.0f} MB of objects when it reaches {manifest.file}"
+            problem = f"has more than {MAX_BYTES / 1e6:.0f} MB of objects, counting up to {manifest.file}"
             raise InvalidInput("addons.manifests", problem, "apply some of them yourself afterwards")
         (first if manifest.content["kind"] in _FIRST else others).append(content)
     return gzip.compress(b"[%b]" % b",".join(first + others), mtime=0)
@@ -155,7 +155,7 @@ def _is_public(key: str, parent: str) -> bool:
 
 
 def _find_lookalike_node(node: Node) -> tuple[int, Cause] | None:
-    """Look for the reason why a required field is not found, at the top and in `metadata`."""
+    """Find a lookalike character that explains a missing field, at the top level or in `metadata`."""
     pairs = list(node.pairs()) if node.kind is MAPPING else []
     suspects = [node, *(key for key, _ in pairs)]
     suspects += [value for key, value in pairs if key.text in ("apiVersion", "kind")]

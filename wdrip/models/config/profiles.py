@@ -17,7 +17,7 @@ _SENT_BY_MODE = {
     "ChainableRamRoleArn": ("ram_role_arn",),
     "OIDC": ("ram_role_arn", "oidc_provider_arn"),
 }
-"""The values that go into a request or its signature. A profile keeps those of its earlier modes too."""
+"""The keys that each mode uses in requests. A profile may also have leftovers of its earlier modes."""
 
 _MISTAKES: dict[tuple[str, ...], Cause] = {
     ("//", "/*", "#"): ("has a comment", "remove it"),
@@ -25,7 +25,7 @@ _MISTAKES: dict[tuple[str, ...], Cause] = {
     ("'",): ("has a single quote", "use double quotes"),
     ("```",): ("has the code fence of a Markdown page", "remove the lines with three backticks"),
 }
-"""By the text at which the JSON parser stops."""
+"""The problem and the remedy, by the text at which the JSON parser stops."""
 
 
 def read_profile(path: str, name: str) -> dict[str, Any]:
@@ -47,7 +47,7 @@ def read_profile(path: str, name: str) -> dict[str, Any]:
 
 
 def profile_warnings(path: str, name: str) -> list[str]:
-    """Return a warning if the profile, or one that it is based on, is there twice. Raises InvalidInput."""
+    """Warn if the profile or one of its source profiles is defined twice. Raises InvalidInput."""
     profiles, warnings = _read_profiles(path, name), []
     while entries := profiles.pop(name, None):
         if entries[0] != entries[-1]:

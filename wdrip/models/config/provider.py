@@ -84,7 +84,7 @@ class Endpoints(Document):
     metadata: _Url | None = Field(default=None, description="Asked only for `credentials.instanceRole`.")
 
     def shared(self, own: str | None) -> str | None:
-        """Return `own`, or else `ecs` if that is not Alibaba's own: a gateway that serves all APIs."""
+        """Return the endpoint `own`. By default, use a custom `ecs` endpoint as a gateway for all APIs."""
         return own or (None if re.search(r"\.aliyuncs\.com\b", self.ecs or "") else self.ecs)
 
 
@@ -230,11 +230,11 @@ class Provider:
     require_signed_packages: bool = False
     security_token: SecretStr | None = None
     credentials: Credentials = field(default_factory=Credentials)
-    """If it has a source, the access key is empty."""
+    """If these credentials have a source, the access key is empty."""
 
     @property
     def account(self) -> str:
-        """Identifies the caller in this process. Unlike a temporary key's id, it does not rotate."""
+        """An identifier of the account within this process. It stays the same when temporary keys rotate."""
         return self.key if self.security_token or not self.access_key_id else self.access_key_id
 
     @property
@@ -306,7 +306,7 @@ class WdripConfig:
     def resolve_path(self, key: str, text: str) -> Path:
         """Return the file that the value of `key` names: `~` and variables are expanded, and a relative path
         starts at this file's folder. Raises InvalidInput if a variable is not set."""
-        # Earlier versions took the text as it is, from the current directory, and may have put a key there.
+        # Earlier versions resolved the literal text from the current directory, and may have put a key there.
         literal = expand_home(text, self.environment)
         if exists(literal):
             return literal.absolute()
@@ -340,7 +340,7 @@ class WdripConfig:
             return []
 
     def _resolve_key_file(self, key: str, text: str) -> Path:
-        """Return the path, as written if a variable in it is not set: many commands need no key."""
+        """Resolve the key file's path. An unset variable is not an error yet: many commands need no key."""
         try:
             return self.resolve_path(key, text)
         except InvalidInput:
@@ -354,7 +354,7 @@ class WdripConfig:
         return provider_key in keys and warning.location[:2] == ("providers", keys.index(provider_key))
 
     def require_usable(self, *section: str | int) -> None:
-        """Raise InvalidInput if a section such as `temporal` has a value that no request can carry."""
+        """Raise InvalidInput if a section such as `temporal` has a value that would fail every request."""
         errors = [
             found.as_error()
             for found in self.file_warnings
@@ -364,7 +364,7 @@ class WdripConfig:
             raise errors[0] if len(errors) == 1 else SeveralInvalid(errors)
 
     def require_as_usable_as(self, previous: "WdripConfig") -> None:
-        """Raise InvalidInput if an edit has made `temporal` unusable, or a provider that was usable."""
+        """Raise InvalidInput if an edit has broken the `temporal` section or a previously usable provider."""
         self.require_usable("temporal")
         for entry in previous.file.providers:
             if (found := self._find_unusable(entry.name)) and not previous._find_unusable(entry.name):
@@ -388,7 +388,7 @@ class WdripConfig:
 
     @property
     def current_context(self) -> str:
-        """The first that is set of --context, $WDRIP_CONTEXT and `current-context`; else raises
+        """The context from --context, $WDRIP_CONTEXT or `current-context`, in this order. Raises
         InvalidInput."""
         return self._current()[0]
 

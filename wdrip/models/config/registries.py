@@ -20,7 +20,7 @@ def _find_host_mistake(host: str) -> Cause | None:
     if host.removesuffix(":443") in _DOCKER_HUB or host == "docker.io:443":
         return "does not apply to images such as `nginx` or `docker.io/library/nginx`", "write docker.io"
     if re.fullmatch("[a-z0-9-]+", host) and host != "localhost":
-        problem = "has no dot or port, so in an image's name it is a user of Docker Hub"
+        problem = "has no dot or port, so containerd reads it as a Docker Hub user and not as a registry"
         return problem, "write the registry's full name, or add its port"
     return spellings.find_host_mistake(host)
 

@@ -50,7 +50,7 @@ def validate_bucket(value: object) -> object:
 
 
 def find_host_mistake(text: str) -> Cause | None:
-    """Find a host of digits and dots that is not an IP address. Nobody means it as a DNS name."""
+    """Find a host that has only digits and dots, but is not a valid IP address."""
     if found := _NUMERIC_HOST.match(text):
         try:
             ip_address(found[1])
@@ -61,7 +61,7 @@ def find_host_mistake(text: str) -> Cause | None:
 
 
 def find_url_mistake(text: str) -> Cause | None:
-    """Find what was copied along with a URL, a variable, or an impossible host."""
+    """Find a mistake in a URL: text that was pasted with it, an unexpanded variable, or an invalid host."""
     if "://" in text and _NOTE.search(text):
         return "has a note or punctuation that is sent as part of the URL", "remove it, or put ` #` before it"
     if "&amp;" in text:

@@ -1,4 +1,4 @@
-"""Chooses one spelling for each value of a configuration, so that `diff` compares meanings."""
+"""Normalizes a cluster configuration, so that a diff ignores differences in spelling."""
 
 import re
 from pathlib import PurePosixPath
@@ -9,7 +9,7 @@ from wdrip.models.config.maintenance import MaintenanceWindow
 
 
 def with_usual_spellings(config: ClusterConfig) -> ClusterConfig:
-    """Return a configuration of the same meaning. Lists whose order has none are sorted."""
+    """Return an equivalent configuration with normalized values, and with unordered lists sorted."""
     document = config.model_dump(by_alias=True)
     kubernetes, runtime = document["kubernetes"], document["runtime"]
     for section, prefix in ((kubernetes, ""), (document["etcd"], "v"), (runtime, "")):

@@ -31,7 +31,7 @@ def node_pool_state(pool: Json) -> NodePoolState:
 
 
 def _parse_evicted(pool: Json) -> EvictedWorkloads | None:
-    """Parse the pool's annotation. A damaged one counts as missing."""
+    """Parse the pool's annotation of evicted workloads; None if it is missing or damaged."""
     text = get_map(pool, "metadata", "annotations").get(names.ANNOTATION_EVICTED)
     try:
         return EvictedWorkloads.model_validate_json(text) if text else None

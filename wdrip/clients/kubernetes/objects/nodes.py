@@ -37,7 +37,7 @@ _NETWORK_NOT_READY = re.compile(r"(container )?runtime network not ready: Networ
 
 _HEALTH = {"True": Health.HEALTHY, "False": Health.UNHEALTHY}
 CRASH_LOOP_STARTS = 5
-"""This many consecutive starts of a kubelet are not explained by a user, a reboot or a remediation."""
+"""This many kubelet starts in a row are a crash loop. Users, reboots and remediations cause fewer."""
 
 MAX_CRASH_INTERVAL = timedelta(seconds=150)
 """Longest time between two such starts: a machine in a reboot loop takes minutes for each round. After
@@ -91,7 +91,7 @@ def node_state(
 
 
 def _is_paused(node: Json) -> bool:
-    """Any value but `false` counts: a misspelled `true` must not get a machine replaced."""
+    """True if the pause annotation is set and not `false`, so that a misspelled `true` also counts."""
     return (
         str(get_map(node, "metadata", "annotations").get(names.ANNOTATION_PAUSED, False)).lower() != "false"
     )

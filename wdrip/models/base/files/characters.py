@@ -6,7 +6,7 @@ import unicodedata
 Cause = tuple[str, str]
 """A problem such as `has a full-width colon`, and its remedy."""
 
-OR_QUOTE = ", or put the text in straight quotes if it is meant"
+OR_QUOTE = ", or put the text in straight quotes if this is intended"
 
 _NAMES = {
     "：": ("a full-width colon", ":"),
@@ -38,21 +38,21 @@ def is_variable(text: str) -> bool:
 
 
 def find_shell_variable(text: str) -> Cause | None:
-    """Recognize `$VAR`, `%VAR%` and `$(command)`. The name is left out, because it may be a password."""
+    """Recognize `$VAR`, `%VAR%` and `$(command)`. The message omits the text, which may be a password."""
     if not _SHELL_VARIABLE.fullmatch(text):
         return None
     return "looks like a variable of a shell, but is used as written", _EXPAND
 
 
 def hide_secret(cause: Cause) -> Cause:
-    """Remove the letters, digits and names of variables that a cause quotes from a secret."""
+    """Remove the characters and variable names that a message quotes from a secret value."""
     problem, count = re.subn(r" \(\w, U\+\w+\)", "", cause[0])
     problem = re.sub(r"the (unexpanded variable) \S+", r"an \1", problem)
     return problem, "type it again in ASCII characters" if count else cause[1]
 
 
 def is_other_script(text: str) -> bool:
-    """True if replacing the lookalikes would not make the text ASCII, as with a Chinese name."""
+    """True if the text has non-ASCII characters other than lookalikes, as a Chinese name does."""
     return not _LOOKALIKE.sub("", text).isascii()
 
 
@@ -60,7 +60,7 @@ def find_variable(text: str) -> Cause | None:
     found = _VARIABLE.search(text)
     if found is None:
         return None
-    # Without a default value, which may be a secret.
+    # Omit the variable's default value, which may be a secret.
     name = re.split(r"\W", found[0][2:])[0]
     return f"has the unexpanded variable ${{{name}}}", _EXPAND
 
@@ -77,7 +77,7 @@ def find_non_ascii(text: str) -> Cause | None:
 
 
 def find_typing_error(text: str) -> Cause | None:
-    """Find a lookalike in free text without quotes. Between Chinese words, Chinese punctuation is meant."""
+    """Find a lookalike character in unquoted text. Chinese punctuation in Chinese text is accepted."""
     if text.isascii():
         return None
     found = _AROUND_TEXT.search(text)
@@ -93,7 +93,7 @@ def find_typing_error(text: str) -> Cause | None:
 
 
 def find_separator(text: str) -> Cause | None:
-    """For an item between brackets, where even a comma between Chinese words is meant to end it."""
+    """Find a Chinese comma in an item of a `[…]` list, where it was probably meant as a separator."""
     found = re.search("[，、]", text)
     if found is None:
         return None

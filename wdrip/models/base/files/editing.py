@@ -21,7 +21,7 @@ _COMMENT_LINE = re.compile(r"(?m)^[ \t]*#.*\n")
 _COMMA = re.compile(r"(?:\s|#.*)*+,")
 
 _NEEDS_QUOTES = re.compile(r"[yYnN]|[-+.0-9][-+.0-9_eE]*|[-+]?0[xXoObB].*")
-"""What another reader may take for a boolean or a number, although PyYAML does not."""
+"""Strings that other YAML parsers may read as a boolean or a number, although PyYAML does not."""
 _ADDRESS_OR_VERSION = re.compile(r"[0-9]+(\.[0-9]+){2,}")
 _LINES = re.compile(r"([!-~][ -~]*\n)+")
 
@@ -49,7 +49,7 @@ _Dumper.add_representer(str, _represent_text)
 def to_yaml(data: Any) -> str:
     """Return a mapping or a list in block style, with a newline at the end."""
     text = yaml.dump(data, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=2**30)
-    # Such characters are only in double quotes, where an escape has the same meaning.
+    # Control characters occur only inside double quotes, where an escape has the same meaning.
     return escape_controls(text)
 
 
@@ -62,9 +62,9 @@ class NotEditableError(InvalidInput):
 
 
 def rewrite(source: Source, wanted: Mapping[str, Any], read: Callable[[Node], Any]) -> bytes:
-    """Return the file's content, changed so that `read` gives `wanted`. Items of lists are matched by `name`.
+    """Edit the file's content so that `read` returns `wanted`. List items are matched by their `name`.
 
-    Raises InvalidInput if the file is not YAML, and NotEditableError if the result would have other data.
+    Raises InvalidInput if the file is not YAML, and NotEditableError if the edit would change other values.
     """
     source = replace(source, text=source.text.removesuffix("\n") + "\n" if source.text else "")
     root = parse_document(source)
@@ -85,7 +85,7 @@ def rewrite(source: Source, wanted: Mapping[str, Any], read: Callable[[Node], An
 
 
 def replace_private_file(path: Path, content: bytes) -> None:
-    """Replace the file atomically, readable by its owner only. A symbolic link stays one. Raises OSError."""
+    """Replace a file atomically with mode 0600, following a symbolic link. Raises OSError."""
     path = path.resolve()
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:

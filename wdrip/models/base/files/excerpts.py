@@ -26,10 +26,10 @@ _LIST_OR_KEYLESS = re.compile(
     r"""\[[^\[\]{}]*\]|(?P<comma>[,，] *+)(?![{}\]]|$|["']?[\w.-]+["']? ?[:：](?!//))"""
 )
 _LINE_END = re.compile("[\n\x85\u2028\u2029]")
-"""As the parser counts them."""
+"""The characters that the YAML parser counts as line ends."""
 
 IsPublic = Callable[[str, str], bool]
-"""Tells from a key and its parent's key whether the value is certainly not a secret."""
+"""Takes a key and its parent's key, and returns True if the value is certainly not a secret."""
 
 
 def nothing_is_public(key: str, parent: str) -> bool:
@@ -55,7 +55,7 @@ class Lines:
         return _COMMENT.sub("", line[: 4 * _MAX_LENGTH]).rstrip(" \t")
 
     def locate(self, number: int) -> str:
-        """Return e.g. ``config.yaml, line 3: `region: hangzhou` ``."""
+        """Return the file name, the line number and the line itself, with secrets hidden."""
         text = self._mask(number).strip(" ")
         text = text if len(text) <= _MAX_LENGTH else f"{text[:_MAX_LENGTH]}…"
         shown = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
@@ -70,13 +70,13 @@ class Lines:
         begins_with_key = bool(keys) and not line[start : keys[0].start()].strip("{[ ")
         # Without a key, only an item of a list has a known meaning.
         is_public_item = bool(line[:start].strip()) and self.is_public(ITEM, parent)
-        # What ends with `=` may be base64.
+        # Text that ends with `=` may be a secret in base64, and not a key.
         if begins_with_key and keys[0][2] == "=" and not self.is_public(keys[0][1], parent):
             return line[:start] + _HIDDEN
         if line[start:].strip("{}[], ") and not begins_with_key and not is_public_item:
             return line[:start] + _HIDDEN
         for key in keys:
-            # In `a=b`, `08:00` and `system:masters`, it is part of a value.
+            # In `a=b`, `08:00` and `system:masters`, what looks like a key is part of a value.
             is_key = key is keys[0] and begins_with_key
             is_key = is_key or "{" in line[: key.start()] or line[key.end() - 1 :].startswith((": ", "："))
             if not self._shows(key[1], parent) if is_key else _SECRET_WORD.search(key[1]):
@@ -89,7 +89,7 @@ class Lines:
         return self.is_public(key, parent) and not _SECRET_WORD.search(key)
 
     def _find_parents(self, number: int) -> tuple[str, str]:
-        """Return the keys of the nearest two lines above that are indented less."""
+        """Return the keys of a line's parent and grandparent, judging by indentation."""
         parents: list[str] = []
         indent = _match_end(_ITEM, self.content(number))
         for above in range(number - 1, max(number - 1000, -1), -1):
@@ -103,13 +103,13 @@ class Lines:
 
 
 def _hide_keyless_entry(line: str) -> str:
-    """Between braces, an entry without a key may be a secret, or the part of one after a comma."""
+    """Hide the rest of a `{…}` line from the first entry without a key, which may be part of a secret."""
     entries = _LIST_OR_KEYLESS.finditer(line, line.index("{")) if "{" in line else ()
     return next((line[: found.end()] + _HIDDEN for found in entries if found["comma"]), line)
 
 
 def format_key(written: str) -> str:
-    """Return a key for a message. One that lacks the space after its colon contains its value."""
+    """Format a key for a message. Hide what follows a separator: YAML reads `token:abc` as one key."""
     key = re.sub(r"(?s)(?<=[:：= ]).+", _HIDDEN, written.lstrip(" "), count=1)[:_MAX_LENGTH]
     return key if key.isprintable() else repr(key)
 

@@ -1,4 +1,4 @@
-"""Gives nodes the meaning that they have for kubectl: `0644` is octal, `no` is false, and a date is text."""
+"""Converts YAML nodes as kubectl does: `0644` is octal, `no` is false, and a date is a string."""
 
 import base64
 import math

@@ -1,4 +1,4 @@
-"""Paths that one of a user's files gives for another."""
+"""Expands and checks the file paths in a user's configuration."""
 
 import os
 import re
@@ -10,7 +10,7 @@ from wdrip.models.base.files.characters import Cause, describe_character
 
 _VARIABLE = re.compile(r"\$(?:([A-Za-z_]\w*)|\{([A-Za-z_]\w*)\})", re.ASCII)
 _WINDOWS = re.compile(r"\\[^/]*$|(?:^|/)(?:~\\|[A-Za-z]:[\\/]|%\w+%)")
-"""A backslash in a folder's name is not enough: a domain user's home directory has one."""
+"""Matches a Windows path. A backslash in a folder does not count: a domain user's home directory has one."""
 
 
 def expand_home(path: str, environment: Mapping[str, str]) -> Path:
@@ -38,12 +38,12 @@ def expand_path(field: str, text: str, folder: Path, environment: Mapping[str, s
 
 
 def find_path_mistake(path: str) -> Cause | None:
-    """Find the reason why a path does not lead where it seems to."""
+    """Find a mistake in a path: a control character, Windows syntax, or a full-width `~`."""
     if found := re.search("[\x00-\x1f\x85\u2028\u2029]", path):
-        problem = f"{describe_character(found[0])[0]}, which a backslash in double quotes can stand for"
+        problem = f"{describe_character(found[0])[0]}, probably from a backslash in double quotes"
         return problem, "write the path with `/`"
     if _WINDOWS.search(path):
-        problem = "is a Windows path, whose backslashes, drive or %VARIABLE% are part of a name here"
+        problem = "is a Windows path, but backslashes, drives and %VARIABLE% have no meaning on this system"
         return problem, "write it with `/`, and `~/` for the home directory"
     return describe_character("～") if re.search("(?:^|/)～/", path) else None
 
@@ -56,5 +56,5 @@ def find_unset_variable(path: str) -> Cause | None:
 
 
 def exists(path: Path) -> bool:
-    """Unlike `Path.exists`, this raises no error for a name that is too long or a folder that is closed."""
+    """True if the path exists. Unlike `Path.exists`, never raises for a long name or a missing permission."""
     return os.path.exists(path)  # noqa: PTH110

@@ -21,42 +21,42 @@ _Marker = TypeVar("_Marker")
 
 @dataclass(frozen=True)
 class Ascii:
-    """The text goes into a host name or an HTTP header, so it has only visible ASCII characters."""
+    """Marks a value for a host name or an HTTP header, which allows only visible ASCII characters."""
 
 
 @dataclass(frozen=True)
 class Verbatim:
-    """`${VAR}` and any character can be meant here and in everything below."""
+    """Turns off the warnings about `${VAR}` and unusual characters, for a field and everything below it."""
 
 
 @dataclass(frozen=True)
 class OverriddenBy:
-    """If one of these environment variables is set, the text is not used, and may be a placeholder."""
+    """Marks a value that is ignored, and may be a placeholder, if one of these variables is set."""
 
     variables: tuple[str, ...]
 
 
 @dataclass(frozen=True)
 class UniqueBy:
-    """Of the items of this list that have the same value for `key`, only the first is used."""
+    """Marks a list whose items should differ in `key`. Only the first of several duplicates is used."""
 
     key: str
 
 
 @dataclass(frozen=True)
 class Spelling:
-    """`normalize` turns the text into its usual spelling, or raises the result of `field_error`."""
+    """Marks a value with several spellings. `normalize` returns the usual one, or raises a `field_error`."""
 
     normalize: Callable[[str], str]
 
 
 @dataclass(frozen=True)
 class Suspicious:
-    """`find` says why the text probably does not do what the user meant. The file is read with a warning."""
+    """Marks a value that gets a warning if `find` returns a probable mistake."""
 
     find: Callable[[str], Cause | None]
     unusable: bool = False
-    """True if nothing that needs the value can work."""
+    """True if the mistake makes every use of the value fail."""
 
 
 @dataclass(frozen=True)
@@ -150,7 +150,7 @@ def shape_of(model: type[BaseModel]) -> Shape:
 
 @cache
 def find_public_keys(model: type[BaseModel]) -> IsPublic:
-    """A key is public if it is a field, or a key of a free mapping, and no secret has the same name."""
+    """Return a function that tells if a key's value may be shown: the key is known, and names no secret."""
     fields, secrets, free, lists = set[str](), set[str](), set[str](), set[str]()
     seen = set[type]()
 

@@ -20,7 +20,7 @@ _CHINESE = "gb18030"
 
 _SAMPLE_BYTES = 100_000
 _NOT_PRINTABLE = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f\ud800-\udfff\ufffe\uffff]")
-"""What YAML allows only as an escape."""
+"""The characters that YAML allows only as escapes."""
 
 _JSON_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"?|[{}]')
 _JSON_ESCAPE = re.compile(r"\\u(d[89ab]\w\w)\\u(d[c-f]\w\w)|\\.", re.IGNORECASE | re.ASCII)
@@ -29,7 +29,7 @@ _NEXT_OBJECT = re.compile(r"\s*(?=\{)")
 
 @dataclass(frozen=True)
 class Limits:
-    """`size` and `values` also apply to the file with its aliases expanded."""
+    """The limits of a file. `size` and `values` also apply after its aliases are expanded."""
 
     size: int
     """In bytes."""
@@ -70,7 +70,7 @@ class Source:
 
     @classmethod
     def read(cls, path: Path, limits: Limits = SETTINGS) -> Self:
-        """Raises OSError, or InvalidInput if the file is too large or is not text."""
+        """Read and decode a file. Raises OSError, or InvalidInput if it is too large or is not text."""
         with path.open("rb") as stream:
             return cls.read_stream(stream, str(path), limits)
 
@@ -97,7 +97,7 @@ class Source:
         return cls(name, _normalize(text, name), limits)
 
     def encode(self, text: str) -> bytes:
-        """Return another text with this file's encoding and line ends."""
+        """Encode `text` with this file's encoding and line ends."""
         return self.bom + text.replace("\n", self.newline).encode(self.encoding)
 
 
@@ -122,7 +122,7 @@ def _decode(content: bytes, encoding: str, name: str) -> tuple[str, str]:
 
 
 def _looks_like_gbk(sample: bytes) -> bool:
-    """Other legacy encodings and damaged UTF-8 often decode as GBK too, but into rare characters."""
+    """True if the bytes decode to common GBK characters. Other encodings tend to decode to rare ones."""
     as_utf8 = sample.decode(errors="replace")
     if len(re.findall("[\u4e00-\u9fff]", as_utf8)) > as_utf8.count("\ufffd"):
         return False
@@ -143,7 +143,7 @@ def _normalize(text: str, name: str) -> str:
 
 
 def _json_as_yaml(text: str) -> str:
-    """Rewrite the two things that JSON has and YAML lacks: surrogate pairs, and one object after another."""
+    """Rewrite the two JSON features that YAML lacks: surrogate pairs, and concatenated objects."""
     if not re.search(r"\\u[dD][89abAB]|\}\s*\{", text):
         return text
     depth = 0
@@ -153,7 +153,7 @@ def _json_as_yaml(text: str) -> str:
         if token[0] not in "{}":
             return _JSON_ESCAPE.sub(_join_surrogates, token[0])
         depth += 1 if token[0] == "{" else -1
-        # A NUL marks the end of an object that another one follows; the text has none.
+        # Mark the boundary between two objects with a NUL, which cannot occur in the text.
         return "}\0" if depth == 0 and _NEXT_OBJECT.match(text, token.end()) else token[0]
 
     marked = _JSON_TOKEN.sub(rewrite, text)

@@ -52,7 +52,7 @@ def syntax_error(error: yaml.MarkedYAMLError, lines: Lines) -> InvalidInput:
 
 
 def _find_suspects(lines: Lines, last: int, context: int) -> Iterator[int]:
-    """Yield the lines above that the parser took for the start of a text, then those that it names."""
+    """Yield the lines that may have the mistake: keyless lines above the error, then the reported lines."""
     above = []
     for number in range(last - 1, max(last - _LINES_BACK, -1), -1):
         if line := lines.content(number):
@@ -61,7 +61,7 @@ def _find_suspects(lines: Lines, last: int, context: int) -> Iterator[int]:
             above.append(number)
     yield from reversed(above)
     yield from (context, last)
-    # A quote that is closed only by that of a later value.
+    # An unclosed quote further up may have been closed by the quote of a later value.
     yield from (
         number
         for number in range(last - 1, max(last - _LINES_BACK, -1), -1)

@@ -30,7 +30,7 @@ _SIGNS_OF_EXCESS = (
     re.compile(r"\{(?:[^\[\]{}]{0,40}+[\[{]){8}"),
     re.compile(r"\n[ ?-]{100}"),
 )
-"""An alias, or deep nesting. Each begins with a fixed character, which makes the search fast."""
+"""Patterns for aliases and deep nesting. Each begins with a fixed character, which makes the search fast."""
 
 
 @dataclass(slots=True)
@@ -49,7 +49,7 @@ class Node:
     start: int
     end: int
     is_alias: bool = False
-    """If so, the position is that of the alias, and the content that of its anchor."""
+    """For an alias, the position is the alias's own, and the content is that of its anchor."""
 
     @property
     def is_null(self) -> bool:
@@ -77,7 +77,7 @@ class Node:
 
 
 class NodeError(Exception):
-    """A problem in one line of a file that is valid for the parser."""
+    """A problem in one line of a file that is syntactically valid YAML."""
 
     def __init__(self, line: int, problem: str, remedy: str) -> None:
         super().__init__(problem)
@@ -91,7 +91,7 @@ def parse_documents(source: Source) -> Iterator[Node]:
     """Yield each document, empty ones too. Raises MarkedYAMLError, NodeError, or InvalidInput for a limit."""
     # Parsing up to the limit takes seconds, so estimate first. A colon stands for a key and its value.
     if sum(map(source.text.count, (":", ":", ",", "[", "{", "- "))) > source.limits.values:
-        problem = f"has the punctuation of more than the limit of {source.limits.values:,} values"
+        problem = f"appears to have more than the limit of {source.limits.values:,} values"
         raise limit_error(source.name, problem, "split the file")
     if len(source.text) > SETTINGS.size:
         _check_suspects_first(source)
@@ -99,7 +99,7 @@ def parse_documents(source: Source) -> Iterator[Node]:
 
 
 def _check_suspects_first(source: Source) -> None:
-    """Parse the documents that are likely to exceed a limit, so that the error need not wait for the rest."""
+    """Parse the documents that are likely to exceed a limit first, so that a large file fails quickly."""
     text = source.text
     starts = [0, *(found.end() - len("---") for found in _NEXT_DOCUMENT.finditer(text)), len(text)]
     suspects = set[int]()
@@ -140,7 +140,7 @@ def _parse_leniently(source: Source) -> list[Node]:
     try:
         return list(parse_documents(source))
     except yaml.MarkedYAMLError as error:
-        # libyaml rejects a tab in a line that is empty or a comment, and `{zones:[a]}`. Both are clear.
+        # Accept what libyaml rejects but is unambiguous: a tab in a blank or comment line, and `{zones:[a]}`.
         text = _TABS_BEFORE_NOTHING.sub(lambda found: " " * len(found[0]), source.text)
         if text != source.text:
             return _parse_leniently(replace(source, text=text))

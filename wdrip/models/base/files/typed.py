@@ -50,7 +50,7 @@ BOOLEANS = {
 _DECIMAL = re.compile(r"[-+]?[0-9][0-9_]{0,30}")
 _WITH_BASE = re.compile(r"[-+]?0(?:x[0-9a-fA-F]{1,30}|b[01]{1,64})")
 _FLOAT = re.compile(r"[-+]?(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+(?=[eE]))(?:[eE][-+][0-9]+)?")
-"""`1e9` is not one: it is a quantity in Kubernetes, which is text."""
+"""Does not match `1e9`, which Kubernetes treats as a quantity string."""
 
 _DISTANT_UNIX_TIME = re.compile(r"0|(?!20)[2-9][0-9]{9}")
 """Unix times that `parse_time` rejects, but that earlier versions read correctly from a file."""
@@ -75,7 +75,7 @@ class FieldProblem:
     remedy: str
     line: int | None = None
     unusable: bool = False
-    """For a warning: nothing that needs the value can work."""
+    """For a warning: True if the mistake makes every use of the value fail."""
 
 
 @dataclass
@@ -85,7 +85,7 @@ class TypedReader:
     variables: Collection[str] = ()
     """The environment variables that are set."""
     text: str = field(default="", repr=False)
-    """The file, for what the nodes leave out: anchors and comments."""
+    """The file's text, to find the anchors and comments that nodes do not keep."""
     problems: list[FieldProblem] = field(default_factory=list)
     warnings: list[FieldProblem] = field(default_factory=list)
     """Probable mistakes that do not reject the file. They never quote a secret."""
@@ -111,7 +111,7 @@ class TypedReader:
         return self._read_value(node, shape, at, verbatim)
 
     def _read_value(self, node: Node, shape: Shape, at: Location, verbatim: bool) -> Any:
-        if shape.allows(SecretStr) and (cause := self._find_lost_secret(node)):
+        if shape.allows(SecretStr) and (cause := self._find_unquoted_secret(node)):
             self.warnings.append(FieldProblem(at, *cause, node.line))
         if node.is_null:
             # A section whose lines are all commented out is empty.
@@ -135,8 +135,8 @@ class TypedReader:
             self.problems.append(FieldProblem(at, context["problem"], context["remedy"]))
             return node.text
 
-    def _find_lost_secret(self, node: Node) -> characters.Cause | None:
-        """Find the first character of a password that YAML takes for its own syntax."""
+    def _find_unquoted_secret(self, node: Node) -> characters.Cause | None:
+        """Detect an unquoted password that begins with `&` or `#`, which YAML does not read as a value."""
         anchor = _ANCHOR.match(self.text, node.start, node.end)
         if anchor and node.plain and f"*{anchor[1]}" not in self.text:
             return "begins with `&`, so YAML reads it as an anchor", "put the value in quotes"
@@ -192,7 +192,7 @@ class TypedReader:
 
 
 def _resolve_tag(node: Node) -> Node:
-    """Convert the bytes and sets that a Python program writes. Raises NodeError for an unknown tag."""
+    """Convert the `!!binary` and `!!set` nodes that PyYAML writes. Raises NodeError for unknown tags."""
     if node.tag in _TAGS:
         return node
     if node.tag == f"{TAG_PREFIX}binary" and node.kind is SCALAR:
@@ -215,7 +215,7 @@ def _check_text(node: Node, shape: Shape, verbatim: bool) -> tuple[characters.Ca
     text, is_ascii, check = node.text, shape.marker(Ascii) is not None, shape.marker(Suspicious)
     own = check.find(text) if check else None
     if not verbatim:
-        # Quotes make a variable literal, but a value that is nothing else comes from a template.
+        # A quoted `${VAR}` is literal, unless it is the whole value, as in an unrendered template.
         if (node.plain or characters.is_variable(text)) and (cause := characters.find_variable(text)):
             return cause, is_ascii
         if is_ascii and (cause := characters.find_non_ascii(text)):
@@ -230,7 +230,7 @@ def _check_text(node: Node, shape: Shape, verbatim: bool) -> tuple[characters.Ca
 
 
 def find_node(root: Node, location: Location) -> tuple[Node | None, int]:
-    """Return the node at a location, if there is one, and the line of the last key or item on the way."""
+    """Return the node at a location (None if missing), and the line of the deepest key or item found."""
     node, line = root, root.line
     for part in location:
         if node.kind is LIST and isinstance(part, int) and part < len(node.children):
@@ -255,7 +255,7 @@ def _read_scalar(node: Node, shape: Shape) -> Any:
 
 
 def _read_unquoted(text: str, shape: Shape) -> str | bool | int | float:
-    """Where text is allowed, a value is something else only if the field has that type too."""
+    """Parse an unquoted value. A string field gets a bool or number only if it also accepts that type."""
     is_text = shape.allows(str, SecretStr, PurePath)
     if text in BOOLEANS and (not is_text or shape.allows(bool)):
         return BOOLEANS[text]
@@ -307,7 +307,7 @@ def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignmen
     if last in section or last in shape.keys:
         section.pop(last, None)
     else:
-        # For the model to reject as unknown.
+        # Keep the unknown key, so that the model rejects it.
         section[last] = None
     return []
 
@@ -318,13 +318,13 @@ def _read_value(key: str, text: str, shape: Shape) -> tuple[Any, list[str]]:
         node = parse_document(source)
     except InvalidInput:
         node = None
-    # Text that a file would need quotes for, e.g. `*/5 * * * *`.
+    # If the value is not valid YAML, such as `*/5 * * * *`, read it as a string.
     node = node or Node(SCALAR, text, (), False, None, 0, 0, len(text))
     try:
         value = reader.read(node, shape)
     except NodeError as error:
         raise InvalidInput(key, error.problem, error.remedy) from None
-    # Where no text is allowed, the warning is the reason why the value is not a number or a boolean.
+    # In a field that accepts no string, a warning explains why the value is invalid, so it is an error.
     is_other_type = not shape.allows(str) and not shape.is_mapping
     if problems := [found for found in reader.warnings if found.unusable or is_other_type] + reader.problems:
         raise InvalidInput(key, problems[0].problem, problems[0].remedy)

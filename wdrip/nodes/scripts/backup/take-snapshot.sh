@@ -10,7 +10,7 @@ live=null
 sending=()
 trap 'kill ${sending[@]+"${sending[@]}"} 2>/dev/null || true' EXIT
 
-# Left by backups that never finished.
+# Delete the files of backups that never finished.
 find "$SNAPSHOTS" -mindepth 1 -maxdepth 1 ! -name "$WDRIP_DATE" -mmin +180 -exec rm -rf {} +
 rm -rf "${SNAPSHOTS:?}/$WDRIP_DATE"
 mkdir "$SNAPSHOTS/$WDRIP_DATE"

@@ -8,7 +8,7 @@ member_line() {
     etcd_at "$WDRIP_ENDPOINTS" member list | grep "^$WDRIP_MEMBER_ID, "
 }
 
-# Its own name is not in the list before it has started.
+# Prints etcd's initial cluster. The member list lacks this member's name until it has started.
 initial_cluster() {
     etcd_at "$WDRIP_ENDPOINTS" member list |
         awk -F', ' -v peer="$peer" -v name="$WDRIP_MEMBER_NAME" '{ printf "%s%s=%s", (NR > 1 ? "," : ""), ($4 == peer ? name : $3), $4 }'

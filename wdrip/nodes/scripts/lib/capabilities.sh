@@ -26,7 +26,7 @@ can_use_systemd_cgroups() {
         /bin/sh -c 'grep -qw memory "/sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/cgroup.controllers"' 2>/dev/null
 }
 
-# overlayfs does not work on top of overlayfs; image layers are copied then.
+# overlay_works_in FOLDER: true if overlayfs can be mounted there. It does not work on top of overlayfs.
 overlay_works_in() {
     local probe works=1
     probe=$(mktemp -d "$1/probe.XXXXXX")

@@ -28,7 +28,7 @@ restart_component() {
     done
 }
 
-# Static pods keep running without their kubelet.
+# Kills and deletes all containers. Static pods would keep running without their kubelet.
 stop_containers() {
     ctr version >/dev/null 2>&1 || return 0
     ctr --namespace k8s.io tasks list --quiet | while IFS= read -r task; do

@@ -3,7 +3,7 @@
 # the cloud, and nothing reaches it.
 SANDBOX=/var/lib/wdrip/sandbox
 NETWORK=wdrip-sandbox
-# A command's prefix. systemd's own setting for this is newer than CentOS 7.
+# The prefix that runs a command in this namespace. CentOS 7's systemd has no setting for that.
 ENTER="/usr/bin/nsenter --net=/run/netns/$NETWORK"
 
 create_network() {

@@ -17,7 +17,7 @@ ignored_errors() {
         FileContent--proc-sys-net-bridge-bridge-nf-call-iptables
         SystemVerification # reads kernel configuration files that cloud kernels may not ship
         DirAvailable--var-lib-etcd
-        # It came with the secrets; kubeadm expects a joining worker node to write it itself.
+        # The CA certificate came with the secrets, but kubeadm expects to write it itself on a worker node.
         FileAvailable--etc-kubernetes-pki-ca.crt
     )
     join_commas "${names[@]}"

@@ -28,7 +28,7 @@ exit_code() {
     [[ -f $home/exit-code ]] && code=$(<"$home/exit-code") && [[ $code =~ ^[0-9]+$ ]] && echo "$code"
 }
 
-# Fails when any part of it could not be written.
+# Writes the script and its wrapper. Fails if any file cannot be written.
 write_run() {
     write_script >"$home/script" &&
         cat >"$home/run" <<RUN &&

@@ -69,8 +69,8 @@ serves_all_crds() {
         awk 'FILENAME != "-" { served[$1 " " $2]; next } !(($1 " " $2) in served) { exit 1 }' "$1/discovered" - <"$1/crds"
 }
 
-# discover FOLDER: writes `resources`, with the columns of `discovered` and one line for each resource. No conversion
-# webhook can answer here, so its CRD is read in the stored version. A CRD that is not served is listed all the same, so
+# discover FOLDER: writes `resources`, with the columns of `discovered` and one line per resource. Conversion webhooks
+# are unreachable here, so a CRD with one is read in its stored version. A CRD that is not served is still listed, so
 # that it is reported as unreadable.
 discover() {
     mkdir -p "$1"

@@ -26,7 +26,7 @@ from_manifest() {
         --output "go-template={{with index .spec.containers 0}}$1{{end}}"
 }
 
-# Uses the binary and arguments of the static pod. Does nothing if the server is running.
+# Starts the private API server with the static pod's binary and arguments, unless it is running.
 start_private_api() {
     [[ -e $HELD/kube-apiserver.yaml ]] || fail 1 "the restored control plane is not prepared, or already runs"
     ! systemctl is-active --quiet "$PRIVATE_API" || return 0
@@ -46,7 +46,7 @@ start_private_api() {
         "$PRIVATE_ROOT/usr/local/bin/kube-apiserver" >/dev/null 2>&1
 }
 
-# A server that cannot decode or decrypt an object keeps running, and says so only in its log.
+# Prints the last decoding or decryption error. The API server only logs these, and keeps running.
 unreadable_objects() {
     journalctl --unit="$PRIVATE_API" --no-pager --lines=2000 --output=cat |
         sed -n 's/.*unexpected ListAndWatch error: //p' | tail -1 | cut -c1-300 || true

@@ -1,5 +1,5 @@
 #!/bin/bash
-# In which modes kube-proxy can run on this machine.
+# Finds the modes in which kube-proxy can run on this machine.
 
 kubernetes_minor() {
     kubeadm version --output short | cut -d. -f2

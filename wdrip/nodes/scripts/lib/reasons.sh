@@ -25,7 +25,7 @@ exited_component() {
 # fail_with_reason CODE WHAT [REASON]: prefers the error of a component that has exited to REASON.
 fail_with_reason() {
     local reason=''
-    # Except for an admission refusal, which names its cause; the component may be running again.
+    # Keep REASON if it is an admission denial: that names the cause, and the component may be running again.
     [[ ${3-} == *webhook* || ${3-} == *"denied request"* ]] || reason=$(exited_component)
     reason=${reason:-${3-}}
     tail_unit kubelet 40

@@ -1,5 +1,5 @@
 #!/bin/bash
-# What a machine's image must have. Without iptables, for example, pods would silently have no way out.
+# Checks that the machine's image has the required tools. Without iptables, pods would silently have no egress.
 
 # require_image [KUBERNETES_VERSION]: names everything that is missing at once.
 require_image() {
@@ -9,7 +9,7 @@ require_image() {
     done
     IFS=.- read -r major minor _ <<<"$(uname -r)"
     IFS=. read -r _ kubernetes _ <<<"${1:-v1.0}"
-    # kubeadm asks for 4.19. The 4.18 of Red Hat's relatives has the features, and is let through.
+    # kubeadm requires 4.19. The 4.18 kernel of RHEL and its derivatives has the features, and is accepted.
     ((kubernetes < 32 || major * 1000 + minor >= 4018)) ||
         lacks+="${lacks:+, }kernel 4.19 for Kubernetes $1 (it has $major.$minor)"
     [[ -z $lacks ]] || fail 1 "this machine's image lacks $lacks; choose another image, or build one with that"

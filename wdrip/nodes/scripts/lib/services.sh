@@ -1,7 +1,7 @@
 #!/bin/bash
 # Resolves the `kubernetes` Service through the cluster's DNS, and connects to it. That tests both kube-proxy and CoreDNS.
 
-# address_of KUBECONFIG NAMESPACE SERVICE: nothing if there is no such Service.
+# address_of KUBECONFIG NAMESPACE SERVICE: prints the Service's cluster IP, or nothing if it does not exist.
 address_of() {
     kubectl --kubeconfig "$1" --request-timeout=5s get service "$3" --namespace "$2" \
         --ignore-not-found --output 'jsonpath={.spec.clusterIP}'
@@ -28,7 +28,7 @@ query_dns() {
     exec 3>&-
 }
 
-# why_unresolved DNS DOMAIN API: nothing if the Service's name resolves to its address API.
+# why_unresolved DNS DOMAIN API: prints the problem, unless the Service's name resolves to the address API.
 why_unresolved() {
     local name=kubernetes.default.svc.$2 answer count found
     read -r -a answer <<<"$(query_dns "$1" "$name")" || true
@@ -44,7 +44,7 @@ why_unresolved() {
     fi
 }
 
-# why_unreachable API [CURL FLAG...]: nothing if the Service answers with the cluster's certificate.
+# why_unreachable API [CURL FLAG...]: prints the problem, unless the Service answers with the cluster's certificate.
 why_unreachable() {
     curl --silent "${@:2}" --max-time 3 --cacert /etc/kubernetes/pki/ca.crt --output /dev/null "https://$1/readyz" ||
         echo "the Service kubernetes at $1 does not answer"

@@ -15,7 +15,7 @@ if ! error=$(kubectl --kubeconfig /etc/kubernetes/admin.conf --request-timeout=3
     echo "wdrip-problem secrets its API server cannot read the Secrets: $(tail -1 <<<"$error" | cut -c1-300)"
 fi
 
-# The kubelets authorize each API server by its own certificate. One that does not respond is not this master's fault.
+# Kubelets authorize each API server by its certificate. An unresponsive kubelet is not this master's fault.
 error=$(kubectl --kubeconfig /etc/kubernetes/admin.conf --request-timeout=10s --namespace kube-system \
     logs --selector component=kube-scheduler --tail=1 2>&1 >/dev/null | grep -E 'Forbidden|must be logged in' || true)
 [[ -z $error ]] || echo "wdrip-problem kubelets logs and exec do not work through its API server: ${error:0:300}"

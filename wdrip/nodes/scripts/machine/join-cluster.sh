@@ -6,7 +6,7 @@ certificate=/etc/wdrip/bootstrap.crt
 key=/etc/wdrip/bootstrap.key
 skipped=()
 began=$(date '+%F %T')
-# Long enough for a webhook that is only restarting.
+# How long admission may deny the kubelet before the join fails. A restarting webhook needs less.
 refused_seconds=45
 
 write_discovery() {
@@ -66,7 +66,7 @@ require_proxy_mode() {
         fail 1 "kube-proxy's mode $mode cannot run here: $lacks; use another image, or set mode in ConfigMap kube-proxy"
 }
 
-# containerd runs without a plugin that rejects its settings, and the kubelet would never start.
+# Fails if containerd's CRI plugin rejected its settings. containerd still runs then, but no kubelet can start.
 require_cri() {
     local reason files
     ctr plugins list 2>/dev/null | awk '/cri/ && $NF == "error" { found = 1 } END { exit !found }' || return 0
@@ -83,7 +83,7 @@ is_registered() {
         --output 'jsonpath={.status.conditions[?(@.type=="Ready")].message}') && [[ $ready != *CSINode* ]]
 }
 
-# The kubelet's last failure to write one of these objects.
+# Prints the kubelet's last error in creating its Node, its CSINode or its certificate request.
 registration_error() {
     journalctl --unit=kubelet --since "$began" --no-pager --output=cat 2>/dev/null |
         grep -E 'Unable to register node|Failed to initialize CSINode|Failed while requesting a signed certificate' |
@@ -109,15 +109,15 @@ join_and_register() {
         fail_with_reason "$NOT_IN_TIME" "the kubelet has not registered" "$(registration_error)"
 }
 
-# Since 1.33, a master's kubelet uses its own API server, which it has to start first. By then it backs off, and would
-# take up to half a minute to register and to start pods. Fails while it is too early.
+# Restarts a master's kubelet once its own API server is ready, and fails before that. Since 1.33 the kubelet uses that
+# server, and its backoff from the wait would delay the registration and pods by up to half a minute.
 end_kubelet_back_off() {
     grep -qsF "server: https://$WDRIP_IP:6443" /etc/kubernetes/kubelet.conf &&
         own_api_server_is_ready >/dev/null 2>&1 && systemctl restart kubelet
 }
 
-# kubeadm waits for minutes for a kubelet that admission refuses, or for a component that has exited because of one of
-# its arguments, and names neither cause.
+# Waits for the join, but fails early if admission denies the kubelet or a component rejects one of its arguments.
+# kubeadm would wait for minutes, and name neither cause.
 await_unless_refused() {
     local next=$((SECONDS + refused_seconds)) refusal exited backs_off=$WDRIP_IP polled=0
     while kill -0 "$1" 2>/dev/null; do

@@ -29,6 +29,6 @@ for image in ${missing[@]+"${missing[@]}"}; do
     ctr --namespace k8s.io images import ${import_flag:+"$import_flag"} "$files/images/${image%:*}.tar"
     # The kubelet removes unused images when the disk fills up, and no registry has this one.
     ctr --namespace k8s.io images label "wdrip.local/$image" io.cri-containerd.pinned=pinned >/dev/null
-    # Last, because this name shows a later run that the image is complete.
+    # Tag the image last: a later run takes this name as proof that the import is complete.
     ctr --namespace k8s.io images tag --force "wdrip.local/$image" "$WDRIP_IMAGE_REPOSITORY/$image"
 done

@@ -4,7 +4,7 @@
 set +e
 trap - ERR
 
-# show COMMAND...: prints the command and its output. On a sick machine, any of them may hang.
+# show COMMAND...: prints the command and its output, with a timeout: on an unhealthy machine, it may hang.
 show() {
     echo "--- $*"
     timeout 5 "$@" 2>&1 || echo "(exit code $?)"

@@ -7,7 +7,7 @@ replaced=/etc/kubernetes/replaced
 joining=system:bootstrappers:kubeadm:default-node-token
 export KUBECONFIG=$PRIVATE/repair.conf
 
-# admin.conf gets its permissions from a binding that may be damaged too. This key is deleted after the run.
+# Creates temporary system:masters credentials, because the role binding of admin.conf may be damaged too.
 sign_in() {
     openssl req -new -newkey rsa:2048 -nodes -keyout "$PRIVATE/key" -subj /O=system:masters/CN=wdrip-repair 2>/dev/null |
         openssl x509 -req -CA "$pki/ca.crt" -CAkey "$pki/ca.key" -set_serial "$(date +%s)" -days 1 \

@@ -6,7 +6,7 @@ replaced=/etc/kubernetes/replaced
 read -ra components <<<"$WDRIP_PROGRAMS"
 declare -A renewed=()
 
-# A component with a wrong argument also runs, but only for a moment.
+# True if the same container runs for five seconds. With a wrong argument, a component runs only briefly.
 keeps_running() {
     local container
     container=$(running "$1") && sleep 5 && [[ $(running "$1") == "$container" ]]

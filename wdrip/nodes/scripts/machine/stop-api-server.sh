@@ -1,5 +1,5 @@
 #!/bin/bash
-# Ends this master's API server while its etcd member still works: without that, it would answer with errors.
+# Stops this master's API server before its etcd member is removed, after which it would return errors.
 
 is_closed() {
     local code=0
@@ -12,7 +12,7 @@ has_ended() {
     ! running "$1" >/dev/null
 }
 
-# The controller manager does not release its lease, so no controller would run until that expires.
+# Releases the controller manager's lease. Otherwise no controller would run until the lease expires.
 release_lease() {
     local lease=(--kubeconfig /etc/kubernetes/admin.conf --request-timeout=3s --namespace kube-system lease "$1")
     local path='"path": "/spec/holderIdentity"' holder
@@ -27,10 +27,10 @@ systemctl stop kubelet
 restart_component kube-scheduler SIGTERM
 restart_component kube-controller-manager SIGTERM
 release_lease kube-controller-manager || true
-# It leaves the Service `kubernetes`, closes its port, and asks its clients to connect elsewhere.
+# On SIGTERM, the API server leaves the Service `kubernetes`, closes its port, and tells clients to reconnect.
 restart_component kube-apiserver SIGTERM
 wait_until 30 "the API server to close its port" is_closed || true
-# Requests get a second to end. Watches would hold it for a minute.
+# Give requests a second to finish. Open watches would keep the server running for a minute.
 sleep 1
 restart_component kube-apiserver SIGKILL
 say "stopped"

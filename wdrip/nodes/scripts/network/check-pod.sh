@@ -1,6 +1,6 @@
 #!/bin/bash
-# Starts a pod on this machine, and checks that it reaches a Service by name. It is a static pod, so that no taint,
-# quota or webhook decides the result. Its image has no tools: the machine's run in the pod's network namespace.
+# Starts a pod on this machine, and checks that it reaches a Service by name. It is a static pod, so no taint, quota or
+# webhook affects the result. The checks run the machine's own tools in the pod's network namespace.
 kubeconfig=/etc/kubernetes/kubelet.conf
 manifest=/etc/kubernetes/manifests/wdrip-check.yaml
 problem=''

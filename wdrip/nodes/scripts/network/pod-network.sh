@@ -102,7 +102,7 @@ peers() {
     done
 }
 
-# stale COLUMN WANTED: lines of standard input whose first word is in no line's COLUMN of WANTED.
+# stale COLUMN WANTED: prints the input lines whose first word does not occur in column COLUMN of WANTED.
 stale() {
     awk -v column="$1" 'NR == FNR { wanted[$column]; next } !($1 in wanted)' <(echo "$2") -
 }

@@ -12,12 +12,12 @@ delete() {
     done
 }
 
-# The garbage collector would take a minute or two. Until then a Deployment such as CoreDNS would count them as running.
+# Force-deletes pods. The garbage collector would take minutes, in which their Deployments count them as running.
 delete_pods_where() {
     kubectl delete pods --all-namespaces --field-selector "$1" --force --grace-period=0 --wait=false
 }
 
-# The Node's labels and its pods with claims show which volumes are on the machine.
+# Cordons a Node and deletes only its pods without claims. The Node and the other pods show which volumes it has.
 preserve_for_volumes() {
     kubectl cordon "$1"
     kubectl get pods --all-namespaces --field-selector "spec.nodeName=$1" \
@@ -28,7 +28,7 @@ preserve_for_volumes() {
         done
 }
 
-# Only its owner may remove a finalizer. Until then the scheduler must not use the Node.
+# Cordons the deleted Nodes that a finalizer still holds. Only the finalizer's owner may remove it.
 cordon_terminating() {
     kubectl get nodes --output 'jsonpath={range .items[?(@.metadata.deletionTimestamp)]}{.metadata.name}{"\n"}{end}' |
         while read -r node; do
@@ -36,7 +36,7 @@ cordon_terminating() {
         done
 }
 
-# The restored ConfigMap names the other cluster's API server. It may be immutable.
+# Points kube-proxy to this API server. The restored ConfigMap names the other cluster's, and may be immutable.
 point_proxy_here() {
     kubectl get configmap kube-proxy --namespace kube-system --ignore-not-found --output json |
         sed -E "/^ *\"kubeconfig.conf\":/s|(server: *)[^\\\"]*|\1https://$WDRIP_ENDPOINT_NAME:6443|g" >"$PRIVATE/proxy.json"

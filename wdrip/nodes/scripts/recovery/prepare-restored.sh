@@ -68,7 +68,7 @@ remove_unwritable() {
     done
 }
 
-# kubeadm's own phase would use this machine's address.
+# Labels and taints the Node. kubeadm's phase would connect to this machine's address, where nothing listens yet.
 mark_control_plane() {
     local minor roles=(control-plane) role labels='' taints='' socket
     minor=$(kubeadm version --output short | cut -d. -f2)

@@ -36,7 +36,7 @@ call_webhooks_directly() {
 }
 
 if [[ -e $HELD/kube-apiserver.yaml ]]; then
-    # An interrupted run may have changed it already.
+    # An interrupted run may already have pointed the name to this machine's address.
     resolve_endpoint "$WDRIP_ENDPOINT_NAME" 127.0.0.1
     start_private_api
     await_private_api

@@ -3,7 +3,7 @@
 files=$SANDBOX/$WDRIP_SHA256
 archive=$files.tar.gz
 
-# take_from_image NAME: moves the image's binary to the others.
+# take_from_image NAME: extracts the binary from its image into the folder of the other binaries.
 take_from_image() {
     local layer binary=usr/local/bin/$1
     [[ $1 != coredns ]] || binary=coredns

@@ -3,7 +3,7 @@
 # every pod. That network has this machine's address, but no route. After a reboot it is gone, and nothing starts.
 create_network
 $ENTER ip address replace "$WDRIP_IP/32" dev lo
-# Each network has this setting of its own, and kubeadm checks it.
+# This setting is separate for each network namespace, and kubeadm checks it.
 $ENTER tee /proc/sys/net/ipv4/ip_forward <<<1 >/dev/null
 while read -r unit command; do
     printf '%s%s %s\n' "${WDRIP_DROP_IN%COMMAND*}" "$ENTER" "$command" |

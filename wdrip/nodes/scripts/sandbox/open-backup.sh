@@ -1,11 +1,11 @@
 #!/bin/bash
-# Restores a backup, and starts etcd and an API server on it in the sandbox's network, in place of the backup that is
-# open. A backup that does not match its entry is a result.
+# Restores a backup in place of any previous one, and starts etcd and an API server on it in the sandbox's network. A
+# backup that does not match its index entry is reported in the output, and does not fail the script.
 open=$SANDBOX/open
 file=$SNAPSHOTS/$WDRIP_SHA256.db
 object=$file
 [[ $WDRIP_ENCRYPTED == no ]] || object=$file.enc
-# A unit of its own for each start, so that its journal is of this backup only.
+# Use new unit names for each start, so that the journal covers only this backup.
 units=wdrip-sandbox-$(date +%s%N)
 export KUBECONFIG=$open/kubeconfig
 
@@ -49,11 +49,11 @@ has_exited() {
 
 # shellcheck disable=SC2329 # wait_until calls it
 etcd_is_healthy_or_exited() {
-    # A backup of a full etcd has the alarm, with which the API server could not start.
+    # A backup of a full etcd includes the NOSPACE alarm, which would keep the API server from starting.
     $ENTER etcdctl --dial-timeout=1s endpoint health || $ENTER etcdctl --dial-timeout=1s alarm disarm || has_exited etcd
 }
 
-# An object that cannot be decoded stops the informers for good, but only the list of its own resource.
+# Ignores informer-sync: an undecodable object fails that check forever, although other resources can be listed.
 api_is_ready() {
     api --fail --retry 0 --max-time 5 "$API/readyz?exclude=informer-sync" >/dev/null
 }

@@ -1,20 +1,20 @@
 #!/bin/bash
-# Starts one version's components on the data of the open backup, with the cluster's settings, and lists every object.
-# What does not start is a result. activities/change/api_inventory.py describes what it writes.
+# Starts one version's components on the restored backup, with the cluster's settings, and lists every object. A
+# component that fails is recorded in the API inventory, whose format activities/change/api_inventory.py describes.
 open=$SANDBOX/open
 settings=/etc/wdrip/rehearsal
 work=$SANDBOX/rehearsal/$WDRIP_SIDE
-# An address for documentation (RFC 5737), for what must be configured but is not reached.
+# A documentation address (RFC 5737), for settings that need an address that is never used.
 nowhere=192.0.2.1
 declare -A pids
-# The next version needs the ports, and etcd's data.
+# Stop all components on exit: the next version needs their ports and etcd's data.
 trap 'jobs -p | xargs --no-run-if-empty kill -KILL 2>/dev/null || true; wait 2>/dev/null' EXIT
 
 note() {
     printf '%s\n' "$*" >>"$work/inventory"
 }
 
-# note_failure NAME [REASON]: the default reason is in its log.
+# note_failure NAME [REASON]: records that a component failed. The default reason comes from its log.
 note_failure() {
     local reason=${2:-$(fatal_line <"$work/$1.log")}
     reason=${reason:-$(grep -v '^To see the stack trace' "$work/$1.log" | tail -1 | cut -c1-300 || true)}
@@ -50,8 +50,8 @@ answers() {
     api --fail --retry 0 --max-time 5 "$1"
 }
 
-# No webhook can answer here, and one that fails closed would refuse what the new components write as they start. They
-# are changed in this copy only, through the API server that opened it, which has no admission.
+# Sets every webhook in this copy of the data to fail open, then stops the etcd and API server of open-backup. Webhooks
+# are unreachable here, and would otherwise deny what the new components write at startup.
 take_over_backup() {
     local unit kinds=validatingwebhookconfigurations,mutatingwebhookconfigurations
     if [[ ! -e $open/admission ]]; then
@@ -69,7 +69,7 @@ take_over_backup() {
     cat "$open/admission" >"$work/inventory"
 }
 
-# kubeadm makes up the CAs: the machine has none of the cluster's.
+# Writes certificates and manifests. kubeadm generates new CAs, because the machine has none of the cluster's.
 run_kubeadm_phases() {
     local phase
     rm -f /etc/kubernetes/*.conf /etc/kubernetes/pki/apiserver*
@@ -100,7 +100,7 @@ start_static_pod() {
     start "$1" ${command[@]+"${command[@]}"} "${@:2}"
 }
 
-# The reasons for the last two arguments, and for the excluded check, are those of open-backup.
+# `sandbox_operations.py` explains the last two arguments, and open-backup.sh the excluded check.
 start_api_server() {
     start_static_pod kube-apiserver --etcd-servers=http://127.0.0.1:2379 --bind-address=0.0.0.0 --secure-port=6443 \
         --watch-cache=false --etcd-compaction-interval=0
@@ -127,8 +127,8 @@ read_objects() {
     rm -rf "$work/pages"
 }
 
-# The backup's leases name other holders, so nothing is elected. A controller that cannot be set up ends its manager
-# some seconds after that is healthy.
+# Starts the controller manager and the scheduler without leader election, because the restored leases have other
+# holders. Checks them again after ten seconds: a controller that fails to start ends an already healthy manager.
 try_controllers() {
     local name healthy=() shared=(--leader-elect=false --bind-address=127.0.0.1)
     start_static_pod kube-controller-manager "${shared[@]}" --secure-port=10257
@@ -141,8 +141,8 @@ try_controllers() {
     done
 }
 
-# try_kubelet NAME ARGUMENT...: it has accepted its flags and its configuration once it asks for the container runtime.
-# There is none, because what follows depends on the machine, which is not a pool's.
+# try_kubelet NAME ARGUMENT...: checks that the kubelet accepts its flags and configuration, and gets as far as the
+# container runtime. The check ends there: the rest depends on the machine, which differs from a pool's machines.
 try_kubelet() {
     local log=$work/$1.log
     $ENTER timeout 60 kubelet --config "$settings/$WDRIP_SIDE/kubelet.yaml" --config-dir "$work/kubelet.d" \
@@ -163,7 +163,7 @@ try_kubelets() {
     done
 }
 
-# In a root folder of its own: a Corefile can read any file, and quotes it in its errors.
+# Starts CoreDNS in a chroot, because a Corefile can import any file and errors would quote it.
 start_coredns() {
     local root=$work/coredns account=var/run/secrets/kubernetes.io/serviceaccount
     mkdir -p "$root/etc" "$root/$account"

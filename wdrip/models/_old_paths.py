@@ -49,6 +49,7 @@ _MODULES = {
     "cron": _Moved("wdrip.models.base.cron"),
     "decision": _Moved(
         "wdrip.models.reconcile.decision",
+        {"Gate": "Gate"},  # It is not in `__all__`.
         reasons=[
             "REFUSED",
             "REPLICAS_REFUSED",

@@ -23,7 +23,7 @@ from starters.shared.options import (
 )
 from starters.view.documents import TABLES, format_document
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.base.text import escape_controls
+from wdrip.models.base.escaping import escape_controls
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import Any, TextIO
 from unicodedata import east_asian_width
 
 from wdrip.errors import InvalidInput
-from wdrip.models.base.text import escape_controls as escape_controls  # noqa: PLC0414 - for the views
+from wdrip.models.base.escaping import escape_controls as escape_controls  # noqa: PLC0414 - for the views
 
 _MIN_WIDTH = 20
 """Narrowest width to wrap to, even if a long answer needs the space."""

@@ -8,7 +8,7 @@ from starters.view.documents import TABLES, format_document
 from starters.view.tables import table
 from wdrip.models.apply.plan import ChangePlan, Effect
 from wdrip.models.apply.rehearsal import RehearsalReport
-from wdrip.models.base.text import escape_controls
+from wdrip.models.base.escaping import escape_controls
 
 _TAKES = {
     Effect.NOTHING: "nothing",

@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from wdrip.models.base.text import escape_controls, escape_json_controls
+from wdrip.models.base.escaping import escape_controls, escape_json_controls
 
 TABLES = ("table", "wide")
 """The table formats. `table` wraps on a narrow terminal; `wide` has more columns and never wraps."""

@@ -6,7 +6,7 @@ from rich.text import Text
 from rich.tree import Tree
 
 from starters.client.status_models import ClusterStatus
-from wdrip.models.base.text import escape_controls
+from wdrip.models.base.escaping import escape_controls
 from wdrip.models.sandbox.drill import FullDrillResult, FullDrills
 from wdrip.models.sandbox.machine import Purpose, SandboxMachine
 from wdrip.planning.backup.schedule import format_duration

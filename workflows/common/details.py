@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from wdrip.models.base.text import escape_markdown
+    from wdrip.models.base.escaping import escape_markdown
     from wdrip.models.cluster.progress import ChangeProgress, Step, StepStatus
 from workflows.common.progress import ProgressTracker
 

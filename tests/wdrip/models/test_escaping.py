@@ -9,7 +9,7 @@ from markdown_it import MarkdownIt
 
 from starters.view.documents import format_document, format_json_line
 from starters.view.tables import table
-from wdrip.models.base.text import escape_controls, escape_markdown
+from wdrip.models.base.escaping import escape_controls, escape_markdown
 
 MARKDOWN = MarkdownIt("commonmark").enable(["table", "strikethrough"])
 PIECES = (*"\\`*_[]()<>!#&;|~-+=.1a \n中", "&amp;", "<b>", "![a](b)", "1. ", "```", "http://a")

@@ -1,10 +1,9 @@
-"""Limits the length of stored text, and escapes text for terminals and Markdown.
+"""Length limits for text that is stored in a workflow's state and history, in the index, or in a status.
 
 A caller may pass a whole log. The models truncate it, because the state of a workflow is one payload, and
 Temporal accepts 2 MB.
 """
 
-import re
 from collections.abc import Sequence, Sized
 from typing import Annotated
 
@@ -20,16 +19,6 @@ MAX_FAILURE_BYTES = 840
 
 _TAIL_LENGTH = 190
 """Characters that remain of the end of a truncated text."""
-
-_CONTROLS = "\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff"
-_CONTROL = re.compile(f"[{_CONTROLS}]")
-_CONTROL_IN_JSON = re.compile(f"[{_CONTROLS}\ufeff\ufffe\uffff]")
-
-_MARKUP = r"[\\`*\[\]<~|]|&(?=#?\w+;)|(?<![^\W_])_|_(?![^\W_])|^[-+#>=]|(?<=\d)[.)](?= |$)"
-"""What can start markup in CommonMark and GitHub's extensions. `_` inside a word cannot."""
-_ANY_MARKUP = re.compile(_MARKUP)
-_CODE_OR_MARKUP = re.compile(rf"(?P<code>(?<!`)`[^`]+`(?!`))|{_MARKUP}")
-_LIST_NUMBER = re.compile(r"\d{1,9}")
 
 
 def truncate(text: str) -> str:
@@ -87,30 +76,3 @@ def singular_or_plural(items: Sized, singular: str, plural: str) -> str:
 Text = Annotated[str, AfterValidator(truncate), PlainSerializer(truncate, return_type=str)]
 """A string that is truncated when it is validated, and again when it is serialized, because models are also
 copied with changes that are not validated."""
-
-
-def escape_controls(text: str) -> str:
-    """Return the text with control characters other than tab and newline written as escapes, such as `\\x1b`.
-
-    Messages quote machines and webhooks, which must not move the cursor or reorder what a terminal shows.
-    """
-    return _CONTROL.sub(lambda found: found[0].encode("unicode_escape").decode(), text)
-
-
-def escape_json_controls(serialized: str) -> str:
-    """Return equivalent JSON without the control characters that `ensure_ascii=False` leaves in it."""
-    return _CONTROL_IN_JSON.sub(lambda found: f"\\u{ord(found[0]):04x}", serialized)
-
-
-def escape_markdown(text: str, *, keep_code: bool = False) -> str:
-    """Return one line of Markdown that renders as the text: without links, images, HTML or emphasis.
-
-    `keep_code` is for wdrip's own messages, which have commands in backticks. Markup has no effect there.
-    """
-    line = escape_controls(" ".join(text.split()))
-
-    def escape(found: re.Match[str]) -> str:
-        is_punctuation = found[0] in ".)" and not _LIST_NUMBER.fullmatch(line, 0, found.start())
-        return found[0] if found.lastgroup == "code" or is_punctuation else f"\\{found[0]}"
-
-    return (_CODE_OR_MARKUP if keep_code else _ANY_MARKUP).sub(escape, line)

@@ -12,9 +12,9 @@ from typing import Any
 import yaml
 
 from wdrip.errors import InvalidInput
+from wdrip.models.base.escaping import escape_controls, escape_json_controls
 from wdrip.models.base.files.source import Source
 from wdrip.models.base.files.tree import LIST, MAPPING, SCALAR, Node, NodeError, parse_document
-from wdrip.models.base.text import escape_controls, escape_json_controls
 
 _DASH = re.compile(r"(?m)^ *-(?=\s)")
 _COMMENT_LINE = re.compile(r"(?m)^[ \t]*#.*\n")

@@ -34,8 +34,8 @@ def command(name: str, yes: bool, allow_shared: bool, wait: bool, output: str) -
 
 async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output: str) -> int:
     from starters.client.cluster import find_cluster, query_offer, request_approve, require_same_cluster
-    from starters.client.pause import warn_of_pause
     from starters.client.session import load_config
+    from starters.client.settings import warn_of_pause
     from starters.client.temporal import connect_with_worker, translate_rpc_errors
     from starters.view.follow import follow
     from starters.view.offers import ask_approval, print_plan

@@ -14,9 +14,8 @@ from starters.runtime.commands import find_similar, unknown_word_error
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
 from starters.shared.options import Duration, backup_option, context_option, name_argument, output_option
-from starters.view.clusters import cluster_item, cluster_table
 from starters.view.documents import TABLES, format_document, format_list
-from starters.view.packages import addon_table, package_table
+from starters.view.resources import addon_table, cluster_item, cluster_table, package_table
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import Provider, WdripConfig
@@ -263,7 +262,7 @@ def _show_certificates(provider: Provider, name: str | None, output: str) -> Non
     if name is None:
         raise InvalidInput("--name", "certificates belong to one cluster", "add `-n NAME`")
     from starters.client.last_seen import read_memory
-    from starters.view.masters import certificate_rows, certificate_table
+    from starters.view.resources import certificate_rows, certificate_table
 
     bucket = open_bucket(provider)
     memory = read_memory(bucket, require_record(bucket, name))
@@ -284,7 +283,7 @@ def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output
     if name is None:
         raise InvalidInput("--name", "etcd belongs to one cluster", "add `-n NAME`")
     from starters.client.last_seen import assess_freshness, read_memory
-    from starters.view.masters import member_items, member_table
+    from starters.view.resources import member_items, member_table
     from starters.view.status import describe_age
     from wdrip.models.reconcile.memory import Memory
 

@@ -31,7 +31,7 @@ def command(name: str, duration: timedelta, reason: str, wait: bool) -> int:
     Observation, backups and notifications go on, and `recover`, `approve` and `delete` still run. The pause
     ends by itself, or with `wdrip resume`. Pausing a paused cluster sets a new end.
     """
-    from starters.client.pause import pause
+    from starters.client.settings import pause
     from wdrip.models.cluster.pause import check_pause
 
     # An argument that is not UTF-8 has characters that JSON cannot hold.

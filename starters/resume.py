@@ -15,7 +15,7 @@ from wdrip.process_exit import exit_process
 @context_option
 def command(name: str) -> int:
     """End a cluster's pause now. Healing and scaling continue; unhealthy machines get new grace periods."""
-    from starters.client.pause import resume
+    from starters.client.settings import resume
 
     asyncio.run(resume(name))
     log(f"watch it with command:  [ wdrip watch --name {name} ]")

@@ -152,7 +152,7 @@ async def _apply_change(change: "Callable[[Client], Awaitable[str]]") -> int:
 
 
 async def _show_status(watch: bool, seconds: float, output: str) -> int:
-    from starters.client.worker_versions import describe_rollout
+    from starters.client.worker_versions import read_worker_versions
     from starters.view.worker_versions import version_contents, versions_table
     from wdrip.planning.worker_versions.plan import is_settled
 
@@ -160,7 +160,7 @@ async def _show_status(watch: bool, seconds: float, output: str) -> int:
     deadline = asyncio.get_running_loop().time() + seconds
     shown = ""
     while True:
-        state = await describe_rollout(client)
+        state = await read_worker_versions(client)
         if output in TABLES:
             text = versions_table(state, output)
         else:

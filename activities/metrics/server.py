@@ -22,8 +22,7 @@ from temporalio.service import RPCError
 
 from activities.metrics.series import OBSERVATIONS, render_page
 from wdrip import names
-from wdrip.clients.temporal.cluster_list import list_clusters
-from wdrip.clients.temporal.workflow_service import HasService
+from wdrip.clients.temporal.workflow_service import HasService, list_clusters
 from wdrip.errors import InvalidInput
 from wdrip.models.cluster.reference import ListedCluster
 

@@ -1,28 +1,25 @@
 """Reads the stored logs of a cluster, and the current logs of its machines."""
 
+import time
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+from uuid import uuid4
 
 from starters.client.session import find_record
 from wdrip import names
-from wdrip.errors import InvalidInput, WdripError
+from wdrip.clients.ecs import EcsClient, Instance
+from wdrip.clients.ecs_assistant import CommandResult
+from wdrip.errors import InvalidInput, TemporaryError, WdripError
 from wdrip.models.base.log_reference import log_id, log_script
 from wdrip.models.cluster.operation import Operation
 from wdrip.models.cluster.record import Phase
 from wdrip.models.config.provider import WdripConfig
+from wdrip.models.reconcile.memory import Memory
+from wdrip.nodes.machine_logs import log_scripts, unpack_log
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket, ObjectInfo
-
-import time
-from dataclasses import dataclass, field
-from uuid import uuid4
-
-from wdrip.clients.ecs import EcsClient, Instance
-from wdrip.clients.ecs_assistant import CommandResult
-from wdrip.errors import TemporaryError
-from wdrip.models.reconcile.memory import Memory
-from wdrip.nodes.machine_logs import log_scripts, unpack_log
 
 MAX_WORKERS = 10
 """How many worker nodes are read unless the user names them. Cloud Assistant has a daily quota."""

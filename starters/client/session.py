@@ -1,7 +1,14 @@
 """What most commands need first: the configuration, the provider, the bucket and its index of clusters."""
 
 import os
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from importlib import import_module
+from importlib.abc import MetaPathFinder
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from importlib.util import LazyLoader
+from types import ModuleType
 from typing import TYPE_CHECKING
 
 from starters.runtime.logging import log, log_verbose
@@ -15,14 +22,6 @@ from wdrip.models.config.provider import Provider, WdripConfig
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
-
-import sys
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
-from importlib.abc import MetaPathFinder
-from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-from importlib.util import LazyLoader
-from types import ModuleType
 
 NOT_UNDERSTOOD = "not-understood"
 """Table cell for an entry that this version cannot read. One word, so that it stays one column."""
@@ -76,7 +75,7 @@ def open_bucket(provider: Provider) -> "Bucket":
     from wdrip.clients.oss import Bucket
 
     # Half of oss2's import time goes to client-side encryption, which wdrip does not use.
-    with lazy_imports("Crypto", "aliyunsdkcore", "aliyunsdkkms"):
+    with _lazy_imports("Crypto", "aliyunsdkcore", "aliyunsdkkms"):
         import_module("oss2")
     return Bucket(provider)
 
@@ -161,7 +160,7 @@ class _LazyFinder(MetaPathFinder):
 
 
 @contextmanager
-def lazy_imports(*packages: str) -> Iterator[None]:
+def _lazy_imports(*packages: str) -> Iterator[None]:
     """Within this block, modules of these packages are imported lazily.
 
     Use it for modules that a library imports and wdrip never uses. Do not use it in a worker: two threads

@@ -27,11 +27,11 @@ from wdrip.planning.worker_versions.plan import (
     CLUSTER,
     VersionUse,
     find_clusters_leaving_ramp,
+    find_rollback_version,
     find_workflows_to_rescue,
     list_version_uses,
     missing_features_error,
     version_to_ramp,
-    version_to_undo_to,
 )
 
 _SIGNAL = "go_over"
@@ -44,7 +44,7 @@ _MAX_PARALLEL = 10
 
 
 @dataclass(frozen=True)
-class Rollout:
+class WorkerVersions:
     """The current state of all versions."""
 
     deployment: Deployment
@@ -70,13 +70,13 @@ class Rescue:
     """If no rescue was tried: the cluster's feature that the current version lacks."""
 
 
-async def describe_rollout(client: Client) -> Rollout:
+async def read_worker_versions(client: Client) -> WorkerVersions:
     """Return which version manages which clusters. Raises PermanentError if Temporal refuses."""
     with translate_rpc_errors():
         deployment = await describe_deployment(client)
         workers = await live_workers(client)
         workflows = await open_workflows(client)
-    return Rollout(
+    return WorkerVersions(
         deployment,
         tuple(list_version_uses(deployment, workers, workflows)),
         tuple(workflow for workflow in workflows if not workflow.build_id),
@@ -90,8 +90,8 @@ async def ramp(client: Client, percentage: float, build_id: str, *, force: bool 
     Raises InvalidInput if there is no suitable version.
     """
     state, build = await _await_target_version(client, build_id, force)
-    going_back = find_clusters_leaving_ramp(state.versions, state.deployment, build, percentage)
-    await _require_features(client, going_back, state.deployment.current, force)
+    leaving_ramp = find_clusters_leaving_ramp(state.versions, state.deployment, build, percentage)
+    await _require_features(client, leaving_ramp, state.deployment.current, force)
     await _change_deployment(client, lambda latest: set_ramping_version(client, latest, build, percentage))
     await _signal_clusters(client)
     return build
@@ -104,12 +104,12 @@ async def promote(client: Client, build_id: str, *, force: bool = False) -> str:
     return build
 
 
-async def _await_target_version(client: Client, build_id: str, force: bool) -> tuple[Rollout, str]:
+async def _await_target_version(client: Client, build_id: str, force: bool) -> tuple[WorkerVersions, str]:
     """Return the versions and the target's build ID. Retries for a while, because a worker that has just
     started may not have advertised its features yet."""
     deadline = asyncio.get_running_loop().time() + _PROPAGATION_SECONDS
     while True:
-        state = await describe_rollout(client)
+        state = await read_worker_versions(client)
         try:
             build = version_to_ramp(state.versions, state.deployment, build_id).version.build_id
             # Check all clusters even for a ramp: only Temporal knows which ones it selects.
@@ -127,17 +127,17 @@ async def undo(client: Client, build_id: str, *, force: bool = False) -> str:
 
     Raises InvalidInput if there is no such version, it has no worker, or it lacks a feature in use.
     """
-    state = await describe_rollout(client)
-    back = version_to_undo_to(state.versions, state.deployment, build_id)
-    if back is None:
-        going_back = find_clusters_leaving_ramp(state.versions, state.deployment)
-        await _require_features(client, going_back, state.deployment.current, force)
+    state = await read_worker_versions(client)
+    previous = find_rollback_version(state.versions, state.deployment, build_id)
+    if previous is None:
+        leaving_ramp = find_clusters_leaving_ramp(state.versions, state.deployment)
+        await _require_features(client, leaving_ramp, state.deployment.current, force)
         await _end_ramp(client)
         await _signal_clusters(client)
         return state.deployment.current
-    await _require_features(client, state.clusters, back.version.build_id, force)
-    await _make_current(client, state.deployment, back.version.build_id, back=True)
-    return back.version.build_id
+    await _require_features(client, state.clusters, previous.version.build_id, force)
+    await _make_current(client, state.deployment, previous.version.build_id, rollback=True)
+    return previous.version.build_id
 
 
 async def _require_features(client: Client, moving: Sequence[OpenWorkflow], build: str, force: bool) -> None:
@@ -181,7 +181,7 @@ async def rescue(client: Client, *, force: bool = False) -> tuple[str, list[Resc
 
     Return that version and each workflow's result. Raises InvalidInput if it has no running worker either.
     """
-    state = await describe_rollout(client)
+    state = await read_worker_versions(client)
     current = next((use for use in state.versions if use.version.build_id == state.deployment.current), None)
     if current is None or not current.workers:
         raise InvalidInput("worker", "no worker of the current version runs", "start one, then try again")
@@ -214,8 +214,12 @@ async def _try_move(client: Client, workflow: OpenWorkflow, build: str) -> bool:
     return bool(actual)
 
 
-async def _make_current(client: Client, deployment: Deployment, build: str, *, back: bool = False) -> None:
-    await _change_deployment(client, lambda latest: set_current_version(client, latest, build, back=back))
+async def _make_current(
+    client: Client, deployment: Deployment, build: str, *, rollback: bool = False
+) -> None:
+    await _change_deployment(
+        client, lambda latest: set_current_version(client, latest, build, rollback=rollback)
+    )
     # End the ramp last: its clusters must not return to the old version, which may lack their features.
     if deployment.ramping and deployment.ramping != build:
         await _end_ramp(client)

@@ -14,10 +14,9 @@ from urllib.parse import quote, urlsplit
 
 from temporalio.client import Client
 
-from starters.client.worker_versions import describe_rollout, promote
+from starters.client.worker_versions import promote, read_worker_versions
 from starters.local.access import remove_access, temporal_address, write_access
-from starters.local.ports import is_listening, load_or_assign_ports, ports_file
-from starters.local.processes import BackgroundProcess
+from starters.local.processes import BackgroundProcess, is_listening, load_or_assign_ports, ports_file
 from wdrip import names
 from wdrip.clients.temporal.worker_deployment import describe_queue
 from wdrip.errors import InvalidInput, PermanentError
@@ -88,7 +87,7 @@ class LocalStack:
             report(f"machines      cannot start yet, they need {missing}")
         started = self._start_worker(address, web)
         report(f"worker        {_describe_start(started)}  log {self._worker.log}")
-        for line in asyncio.run(_roll_out(address, self._worker.pid())):
+        for line in asyncio.run(_deploy_version(address, self._worker.pid())):
             report(f"              {line}")
         report(f"access        {self.config}: context {self.name}{' (current)' if current else ''}")
         if not current:
@@ -259,7 +258,7 @@ def describe_missing_prerequisites() -> str:
     return done.stdout.strip()
 
 
-async def _roll_out(address: str, pid: int | None) -> list[str]:
+async def _deploy_version(address: str, pid: int | None) -> list[str]:
     """Make the version of the stack's only worker current, and return the lines to print.
 
     The very first version makes itself current. A later one is promoted here: the stack has no other worker.
@@ -267,7 +266,7 @@ async def _roll_out(address: str, pid: int | None) -> list[str]:
     client = await Client.connect(address)
     deadline = asyncio.get_running_loop().time() + _VERSION_SECONDS
     while True:
-        state = await describe_rollout(client)
+        state = await read_worker_versions(client)
         own = next((use for use in state.versions if _has_worker(use, pid)), None)
         if state.deployment.current and own is not None:
             break

@@ -3,8 +3,8 @@
 import asyncio
 
 from starters.client.cluster import request_approve, request_recover, request_withdraw
-from starters.client.pause import warn_of_pause
 from starters.client.session import cluster_ref, load_config, open_bucket, require_record
+from starters.client.settings import warn_of_pause
 from starters.client.temporal import connect_with_worker
 from starters.runtime.logging import log
 from starters.runtime.run import DONE

@@ -18,8 +18,17 @@ from starters.client.temporal import retry_call, translate_rpc_errors
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, FAILED, print_error
 from starters.view.documents import format_json_line
-from starters.view.progress import RECONCILE, STAGE, STEP, Row, changed_lines, step_rows, summary, table
-from starters.view.stack_resources import StackResources
+from starters.view.progress import (
+    RECONCILE,
+    STAGE,
+    STEP,
+    Row,
+    StackResources,
+    changed_lines,
+    step_rows,
+    summary,
+    table,
+)
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason

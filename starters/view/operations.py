@@ -8,26 +8,18 @@ from starters.client.logs import logs_by_operation
 from starters.client.operations import parse_since, read_operations
 from starters.client.session import open_bucket
 from starters.runtime.logging import log
+from starters.runtime.terminal import escape_controls
+from starters.view.backups import format_bytes
 from starters.view.documents import TABLES, format_list
 from starters.view.tables import table
 from wdrip import names
-from wdrip.errors import WdripError
-from wdrip.models.base.log_reference import log_command, log_id
+from wdrip.errors import PermanentError, WdripError
+from wdrip.models.base.log_reference import log_command, log_id, log_script
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.operation import Operation
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.reconcile.memory import Comparison, Outcome
 from wdrip.models.reconcile.stored_memory import StoredMemory
-
-if TYPE_CHECKING:
-    from wdrip.clients.oss import Bucket
-
-from typing import TYPE_CHECKING
-
-from starters.runtime.terminal import escape_controls
-from starters.view.backups import format_bytes
-from wdrip.errors import PermanentError
-from wdrip.models.base.log_reference import log_script
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket, ObjectInfo

@@ -1,16 +1,24 @@
-"""An operation's progress: a live table on a terminal, a line for each change elsewhere."""
+"""Formats an operation's progress: its steps, its stages and the resources of the ROS stack."""
 
+import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
 
 from rich.console import Console, Group
 from rich.table import Table
 from rich.text import Text
 
+from starters.runtime.logging import log
 from starters.runtime.terminal import escape_controls
+from wdrip.errors import WdripError
 from wdrip.models.cluster.progress import Progress, Step, StepStatus
 from wdrip.models.cluster.record import Phase
+
+if TYPE_CHECKING:
+    from wdrip.clients.ros import RosClient, Stack, StackResource
+    from wdrip.models.config.provider import Provider
 
 _MARKS = {"done": ("✓", "green"), "running": ("…", "cyan"), "failed": ("✗", "red"), "pending": ("·", "dim")}
 _STEP_STATES = {
@@ -31,6 +39,9 @@ _WIDE = 110
 """Terminal width from which a row fits with its type and its times."""
 # Width of the longest resource type in our stacks, so that the lines are aligned.
 _KIND_WIDTH = len("ALIYUN::SLB::BackendServerAttachment")
+
+# ROS limits calls per minute and account, and users do not need faster updates.
+_FRESH_SECONDS = 3.0
 
 
 @dataclass(frozen=True)
@@ -219,3 +230,68 @@ def _format_seconds(duration: timedelta) -> str:
 def _format_time(moment: datetime | None, *, zone: bool = False) -> str:
     """Format a local time. `zone` adds the time zone, for messages that also contain a time in UTC."""
     return "" if moment is None else moment.astimezone().strftime("%H:%M:%S %Z" if zone else "%H:%M:%S")
+
+
+class StackResources:
+    """Polls a ROS stack's resources, with a rate limit. Watching continues if the cloud does not answer."""
+
+    def __init__(self, provider: "Provider") -> None:
+        self._provider = provider
+        self._client: RosClient | None = None
+        self._rows: Sequence[Row] = ()
+        self._fetched_at = 0.0
+        self._warned = False
+
+    def __call__(self, stack_id: str, at_the_end: bool) -> Sequence[Row]:
+        """Return the stack and its resources; the last known ones when the cloud does not answer."""
+        early = time.monotonic() - self._fetched_at < _FRESH_SECONDS
+        if not stack_id or (early and not at_the_end):
+            return self._rows
+        try:
+            self._rows = self._fetch(stack_id)
+        except WdripError as error:
+            if not self._warned:
+                log(f"the stack's resources cannot be shown: {error}")
+                self._warned = True
+        self._fetched_at = time.monotonic()
+        return self._rows
+
+    def _fetch(self, stack_id: str) -> Sequence[Row]:
+        if self._client is None:
+            from wdrip.clients.ros import RosClient
+
+            self._client = RosClient(self._provider)
+        stack = self._client.stack(stack_id)
+        return [
+            *([_stack_row(stack)] if stack else []),
+            *(_resource_row(resource) for resource in self._client.resources(stack_id)),
+        ]
+
+
+def _stack_row(stack: "Stack") -> Row:
+    return Row("ALIYUN::ROS::Stack", stack.name, stack.status, _row_state(stack.status), detail=stack.reason)
+
+
+def _resource_row(resource: "StackResource") -> Row:
+    state = _row_state(resource.status)
+    # ROS has the time of the create and of the last change, and not when an update or a delete began.
+    created = resource.status.startswith("CREATE_")
+    started = resource.updated if state == "running" else None
+    return Row(
+        kind=resource.type,
+        name=resource.name,
+        status=resource.status,
+        state=state,
+        started=resource.created if created else started,
+        finished=resource.updated if state != "running" else None,
+        detail=resource.reason,
+    )
+
+
+def _row_state(status: str) -> str:
+    """Map `*_IN_PROGRESS` to running, `*_COMPLETE` to done, `*_FAILED` to failed, and `INIT_*` to pending."""
+    if status.startswith("INIT_"):
+        return "pending"
+    if status.endswith("_FAILED"):
+        return "failed"
+    return "done" if status.endswith("_COMPLETE") else "running"

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from starters.client.worker_versions import Rollout
+from starters.client.worker_versions import WorkerVersions
 from starters.view.tables import table
 from wdrip.models.deployment import VersionState
 from wdrip.planning.worker_versions.plan import CLUSTER, MAX_LISTED, VersionUse, describe_dependents, list_ids
@@ -10,14 +10,14 @@ from wdrip.planning.worker_versions.plan import CLUSTER, MAX_LISTED, VersionUse,
 _HEAD = ("VERSION", "STATE", "WORKERS", "CLUSTERS", "OTHERS", "WHAT TO DO")
 
 
-def versions_table(rollout: Rollout, output: str = "table") -> str:
+def versions_table(state: WorkerVersions, output: str = "table") -> str:
     """Return a line for each version, newest first; then what has no version."""
-    rows = [_version_row(use) for use in rollout.versions]
-    if rollout.unversioned or rollout.unversioned_workers:
-        clusters = sum(workflow.type == CLUSTER for workflow in rollout.unversioned)
-        others = len(rollout.unversioned) - clusters
+    rows = [_version_row(use) for use in state.versions]
+    if state.unversioned or state.unversioned_workers:
+        clusters = sum(workflow.type == CLUSTER for workflow in state.unversioned)
+        others = len(state.unversioned) - clusters
         hint = "of wdrip 0.2.0 or earlier (`wdrip migrate`), or not started yet"
-        rows.append(("none", "-", str(len(rollout.unversioned_workers)), str(clusters), str(others), hint))
+        rows.append(("none", "-", str(len(state.unversioned_workers)), str(clusters), str(others), hint))
     return table(_HEAD, rows, output, below="WHAT TO DO")
 
 
@@ -32,7 +32,7 @@ def _format_state(use: VersionUse) -> str:
     return str(use.version.state)
 
 
-def version_contents(rollout: Rollout) -> list[Mapping[str, object]]:
+def version_contents(state: WorkerVersions) -> list[Mapping[str, object]]:
     return [
         {
             "version": use.version.build_id,
@@ -44,7 +44,7 @@ def version_contents(rollout: Rollout) -> list[Mapping[str, object]]:
             "may_stop": use.may_stop,
             "stranded": use.stranded,
         }
-        for use in rollout.versions
+        for use in state.versions
     ]
 
 

@@ -1,12 +1,11 @@
 """The internal names that the contract tests need from today's code. No other file here imports one."""
 
 from localcloud.__main__ import _parse
-from starters.client.legacy_state import read_legacy_state
+from starters.client.migrate import read_legacy_state
 from starters.client.status_models import ClusterStatus
 from starters.local.access import write_access
-from starters.local.ports import load_or_assign_ports
-from starters.local.processes import BackgroundProcess
-from starters.view.clusters import _status_cell
+from starters.local.processes import BackgroundProcess, load_or_assign_ports
+from starters.view.resources import _status_cell
 from tests.localcloud.running import running_cloud
 from tests.receivers import running_hook
 from tests.temporal_server import temporal_server

@@ -10,12 +10,12 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 
 import pytest
 from temporalio.client import Client
 from temporalio.contrib.pydantic import pydantic_data_converter
 
-from starters.client.sandbox import close_sandbox, request_dump
 from starters.client.session import require_record
 from tests.e2e.api_extensions import AGGREGATED, CRD
 from tests.e2e.conftest import ExampleConfig
@@ -26,6 +26,7 @@ from tests.e2e.stack import Stack
 from tests.world.examples import with_version
 from wdrip import names
 from wdrip.clients.oss import Bucket
+from wdrip.clients.temporal.sandbox import close_sandbox, request_dump
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
@@ -80,7 +81,7 @@ class Backups:
             cluster=self.name, **dict(require_record(self.bucket, self.name).ref()), **fields
         )
         began = time.monotonic()
-        dump = self._ask(request_dump, request)
+        dump = self._ask(partial(request_dump, task_queue=names.TASK_QUEUE), request)
         print(f"dump {fields}: {time.monotonic() - began:.1f} s")  # noqa: T201
         return dump
 

@@ -9,7 +9,7 @@ from rich.tree import Tree
 
 from starters import backup
 from starters.client.status_models import ClusterHealth
-from starters.view.sandboxes import add_sandboxes
+from starters.view.status import add_sandboxes
 from tests.starters.backups import NEWEST, cluster, user, worker  # noqa: F401 - fixtures
 from tests.starters.statuses import NOW, facts, status_of
 from wdrip.models.sandbox.drill import FullDrillResult, FullDrills, ObjectCounts

@@ -9,8 +9,7 @@ from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.managed import describe_requester
 from workflows.cluster.steps import STEP_SPECS, describe_step
-from workflows.common.details import render_details, to_headline
-from workflows.common.progress import ProgressTracker
+from workflows.common.progress import ProgressTracker, render_details, to_headline
 from workflows.create import steps
 from workflows.delete import teardown
 from workflows.recovery.stages import BACK_UP_RESULT, RETIRE_OLD_MACHINES, STAGE_SPECS

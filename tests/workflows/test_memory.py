@@ -10,7 +10,7 @@ from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.step_kind import StepKind
 from workflows.cluster.steps import describe_step
-from workflows.common.details import to_headline
+from workflows.common.progress import to_headline
 from workflows.create import steps
 
 

@@ -336,5 +336,7 @@ async def test_rollback_accepts_a_version_with_fewer_task_queues(versions: Versi
         await stage.start_running()
         with pytest.raises(RPCError, match="missing active task queues"):
             await set_current_version(versions.client, await describe_deployment(versions.client), OLD)
-        await set_current_version(versions.client, await describe_deployment(versions.client), OLD, back=True)
+        await set_current_version(
+            versions.client, await describe_deployment(versions.client), OLD, rollback=True
+        )
         assert (await describe_deployment(versions.client)).current == OLD

@@ -13,8 +13,8 @@ with workflow.unsafe.imports_passed_through():
     from wdrip import names
     from wdrip.models.backup.requests import BackupRequest, OwnedRef
     from wdrip.names import Queue
-from workflows.common.details import show_text
 from workflows.common.failures import describe_failure, unwrap
+from workflows.common.progress import show_text
 from workflows.common.run_activity import run_activity
 
 READ_DEADLINE = timedelta(minutes=2)

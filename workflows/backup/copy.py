@@ -13,7 +13,7 @@ from workflows.backup.common import (
     RETENTION_DEADLINE,
     show_work,
 )
-from workflows.common.details import show_text
+from workflows.common.progress import show_text
 from workflows.common.run_activity import run_activity
 
 _COPY_DEADLINE = timedelta(minutes=60)

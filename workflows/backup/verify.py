@@ -14,9 +14,9 @@ from workflows.backup.common import (
     find_epoch,
     show_work,
 )
-from workflows.common.details import show_text
 from workflows.common.events import record_operation
 from workflows.common.failures import invalid_request, reject_if
+from workflows.common.progress import show_text
 from workflows.common.run_activity import run_activity
 
 _RESTORE_DEADLINE = timedelta(minutes=90)

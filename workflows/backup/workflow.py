@@ -28,9 +28,9 @@ from workflows.backup.common import (
 )
 from workflows.backup.copy import CopyBackup
 from workflows.backup.verify import VerifyBackup
-from workflows.common.details import show_text
 from workflows.common.events import record_operation
 from workflows.common.failures import describe_failure, reject_if
+from workflows.common.progress import show_text
 from workflows.common.run_activity import MAX_SUMMARY_LENGTH, run_activity, wait_for_completion
 from workflows.sandbox.drill import FullDrill
 

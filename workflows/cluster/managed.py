@@ -22,9 +22,8 @@ with workflow.unsafe.imports_passed_through():
 from workflows.cluster.events import EventPublisher
 from workflows.cluster.state import ClusterState, RunState
 from workflows.cluster.wakeup import Wakeup
-from workflows.common.details import render_details
 from workflows.common.failures import describe_failure, failure_type
-from workflows.common.progress import ProgressTracker
+from workflows.common.progress import ProgressTracker, render_details
 from workflows.common.run_activity import run_activity, run_check
 
 HOUSEKEEPING_DEADLINE = timedelta(minutes=5)

@@ -47,7 +47,7 @@ MAX_STATE_BYTES = 200_000
 """The size limit of the state as JSON at continue-as-new: a tenth of Temporal's limit for a payload."""
 
 STATE_FORMAT = 2
-"""wdrip 0.2.0 and earlier wrote no `ClusterState.format`: see `starters.client.legacy_state`."""
+"""wdrip 0.2.0 and earlier wrote no `ClusterState.format`: see `starters.client.migrate`."""
 
 _DISPENSABLE = (("reconcile",), ("progress",), ("events",))
 """A run that cannot read something below these paths starts without it; the next pass observes it again."""

@@ -10,8 +10,7 @@ from temporalio.exceptions import ApplicationError
 with workflow.unsafe.imports_passed_through():
     from wdrip.models.base.renamed import alias_parameters
     from wdrip.models.cluster.progress import Progress
-from workflows.common.details import render_details
-from workflows.common.progress import ProgressTracker, StepInfo
+from workflows.common.progress import ProgressTracker, StepInfo, render_details
 
 REPORT_SIGNAL = "report"
 """The parent's signal that receives a child's `Progress`."""

@@ -15,7 +15,7 @@ with workflow.unsafe.imports_passed_through():
     )
     from wdrip.models.objects.tasks import CompareTask
     from wdrip.names import Queue
-from workflows.common.details import show_text
+from workflows.common.progress import show_text
 from workflows.common.run_activity import run_activity, run_check
 from workflows.objects.search import CHECK_DEADLINE, READ_DEADLINE, ObjectsRun
 

@@ -37,9 +37,9 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.objects.tasks import ApplyTask, PlanTask, ReadinessTask, StoredPlan
     from wdrip.names import Queue
 from workflows.backup.workflow import Backup
-from workflows.common.details import show_text
 from workflows.common.events import record_operation
 from workflows.common.failures import describe_failure, failure_type, invalid_request, reject_if
+from workflows.common.progress import show_text
 from workflows.common.run_activity import run_activity, run_check, wait_for_completion
 from workflows.objects.search import CHECK_DEADLINE, READ_DEADLINE, ObjectsRun, close_sandbox
 

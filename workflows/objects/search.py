@@ -20,8 +20,8 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
     from wdrip.models.sandbox.machine import MACHINE_LIFETIME
     from wdrip.names import Queue
-from workflows.common.details import show_text
 from workflows.common.failures import describe_failure, invalid_request, reject_if, unwrap
+from workflows.common.progress import show_text
 from workflows.common.run_activity import run_activity, run_check
 
 CHECK_DEADLINE = timedelta(minutes=5)

@@ -16,9 +16,9 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.sandbox.dump import DumpRequest
     from wdrip.models.sandbox.machine import MACHINE_LIFETIME, Purpose
     from wdrip.names import Queue
-from workflows.common.details import show_text
 from workflows.common.events import record_operation
 from workflows.common.failures import describe_failure, invalid_request, unwrap
+from workflows.common.progress import show_text
 from workflows.common.run_activity import run_activity, run_shielded
 from workflows.recovery.stages import STAGE_SPECS
 from workflows.sandbox.resources import BUCKET_DEADLINE, SandboxResources, remove_leftovers, show_operation

@@ -17,8 +17,8 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.sandbox import machine
     from wdrip.models.sandbox.dump import DUMP_LIFETIME, DumpRequest, ObjectDump
     from wdrip.names import Queue
-from workflows.common.details import show_text
 from workflows.common.failures import describe_failure, failure_type, invalid_request, unwrap
+from workflows.common.progress import show_text
 from workflows.common.run_activity import run_activity, run_shielded
 from workflows.sandbox.resources import SandboxResources, remove_leftovers, show_operation
 

@@ -22,9 +22,9 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.sandbox.machine import Purpose
     from wdrip.names import Queue
 from workflows.backup.workflow import Backup
-from workflows.common.details import show_text
 from workflows.common.events import record_operation
 from workflows.common.failures import describe_failure, invalid_request, reject_if, unwrap
+from workflows.common.progress import show_text
 from workflows.common.run_activity import run_activity, run_check, run_shielded, wait_for_completion
 from workflows.sandbox.drill import FullDrill
 from workflows.sandbox.resources import BUCKET_DEADLINE, SandboxResources, remove_leftovers, show_operation

@@ -12,7 +12,7 @@ from activities.delete.teardown import CloudResources
 from activities.machine.launch import read_outputs
 from activities.sandbox.machines import SandboxMachines
 from activities.sandbox.tasks import SandboxTask
-from starters.view.sandboxes import add_sandboxes
+from starters.view.status import add_sandboxes
 from tests.activities.create.on_local_cloud import delete, with_policy
 from tests.policies import previous_policy
 from wdrip import names

@@ -12,7 +12,7 @@ import pytest
 from temporalio.api.history.v1 import HistoryEvent
 from temporalio.client import WorkflowHistory
 
-from starters.client.legacy_state import read_legacy_state
+from starters.client.migrate import read_legacy_state
 from wdrip.models.cluster.record import Phase
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind

@@ -3,7 +3,7 @@
 import socket
 from pathlib import Path
 
-from starters.local.ports import is_listening, load_or_assign_ports
+from starters.local.processes import is_listening, load_or_assign_ports
 from tests.ports import free_address
 
 

@@ -15,7 +15,7 @@ from temporalio.client import Client
 
 from starters import down, get, rollout, up
 from starters.local.access import write_access
-from starters.local.ports import is_listening, load_or_assign_ports
+from starters.local.processes import is_listening, load_or_assign_ports
 from starters.local.stack import LocalStack
 from tests.abandoned import if_killed
 from tests.localcloud.running import RunningCloud, running_cloud, wait_until

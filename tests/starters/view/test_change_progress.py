@@ -17,8 +17,7 @@ from wdrip.models.cluster.changes import begin_change
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.progress import ChangeProgress, Progress
 from wdrip.models.cluster.record import Phase
-from workflows.common.details import render_details
-from workflows.common.progress import ProgressTracker
+from workflows.common.progress import ProgressTracker, render_details
 
 STAGES = [
     ChangeStage(kind=StageKind.BACK_UP, title="Take a backup", finished=NOW + timedelta(seconds=7)),

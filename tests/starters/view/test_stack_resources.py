@@ -6,8 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from starters.view.progress import elapsed
-from starters.view.stack_resources import StackResources
+from starters.view.progress import StackResources, elapsed
 from tests.world.cloud import MemoryCloud
 from wdrip.clients import ros
 from wdrip.clients.ros import StackResource

@@ -9,30 +9,27 @@ import asyncio
 import re
 import socket
 from collections.abc import Coroutine, Mapping
+from dataclasses import replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from pydantic import BaseModel
+from temporalio.api.common.v1 import Payload
 from temporalio.api.workflowservice.v1 import DescribeNamespaceRequest
+from temporalio.contrib.pydantic import PydanticJSONPlainPayloadConverter, pydantic_data_converter
+from temporalio.converter import CompositePayloadConverter, DefaultPayloadConverter
 from temporalio.envconfig import ClientConfig
 from temporalio.service import ConnectConfig, RPCError, RPCStatusCode, ServiceClient, TLSConfig
 
 from wdrip.clients.temporal.workflow_service import HasService, Service
 from wdrip.errors import InvalidInput, TemporaryError
+from wdrip.models.base.answer import read_answer
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.config.provider import Temporal, WdripConfig
 from wdrip.planning.ownership import has_address
 
 if TYPE_CHECKING:
     from temporalio.client import Client
-
-from dataclasses import replace
-
-from pydantic import BaseModel
-from temporalio.api.common.v1 import Payload
-from temporalio.contrib.pydantic import PydanticJSONPlainPayloadConverter, pydantic_data_converter
-from temporalio.converter import CompositePayloadConverter, DefaultPayloadConverter
-
-from wdrip.models.base.answer import read_answer
 
 _Connection = TypeVar("_Connection")
 

@@ -170,11 +170,11 @@ async def _call_until_not_busy(call: Callable[[], Awaitable[_Response]]) -> _Res
 
 
 async def set_current_version(
-    client: "Client", deployment: Deployment, build_id: str, *, back: bool = False
+    client: "Client", deployment: Deployment, build_id: str, *, rollback: bool = False
 ) -> None:
     """Start new workflows on this version, and let the clusters' workflows move to it.
 
-    `back` is set for an earlier version, which may not poll every task queue of the current one. Raises
+    `rollback` marks an earlier version, which may not poll every task queue of the current one. Raises
     RPCError, also if the deployment was modified since it was read, or if the version does not poll every
     queue.
     """
@@ -185,7 +185,7 @@ async def set_current_version(
             build_id=build_id,
             conflict_token=deployment.token,
             identity=client.identity,
-            ignore_missing_task_queues=back,
+            ignore_missing_task_queues=rollback,
         ),
         timeout=_CALL_TIMEOUT,
     )

@@ -223,7 +223,7 @@ def version_to_ramp(versions: Sequence[VersionUse], deployment: Deployment, buil
     return new[0]
 
 
-def version_to_undo_to(
+def find_rollback_version(
     versions: Sequence[VersionUse], deployment: Deployment, build_id: str
 ) -> VersionUse | None:
     """Return the version to roll back to; None if ending the ramp is enough.

@@ -10,11 +10,11 @@ from wdrip.models.deployment import Deployment, LiveWorker, OpenWorkflow, Versio
 from wdrip.planning.worker_versions.plan import (
     decide_startup,
     describe_stranded,
+    find_rollback_version,
     find_workflows_to_rescue,
     is_settled,
     list_version_uses,
     version_to_ramp,
-    version_to_undo_to,
 )
 
 NOW = datetime(2026, 11, 28, tzinfo=UTC)
@@ -174,22 +174,26 @@ class TestWhichVersion:
 
     def test_undo_ends_a_ramp_first(self) -> None:
         found = deployment(CURRENT_A, version(B, VersionState.RAMPING), ramping=B, percentage=10)
-        assert version_to_undo_to(list_version_uses(found, [worker(A), worker(B)], []), found, "") is None
+        assert find_rollback_version(list_version_uses(found, [worker(A), worker(B)], []), found, "") is None
 
     def test_undo_goes_to_the_previous_version_and_never_forward(self) -> None:
         before = (version(A, VersionState.DRAINED), version(B, VersionState.DRAINING))
         found = deployment(*before, version(C, VersionState.CURRENT))
-        back = version_to_undo_to(list_version_uses(found, [worker(A), worker(B), worker(C)], []), found, "")
+        back = find_rollback_version(
+            list_version_uses(found, [worker(A), worker(B), worker(C)], []), found, ""
+        )
         assert back is not None
         assert back.version.build_id == B
         at_the_first = deployment(CURRENT_A, version(B, VersionState.DRAINING))
         with pytest.raises(InvalidInput, match="no version before"):
-            version_to_undo_to(list_version_uses(at_the_first, [worker(A), worker(B)], []), at_the_first, "")
+            find_rollback_version(
+                list_version_uses(at_the_first, [worker(A), worker(B)], []), at_the_first, ""
+            )
 
     def test_undo_skips_a_version_that_was_never_rolled_out(self) -> None:
         found = deployment(version(A, VersionState.INACTIVE, ever=False), version(B, VersionState.CURRENT))
         with pytest.raises(InvalidInput, match="no version before"):
-            version_to_undo_to(list_version_uses(found, [worker(A), worker(B)], []), found, "")
+            find_rollback_version(list_version_uses(found, [worker(A), worker(B)], []), found, "")
 
     def test_nothing_goes_to_a_version_without_a_worker(self) -> None:
         found = deployment(
@@ -199,6 +203,6 @@ class TestWhichVersion:
         )
         use = list_version_uses(found, [worker(B)], [])
         with pytest.raises(InvalidInput, match="no worker of"):
-            version_to_undo_to(use, found, "")
+            find_rollback_version(use, found, "")
         with pytest.raises(InvalidInput, match="no worker of"):
             version_to_ramp(use, found, C)

@@ -350,10 +350,9 @@ async def _connect_to_cluster(name: str, date: str = "") -> "tuple[Client, Owned
     `date`.
     """
     from starters.client.backup_index import require_backup
-    from starters.client.management import is_open, workflow_status
-    from starters.client.session import cluster_ref, load_config, open_bucket, require_running
-    from starters.client.temporal import connect_with_worker, translate_rpc_errors
-    from wdrip.models.backup.requests import OwnedRef
+    from starters.client.runs import read_owned_ref
+    from starters.client.session import load_config, open_bucket, require_running
+    from starters.client.temporal import connect_with_worker
 
     config = load_config()
     provider = config.provider()
@@ -362,10 +361,7 @@ async def _connect_to_cluster(name: str, date: str = "") -> "tuple[Client, Owned
     record = await asyncio.to_thread(lambda: require_running(bucket, name))
     if date:
         await asyncio.to_thread(lambda: require_backup(bucket, name, date))
-    # If its workflow runs here, this installation manages the cluster, even if the server's address changed.
-    with translate_rpc_errors(name):
-        managed_here = is_open(await workflow_status(client, name, record.uid))
-    return client, OwnedRef(**dict(cluster_ref(provider, record)), epoch=record.epoch if managed_here else 0)
+    return client, await read_owned_ref(client, provider, record)
 
 
 main = make_main(command)

@@ -22,7 +22,7 @@ from wdrip.errors import PermanentError
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
-    from starters.client.objects import ObjectsSession, Run
+    from starters.client.objects import ObjectsRun, ObjectsSession
     from wdrip.models.objects.reports import RestorePlan, RestoreResult
     from wdrip.models.objects.requests import RestoreRequest
 
@@ -110,7 +110,7 @@ def _restore(session: "ObjectsSession", request: "RestoreRequest", output: str) 
 
     run = session.start(RESTORE_WORKFLOW, "restore", request, RestoreResult)
     if request.consented and not request.dry_run:
-        log(f"the restore runs as workflow [{run.handle.id}], and continues if you stop this command")
+        log(f"the restore runs as workflow [{run.started.job.id}], and continues if you stop this command")
     plan = run.await_plan()
     _show_plan(session, request, plan, output)
     if request.dry_run:
@@ -163,7 +163,7 @@ def _show_plan(
         file.flush()
 
 
-def _ask(run: "Run[RestoreResult]", request: "RestoreRequest", plan: "RestorePlan") -> bool:
+def _ask(run: "ObjectsRun[RestoreResult]", request: "RestoreRequest", plan: "RestorePlan") -> bool:
     from wdrip.models.objects.requests import UPDATE_APPROVE, UPDATE_WITHDRAW, RestoreDecision
 
     cluster = run.cluster.model_dump(exclude={"epoch"})

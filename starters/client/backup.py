@@ -1,46 +1,26 @@
-"""Requests for a backup, a drill or a rehearsal, and their results.
+"""Requests backups, drills and rehearsals, and reads their results."""
 
-Workflows are addressed by name, not by class: importing the class would load every cloud SDK.
-"""
-
-import asyncio
 from contextlib import suppress
 from datetime import timedelta
-from functools import partial
 from typing import TypeVar
 
-from temporalio.client import Client, WorkflowExecutionStatus, WorkflowFailureError, WorkflowHandle
-from temporalio.common import WorkflowIDConflictPolicy
+from temporalio.client import Client, WorkflowExecutionStatus, WorkflowFailureError
 from temporalio.service import RPCError, RPCStatusCode
 
+from starters.client.runs import Job, Run
 from starters.client.temporal import (
-    PAUSE_SECONDS,
-    retry_call,
-    translate_application_error,
     translate_rpc_errors,
 )
 from wdrip import names
-from wdrip.errors import InvalidInput, PermanentError
+from wdrip.errors import InvalidInput
 from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest, VerifyRequest, VerifyResult
 from wdrip.models.cluster.matching import NAMESPACE_HINT
 from wdrip.models.sandbox.drill import FullDrillRequest, FullDrillResult
-from wdrip.planning.backup.schedule import format_duration
 
-WORKFLOW = "Backup"
-VERIFY_WORKFLOW = "VerifyBackup"
-FULL_DRILL_WORKFLOW = "FullDrill"
-REHEARSAL_WORKFLOW = "Rehearse"
-
-_DEADLINES = {
-    WORKFLOW: timedelta(hours=1),
-    VERIFY_WORKFLOW: timedelta(hours=2),
-    FULL_DRILL_WORKFLOW: timedelta(hours=3),
-    REHEARSAL_WORKFLOW: timedelta(hours=6),
-}
-"""Longer than the workflows' own deadlines, which do not fire while no worker runs."""
-_POLL_SECONDS = 60.0
+_TIMEOUT_HOURS = {"Backup": 1, "VerifyBackup": 2, "FullDrill": 3, "Rehearse": 6}
+"""Longer than the workflows' own timeouts, which do not fire while no worker runs."""
 
 _Result = TypeVar("_Result", BackupEntry, VerifyResult, FullDrillResult, RehearsalReport)
 
@@ -51,9 +31,13 @@ async def request_backup(client: Client, request: BackupRequest) -> BackupEntry:
     Raises InvalidInput when the cluster cannot be backed up now, PermanentError with the reason when the
     backup failed.
     """
-    workflow_id = names.backup_workflow_id(request.cluster)
-    summary = f"Backup of {request.cluster}"
-    return await _run_workflow(client, WORKFLOW, request, workflow_id, summary, BackupEntry)
+    return await _run(client, _backup_job(request.cluster), request)
+
+
+async def begin_backup(client: Client, request: BackupRequest) -> None:
+    """Start a backup unless one is running, and do not wait for it."""
+    with translate_rpc_errors():
+        await _start_or_join(client, _backup_job(request.cluster), request)
 
 
 async def request_verify(client: Client, request: VerifyRequest) -> VerifyResult:
@@ -64,8 +48,11 @@ async def request_verify(client: Client, request: VerifyRequest) -> VerifyResult
     """
     workflow_id = names.verify_workflow_id(request.cluster)
     summary = f"Drill with a backup of {request.cluster}"
+    job = _job(
+        "VerifyBackup", workflow_id, summary, VerifyResult, "drill", f"get -r backup {request.cluster}"
+    )
     while True:
-        verified = await _run_workflow(client, VERIFY_WORKFLOW, request, workflow_id, summary, VerifyResult)
+        verified = await _run(client, job, request)
         if request.date in ("", verified.entry.date):
             return verified
         # We joined the drill of another backup; try again.
@@ -78,10 +65,9 @@ async def request_full_drill(client: Client, request: FullDrillRequest) -> FullD
     """
     workflow_id = names.full_drill_workflow_id(request.cluster)
     summary = f"Full drill with a backup of {request.cluster}"
+    job = _job("FullDrill", workflow_id, summary, FullDrillResult, "drill", f"status {request.cluster}")
     while True:
-        result = await _run_workflow(
-            client, FULL_DRILL_WORKFLOW, request, workflow_id, summary, FullDrillResult
-        )
+        result = await _run(client, job, request)
         if request.date in ("", result.date):
             return result
 
@@ -93,10 +79,9 @@ async def request_rehearsal(client: Client, request: RehearsalRequest) -> Rehear
     """
     workflow_id, version = names.rehearsal_workflow_id(request.cluster), request.package.versions.kubernetes
     summary = f"Rehearsal of Kubernetes {version} for {request.cluster}"
+    job = _job("Rehearse", workflow_id, summary, RehearsalReport, "rehearsal")
     while True:
-        report = await _run_workflow(
-            client, REHEARSAL_WORKFLOW, request, workflow_id, summary, RehearsalReport
-        )
+        report = await _run(client, job, request)
         if report.new_version == version:
             return report
 
@@ -139,111 +124,48 @@ async def _read_rehearsal(
         return report
 
 
-async def begin_backup(client: Client, request: BackupRequest) -> None:
-    """Start a backup unless one is running, and do not wait for it.
-
-    Raises InvalidInput if the running workflow belongs to another cluster of the same name.
-    """
-    with translate_rpc_errors(request.cluster):
-        workflow_id = names.backup_workflow_id(request.cluster)
-        await _start_or_join(
-            client, WORKFLOW, request, workflow_id, f"Backup of {request.cluster}", BackupEntry
-        )
+def _backup_job(cluster: str) -> Job[BackupEntry]:
+    workflow_id, summary = names.backup_workflow_id(cluster), f"Backup of {cluster}"
+    return _job("Backup", workflow_id, summary, BackupEntry, "backup", f"get -r backup {cluster}")
 
 
-async def _run_workflow(
-    client: Client,
-    workflow: str,
-    request: BackupRequest,
-    workflow_id: str,
-    summary: str,
-    result_type: type[_Result],
-) -> _Result:
-    with translate_rpc_errors(request.cluster):
-        handle, uid_checked = await _start_or_join(
-            client, workflow, request, workflow_id, summary, result_type
-        )
-        try:
-            result = await _wait_for_result(handle, workflow, request.cluster)
-        except WorkflowFailureError as error:
-            raise translate_application_error(error.cause) from error
-        if not uid_checked and not isinstance(result, FullDrillResult | RehearsalReport):
-            entry = result.entry if isinstance(result, VerifyResult) else result
-            _require_uid(entry.cluster_uid, handle.id, request)
-        return result
+def _job(
+    workflow: str, workflow_id: str, summary: str, result: type[_Result], noun: str, shown_by: str = ""
+) -> Job[_Result]:
+    """Describe a workflow to run. `shown_by` is the wdrip command that shows its result later."""
+    advice = "repeat this command to wait for it"
+    advice += f", or see its result with `wdrip {shown_by}`" if shown_by else ""
+    timeout = timedelta(hours=_TIMEOUT_HOURS[workflow])
+    return Job(workflow, workflow_id, summary, result, f"the {noun}", advice, timeout)
+
+
+async def _run(client: Client, job: Job[_Result], request: BackupRequest) -> _Result:
+    with job.translate_errors():
+        run, uid_checked = await _start_or_join(client, job, request)
+        result = await run.result()
+    if not uid_checked and not isinstance(result, FullDrillResult | RehearsalReport):
+        entry = result.entry if isinstance(result, VerifyResult) else result
+        _require_uid(entry.cluster_uid, job.id, request)
+    return result
 
 
 async def _start_or_join(
-    client: Client,
-    workflow: str,
-    request: BackupRequest,
-    workflow_id: str,
-    summary: str,
-    result_type: type[_Result],
-) -> tuple[WorkflowHandle[object, _Result], bool]:
-    """Start the workflow or join its running execution. Return the handle, and True if its memo names this
-    cluster (a joined run may have no memo).
+    client: Client, job: Job[_Result], request: BackupRequest
+) -> tuple[Run[_Result], bool]:
+    """Return the job's run, and True if its memo names this cluster (a joined run may have no memo).
 
     Raises InvalidInput if the memo names another cluster of the same name.
     """
-    start = partial(
-        client.start_workflow,
-        workflow,
-        request,
-        id=workflow_id,
-        task_queue=names.TASK_QUEUE,
-        id_conflict_policy=WorkflowIDConflictPolicy.USE_EXISTING,
-        memo={names.MEMO_CLUSTER_UID: request.uid},
-        static_summary=summary,
-    )
     while True:
-        started = await retry_call(
-            start, _describe_next_step(workflow, request.cluster, "may have started; if so, it continues")
-        )
-        handle = client.get_workflow_handle(
-            workflow_id, run_id=started.result_run_id, result_type=result_type
-        )
-        memo = await (
-            await retry_call(handle.describe, _describe_next_step(workflow, request.cluster))
-        ).memo()
-        uid = memo.get(names.MEMO_CLUSTER_UID, "")
-        if uid:
-            _require_uid(uid, workflow_id, request)
+        run = await job.start_or_join(client, request)
+        memo = await (await run.retry(run.handle.describe)).memo()
+        if uid := memo.get(names.MEMO_CLUSTER_UID, ""):
+            _require_uid(uid, job.id, request)
         if not memo.get(MEMO_FIRST_BACKUP):
-            return handle, bool(uid)
+            return run, bool(uid)
         # A script that creates a cluster, fills it and backs it up must not get the empty cluster's backup.
         with suppress(WorkflowFailureError):
-            await _wait_for_result(handle, workflow, request.cluster)
-
-
-async def _wait_for_result(handle: WorkflowHandle[object, _Result], workflow: str, cluster: str) -> _Result:
-    """Wait for the result. Raises WorkflowFailureError, or PermanentError after the deadline."""
-    clock, limit, advice = (
-        asyncio.get_running_loop().time,
-        _DEADLINES[workflow],
-        _describe_next_step(workflow, cluster),
-    )
-    deadline = clock() + limit.total_seconds()
-    while True:
-        # A long poll cannot tell a slow run from an unreachable server; the next call can.
-        with suppress(RPCError, TimeoutError):
-            return await asyncio.wait_for(handle.result(), _POLL_SECONDS)
-        if (await retry_call(handle.describe, advice)).status is not WorkflowExecutionStatus.RUNNING:
-            return await retry_call(handle.result, advice)
-        if clock() > deadline:
-            raise PermanentError(f"{handle.id} has not ended after {format_duration(limit)}; {advice}")
-        await asyncio.sleep(PAUSE_SECONDS)
-
-
-def _describe_next_step(workflow: str, cluster: str, state: str = "continues") -> str:
-    if workflow == REHEARSAL_WORKFLOW:
-        return f"the rehearsal {state} while Temporal and a worker run; repeat this command to wait for it"
-    what = "backup" if workflow == WORKFLOW else "drill"
-    shown_by = "status" if workflow == FULL_DRILL_WORKFLOW else "get -r backup"
-    return (
-        f"the {what} {state} while Temporal and a worker run; repeat this command to wait for it, or see its "
-        f"result with `wdrip {shown_by} {cluster}`"
-    )
+            await run.result()
 
 
 def _require_uid(uid: str, workflow_id: str, request: BackupRequest) -> None:

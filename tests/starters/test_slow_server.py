@@ -17,7 +17,7 @@ from temporalio.service import RPCError, RPCStatusCode, _BridgeServiceClient
 
 from starters import backup, create, delete, scale, status, watch
 from starters.client import backup as backup_client
-from starters.client import temporal, updates
+from starters.client import runs, temporal, updates
 from tests.starters.conftest import make_user
 from tests.starters.errors import assert_invalid, error_line
 from tests.starters.statuses import cluster  # noqa: F401
@@ -159,8 +159,8 @@ def test_command_that_gives_up_says_how_to_follow_the_operation(
 
 
 def test_backup_that_does_not_end_is_left_running(user, cluster, monkeypatch, capsys):
-    monkeypatch.setattr(backup_client, "_POLL_SECONDS", 0.1)
-    monkeypatch.setitem(backup_client._DEADLINES, "Backup", timedelta())
+    monkeypatch.setattr(runs, "_POLL_SECONDS", 0.1)
+    monkeypatch.setitem(backup_client._TIMEOUT_HOURS, "Backup", 0)
     user.world.fail("take_backup", Fault.HANGS)
     assert backup.main([cluster]) == 1
     line = error_line(capsys)
@@ -215,7 +215,7 @@ def test_requested_backup_is_not_the_first_one_that_is_still_running(user, clust
             memo={names.MEMO_CLUSTER_UID: record.uid, MEMO_FIRST_BACKUP: True},
         )
 
-    result = backup_client._wait_for_result
+    result = runs.Run.result
 
     async def after_joining(*arguments):
         user.world.lift_faults()
@@ -223,6 +223,6 @@ def test_requested_backup_is_not_the_first_one_that_is_still_running(user, clust
 
     user.world.fail("take_backup", Fault.HANGS)
     asyncio.run(start_first())
-    monkeypatch.setattr(backup_client, "_wait_for_result", after_joining)
+    monkeypatch.setattr(runs.Run, "result", after_joining)
     assert backup.main([cluster]) == 0
     assert user.world.calls.count("take_backup") == 2

@@ -55,7 +55,7 @@ async def _scale(name: str, target: int, wait: bool) -> int:
     for note in accepted.notes:
         log(f"note: {note}")
     log(f"watch it with command:  [ wdrip watch --name {name} ]")
-    return await follow(client, name, ref, provider) if wait else DONE
+    return await follow(client, name, ref, provider, scale=True) if wait else DONE
 
 
 main = make_main(command)

@@ -23,8 +23,8 @@ def command(name: str, forever: bool, output: str) -> int:
     """Follow the operations on a cluster until nothing is left to do: create, scaling, healing, delete, …
 
     The exit code is 0 when they succeed, 1 with the reason when one fails or waits for the user. On a
-    terminal a live table is shown, elsewhere one line for each change; with `-o json` each line is a document
-    with the whole state. Ctrl-C stops watching, not the operation.
+    terminal it shows a live table. Elsewhere it prints a line when a step ends or becomes slow. With
+    `-o json`, each line is a document with the whole state. Ctrl-C stops watching, not the operation.
     """
     from starters.client.session import load_config
 

@@ -3,7 +3,7 @@
 import asyncio
 import sys
 from collections.abc import Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Self, TextIO
 
 from pydantic_core import to_jsonable_python
@@ -25,9 +25,11 @@ from starters.view.progress import (
     Row,
     StackResources,
     changed_lines,
+    find_earlier_rows,
     step_rows,
     summary,
     table,
+    wait_line,
 )
 from wdrip import names
 from wdrip.errors import PermanentError
@@ -41,6 +43,7 @@ from wdrip.models.reconcile.pause import Pause
 from wdrip.models.recovery.plan import RECOVERED_FROM
 
 _PAUSE_SECONDS = 1.0
+_SLOW = timedelta(seconds=30)
 
 
 async def follow(
@@ -54,17 +57,22 @@ async def follow(
     documents: bool = False,
     printed_notes: Sequence[str] = (),
     change: bool = False,
+    scale: bool = False,
 ) -> int:
     """Show progress until nothing is left to do. Return exit code 0, or 1 with the reason on stderr.
 
-    forever: continue until the workflow ends. on_stderr: stdout is used for a document. documents: print a
-    line of JSON for each change. printed_notes: notes not to repeat at the end. change: one was just
-    accepted, so its outcome counts even if it is over already. Ctrl-C stops only the watching.
+    forever: continue until the workflow ends.
+    on_stderr: show the progress on stderr, because stdout is used for a document.
+    documents: print a line of JSON whenever the progress changes.
+    printed_notes: notes not to repeat at the end.
+    change: this command has just requested a change, whose outcome counts even if it has already ended.
+    scale: this command has just requested scaling, so steps that have already ended are not shown.
 
     Raises InvalidInput if Temporal has no such cluster, or another one of that name. Raises PermanentError
     after ten minutes without an answer, or if the workflow ends and leaves the cluster unmanaged.
     """
     watched, resources, accepted_change = "", StackResources(provider), change
+    earlier: set[Row] | None = set() if documents else None
     stream = sys.stderr if on_stderr else sys.stdout
     with Documents(cluster, stream) if documents else _choose_display(stream) as display:
         while True:
@@ -79,7 +87,11 @@ async def follow(
             change = change or (progress.change is not None and progress.change.is_active)
             ends = closed or (is_over(progress) and not forever)
             stack = await asyncio.to_thread(resources, progress.stack_id, ends)
-            display.show(progress, [*stack, *step_rows(progress)])
+            rows = [*stack, *step_rows(progress)]
+            if earlier is None:
+                earlier = find_earlier_rows(progress, rows, change=change, scale=scale)
+            earlier &= set(rows)
+            display.show(progress, [row for row in rows if row not in earlier])
             if ends:
                 break
             await asyncio.sleep(_PAUSE_SECONDS)
@@ -148,22 +160,34 @@ class _Lines:
         return
 
 
-class _ChangedLines(_Lines):
-    """A line per change, for files and pipes."""
+class ProgressLines(_Lines):
+    """For files and pipes: a line when a step ends, and a line when a wait becomes slow."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream
         self._shown: Sequence[Row] = ()
-        self._waiting_for = ""
+        self._shown_wait: tuple[str, datetime | None] | None = None
+        self._silent_since: datetime | None = None
         self._pause: Pause | None = None
 
-    def show(self, progress: Progress, rows: Sequence[Row]) -> None:
-        now = datetime.now(UTC)
-        for line in changed_lines(self._shown, rows, now):
+    def show(self, progress: Progress, rows: Sequence[Row], now: datetime | None = None) -> None:
+        now = now or datetime.now(UTC)
+        lines, wait = (
+            list(changed_lines(self._shown, rows, now)),
+            (progress.waiting_for, progress.waiting_since),
+        )
+        if lines or self._silent_since is None:
+            self._silent_since = now
+        # Silence counts too, because `waiting_since` restarts whenever the wait's text changes.
+        is_slow = now - min(progress.waiting_since or now, self._silent_since) >= _SLOW
+        if progress.pause != self._pause:
+            lines.append(f"… {summary(progress, now)}")
+        elif progress.waiting_for and wait != self._shown_wait and (is_slow or progress.needs_user):
+            lines.append(wait_line(progress, now))
+            self._shown_wait, self._silent_since = wait, now
+        for line in lines:
             print(line, file=self._stream, flush=True)
-        if progress.pause != self._pause or progress.waiting_for not in ("", self._waiting_for):
-            print(f"… {summary(progress, now)}", file=self._stream, flush=True)
-        self._shown, self._waiting_for, self._pause = rows, progress.waiting_for, progress.pause
+        self._shown, self._pause = rows, progress.pause
 
 
 class Documents(_Lines):
@@ -189,9 +213,9 @@ class Documents(_Lines):
         self._shown = shown
 
 
-def _choose_display(stream: TextIO) -> _LiveTable | _ChangedLines:
+def _choose_display(stream: TextIO) -> _LiveTable | ProgressLines:
     console = Console(file=stream)
-    return _LiveTable(console) if console.is_terminal else _ChangedLines(stream)
+    return _LiveTable(console) if console.is_terminal else ProgressLines(stream)
 
 
 async def _query_with_retries(

@@ -15,6 +15,7 @@ from starters.runtime.terminal import escape_controls
 from wdrip.errors import WdripError
 from wdrip.models.cluster.progress import Progress, Step, StepStatus
 from wdrip.models.cluster.record import Phase
+from wdrip.planning.backup.schedule import format_duration
 
 if TYPE_CHECKING:
     from wdrip.clients.ros import RosClient, Stack, StackResource
@@ -58,6 +59,10 @@ class Row:
     finished: datetime | None = None
     detail: str = ""
 
+    @property
+    def has_ended(self) -> bool:
+        return self.state in ("done", "failed")
+
 
 def step_mark(status: StepStatus) -> tuple[str, str]:
     """Return the sign for a step, and its style."""
@@ -67,6 +72,24 @@ def step_mark(status: StepStatus) -> tuple[str, str]:
 def step_rows(progress: Progress) -> list[Row]:
     """Return the stages of a change, if there is one, and then the steps."""
     return [*_rows(STAGE, progress.change.stages if progress.change else ()), *_rows(STEP, progress.steps)]
+
+
+def find_earlier_rows(
+    progress: Progress, rows: Sequence[Row], *, change: bool = False, scale: bool = False
+) -> set[Row]:
+    """Return the rows that are left over from earlier operations when a command starts to follow one.
+
+    `change` and `scale` say what is followed. `wdrip watch` of an idle cluster still shows its create.
+    """
+    ended = {row for row in rows if row.has_ended}
+    if progress.phase in (Phase.RECOVERING, Phase.DELETING, Phase.DELETED):
+        # These operations start with a new list of steps.
+        return {row for row in ended if row.kind != STEP and not row.status.startswith("DELETE_")}
+    if change and progress.change and progress.change.stages:
+        began = progress.change.stages[0].started
+        own = {row for row in ended if row.kind == STAGE or (began and row.finished and row.finished > began)}
+        return ended - own
+    return ended if scale else set()
 
 
 def _rows(kind: str, steps: Sequence[Step]) -> list[Row]:
@@ -155,12 +178,28 @@ def _short_name(row: Row) -> str:
 
 
 def changed_lines(before: Sequence[Row], after: Sequence[Row], now: datetime) -> Iterator[str]:
-    """Yield a line for each row that is new or has a new status."""
+    """Yield a line for each row that has ended since `before`: resources, then steps and stages by time."""
     # The same step may run several times.
-    known = {(row.kind, row.name, row.started): row.status for row in before}
-    for row in after:
-        if row.state != "pending" and known.get((row.kind, row.name, row.started)) != row.status:
+    known = {(row.kind, row.name, row.started, row.status) for row in before}
+    stages = {row.name for row in after if row.kind == STAGE}
+    for row in sorted(
+        after, key=lambda row: (row.kind in (STEP, STAGE), row.finished or now, row.kind == STAGE)
+    ):
+        repeats_stage = row.kind == STEP and row.state == "done" and row.name in stages
+        if row.has_ended and not repeats_stage and (row.kind, row.name, row.started, row.status) not in known:
             yield line(row, after, now)
+
+
+def wait_line(progress: Progress, now: datetime) -> str:
+    """Return e.g. `… Waiting for etcd to be healthy (2 min, timeout 10 min)`."""
+    since = progress.waiting_since or now
+    times = format_duration(now - since)
+    if progress.waiting_until:
+        times += f", timeout {format_duration(progress.waiting_until - since)}"
+    if any(step.status is StepStatus.RUNNING for step in progress.steps):
+        return escape_controls(f"… Waiting for {progress.waiting_for} ({times})")
+    then = f"; then {progress.then}" if progress.then and progress.waiting_until else ""
+    return escape_controls(f"… Waiting: {progress.waiting_for} ({times}){then}")
 
 
 def line(row: Row, rows: Sequence[Row], now: datetime) -> str:

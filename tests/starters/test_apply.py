@@ -1,13 +1,14 @@
 """`wdrip apply`, `wdrip upgrade` and `wdrip get -o config`: the plan, the question and the outcome."""
 
 import json
+import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from starters import apply, cli, get, protect, upgrade
+from starters import apply, cli, get, protect, scale, upgrade
 from tests.starters.changes import MODERN, Output, cluster, publish
 from tests.starters.conftest import TOKEN, User
 from tests.starters.errors import assert_invalid, error_line
@@ -194,3 +195,16 @@ def test_a_second_change_is_refused_until_the_first_is_stopped(
     assert_invalid(error_line(capsys), "name", "is running", "--stop")
     assert apply.main([cluster, "--stop"]) == 0
     assert "stop was requested" in user.world.index[cluster].change.message
+
+
+@pytest.mark.slow
+def test_an_upgrade_prints_only_its_own_finished_steps(cluster: str, capsys: Output) -> None:
+    def read_rows() -> set[tuple[str, str, str]]:
+        return set(re.findall(r"】\((.*)\) \[(\w+), \S+ (\S+)", capsys.readouterr().out))
+
+    assert scale.main([cluster, "--replicas", "2", "--wait"]) == 0
+    scaled = read_rows()
+    assert upgrade.main([cluster, "--kubernetes", NEW.versions.kubernetes, "--no-rehearsal", "--yes"]) == 0
+    upgraded = read_rows()
+    assert {status for _, status, _ in upgraded} == {"Done"}
+    assert scaled.isdisjoint(upgraded)

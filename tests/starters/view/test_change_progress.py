@@ -6,7 +6,7 @@ from io import StringIO
 
 from starters.client.status_models import ClusterHealth
 from starters.view.follow import Documents, is_over
-from starters.view.progress import changed_lines, step_rows
+from starters.view.progress import Row, changed_lines, find_earlier_rows, step_rows
 from starters.view.status import format_tree
 from tests.starters.statuses import NOW, facts, machine, observed, record, status_of
 from tests.wdrip.planning.change.clusters import V37, cluster
@@ -15,7 +15,7 @@ from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKi
 from wdrip.models.change.template import Template
 from wdrip.models.cluster.changes import begin_change
 from wdrip.models.cluster.digests import master_digest
-from wdrip.models.cluster.progress import ChangeProgress, Progress
+from wdrip.models.cluster.progress import ChangeProgress, Progress, Step, StepStatus
 from wdrip.models.cluster.record import Phase
 from workflows.common.progress import ProgressTracker, render_details
 
@@ -40,9 +40,8 @@ def test_watch_ends_only_with_the_change_or_its_pause():
 
 def test_watch_prints_each_stage():
     progress, stream = progress_of(RUNNING), StringIO()
-    done, running = changed_lines([], step_rows(progress), NOW + timedelta(seconds=10))
+    (done,) = changed_lines([], step_rows(progress), NOW + timedelta(seconds=10))
     assert "(Take a backup) [Done, 1/3]" in done and done.endswith(" 7s")
-    assert "(Replace the masters) [Running, 1/3]" in running and running.endswith(" 3s")
     Documents("c1", stream).show(progress, step_rows(progress))
     document = json.loads(stream.getvalue())
     assert [stage["status"] for stage in document["change"]["stages"]] == ["Done", "Running", "Pending"]
@@ -87,3 +86,21 @@ def test_web_ui_lists_the_stages():
         "- ▶ Replace the masters",
         "- · Replace the worker nodes",
     ]
+
+
+def test_an_upgrade_prints_nothing_of_the_create_and_each_stage_once():
+    def done(title, seconds):
+        at = NOW + timedelta(seconds=seconds)
+        return Step(name=title, title=title, status=StepStatus.DONE, started=at, finished=at)
+
+    steps = [done("Start etcd", -60), done("Take a backup", 6), done("Promote i-2", 9)]
+    progress, vpc = progress_of(RUNNING, steps=steps), Row("VPC", "vpc", "CREATE_COMPLETE", "done")
+    rows = [vpc, *step_rows(progress)]
+    own = [row for row in rows if row not in find_earlier_rows(progress, rows, change=True)]
+    printed = [line.split("】")[1].split(" [")[0] for line in changed_lines([], own, NOW)]
+    assert printed == ["(Take a backup)", "(Promote i-2)"]
+    idle = Progress(operation="keep", phase=Phase.RUNNING, steps=steps)
+    rows = [vpc, *step_rows(idle)]
+    assert find_earlier_rows(idle, rows) == set()
+    assert find_earlier_rows(idle, rows, scale=True) == set(rows)
+    assert find_earlier_rows(Progress(phase=Phase.DELETING), rows) == {vpc}

@@ -88,7 +88,7 @@ def test_duration_of_a_delete_ignores_the_age_of_resources() -> None:
     assert screen.getvalue().splitlines()[-1] == "delete: Deleting, 3s"
 
 
-def test_only_changes_are_printed_and_nothing_pending() -> None:
+def test_a_step_is_printed_only_when_it_ends() -> None:
     before = step_rows(_progress())
     progress = _progress()
     progress.steps[1].status = StepStatus.DONE
@@ -96,8 +96,7 @@ def test_only_changes_are_printed_and_nothing_pending() -> None:
     after = step_rows(progress)
 
     assert [item.split("】")[1].split(" [")[0] for item in changed_lines([], before, _at(60))] == [
-        "(Create network)",
-        "(Start etcd with TLS)",
+        "(Create network)"
     ]
     (changed,) = changed_lines(before, after, _at(60))
     assert "(Start etcd with TLS) [Done, 2/3]" in changed

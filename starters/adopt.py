@@ -69,7 +69,7 @@ async def _adopt(name: str | None, take_over: bool) -> int:
         async with slots:
             try:
                 running = record.phase is Phase.RUNNING
-                # The command that continues a cluster is rejected while another installation owns it.
+                # A cluster that is not Running needs a takeover before it can be recovered or deleted.
                 if not management.orphaned or not (running or take_over):
                     raise PermanentError(management.detail)
                 result = await _adopt_one(client, provider, record, take_over)

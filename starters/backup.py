@@ -85,15 +85,15 @@ def command(context: click.Context, name: str | None, wait: bool, output: str) -
 @name_argument()
 @backup_option("the newest")
 @click.option(
-    "--full", is_flag=True, help="Run a recovery's stages on a new, isolated machine, and read every object."
+    "--full", is_flag=True, help="Test a complete recovery on a new, isolated machine, and read every object."
 )
 @output_option()
 @context_option
 def verify(name: str, date: str, full: bool, output: str) -> int:
     """Run a restore test (drill): restore a backup into a separate etcd on a master, and read it.
 
-    The result is stored with the backup. The exit code is 1 if the backup is bad. With --full, which
-    buys a machine for a few minutes, it is 1 if the drill fails; `wdrip status` shows the verdict.
+    The result is stored with the backup. The exit code is 1 if the backup is bad or the full drill fails.
+    --full launches a machine that is billed for a few minutes; `wdrip status` shows its result.
     """
     return asyncio.run((_run_full_drill if full else _verify)(name, date, output))
 
@@ -184,7 +184,7 @@ def download_command(name: str, date: str, path: str, config_path: str | None) -
 def diff(name: str, date: str, namespace: str | None, output: str) -> int:
     """List the objects that were deleted, changed and added since a backup.
 
-    Ignores status, leases, events and what controllers make. Names the fields that differ, never their
+    Ignores status, leases, events and controller-owned objects. Lists the fields that differ, never their
     values. Opens the backup in a sandbox: a machine that is billed for some minutes.
     """
     from starters.client.objects import open_session
@@ -233,7 +233,7 @@ def export(
 ) -> int:
     """Write objects of a backup as YAML that `kubectl apply` accepts.
 
-    Selects as `wdrip restore` does. The file contains the values of the selected Secrets. The cluster's API
+    Takes the same selectors as `wdrip restore`. The file contains the values of Secrets. The cluster's API
     server may be down. Opens the backup in a sandbox: a machine that is billed for some minutes.
     """
     from starters.client.export import create_file, write_objects
@@ -260,7 +260,7 @@ def export(
             and find_record(session.bucket, name) is None
             and name in list_backed_up_clusters(session.bucket)
         ):
-            remedy = "name a cluster in whose network its backup can be opened"
+            remedy = "name a running cluster whose network can host the sandbox"
             raise InvalidInput("--on", f"is missing, and cluster `{name}` is deleted", remedy)
         found = session.start(FIND_WORKFLOW, "export", request, FoundBackup, running=False).result()
         for note in found.notes:

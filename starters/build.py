@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     help="Build the package of this optional add-on instead.",
 )
 @click.option(
-    "--upload", is_flag=True, help="Upload it to the bucket, and add it to the bucket's package index."
+    "--upload", is_flag=True, help="Upload the package to the bucket, and add it to the package index."
 )
 @click.option(
     "--extract",
@@ -132,7 +132,7 @@ def _upload(package: "BuiltPackage | BuiltAddon", bucket: "Bucket") -> None:
         for entry in (package.entry, *parts):
             sign_package(bucket.provider, bucket, entry)
     except InvalidInput as error:
-        # A new bucket gets its key with its first cluster, which trusts the packages that it finds.
+        # A new bucket has no key until its first cluster is created, which trusts the existing packages.
         if bucket.provider.require_signed_packages or resolve_key_index(bucket) is not None:
             log(f"warning: the package is not signed, so clusters may reject it: {error}")
 

@@ -35,8 +35,8 @@ from wdrip.process_exit import exit_process
 def command(name: str, path: str, machines: tuple[str, ...]) -> int:
     """Write an archive with a cluster's status, history, stack events and machines' logs, without secrets.
 
-    Needs neither the cluster's API server nor Temporal, and changes nothing. What cannot be read is named in
-    a warning and in the archive's README.txt; the exit code is 0 all the same.
+    Needs neither the cluster's API server nor Temporal, and changes nothing. Anything that cannot be read is
+    listed in a warning and in the archive's README.txt; the exit code is still 0.
     """
     target = _check_target(path)
     from starters.client.cluster_status import read_status
@@ -49,7 +49,7 @@ def command(name: str, path: str, machines: tuple[str, ...]) -> int:
     provider = config.provider()
     bucket = open_bucket(provider)
     record = require_record(bucket, name)
-    # Another provider would find none of the machines.
+    # Reject a context with another provider, which would find none of the machines.
     cluster_ref(provider, record)
     diagnosis = gather(provider, bucket, record, machines)
     if status := diagnosis.attempt("status.txt", lambda: asyncio.run(read_status(config, name))):
@@ -69,7 +69,7 @@ def command(name: str, path: str, machines: tuple[str, ...]) -> int:
 
 
 def _check_target(path: str) -> Path:
-    """Fail before the logs are read, which may take a minute."""
+    """Return the archive's path after checking that it is new and writable, before the slow collection."""
     if path in ("", "-"):
         raise InvalidInput("--write", "the archive is not written to standard output", "name a new file")
     target = Path(os.path.expanduser(path))  # noqa: PTH111 - pathlib raises for an unknown user
@@ -93,7 +93,7 @@ def _pack(folder: str, files: Mapping[str, str], now: datetime) -> bytes:
 
 
 def _write_new(target: Path, content: bytes) -> None:
-    """Only the user may read the file. If it cannot be written whole, none is left."""
+    """Write a new file with mode 0600, and remove it again if the write fails."""
     created = False
     try:
         with open(target, "xb", opener=partial(os.open, mode=0o600)) as file:

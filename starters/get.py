@@ -47,7 +47,7 @@ class _GetCommand(click.Command):
     """Also accepts the resource first, as kubectl does: `get backups NAME`."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """The first positional argument may be a resource; a cluster with such a name needs `-n`."""
+        """Treat a leading resource name as --resource. A cluster with such a name needs `-n`."""
         for index, word in enumerate(args):
             if word in (*_RESOURCES, *_PLURALS) and self._positionals(ctx, args[: index + 1]) == [word]:
                 return super().parse_args(ctx, ["--resource", word, *args[:index], *args[index + 1 :]])
@@ -76,7 +76,7 @@ class _GetCommand(click.Command):
     "--since",
     default="",
     metavar="TIME",
-    help="Only operations since then: 8h, 7d or 2026-01-31+08:00. A time without a zone is in UTC.",
+    help="Show operations since TIME: 8h, 7d or 2026-01-31+08:00. A time without a zone is in UTC.",
 )
 @output_option(*TABLES, "yaml", "json", "config")
 @click.option(
@@ -121,7 +121,7 @@ def command(
     config = load_config()
     provider = config.provider()
     if since and resource != "operations":
-        raise InvalidInput("--since", "only operations are chosen by time", "add `-r operations`")
+        raise InvalidInput("--since", "applies only to operations", "add `-r operations`")
     if resource == "kubeconfig":
         holder = KubeconfigUser(
             user or KubeconfigUser.user,
@@ -195,12 +195,11 @@ def _show_config(provider: Provider, name: str) -> None:
     record = require_record(open_bucket(provider), name)
     print(format_config(present_config(record)))
     if record.change and record.change.is_active:
-        log(f"warning: a change is running ({record.change.summary}), and the file shows how far it has come")
+        log(f"warning: a change is running ({record.change.summary}), so the file may show only part of it")
 
 
 def _api_down_since(bucket: "Bucket", record: ClusterRecord) -> datetime | None:
-    """Return since when the last observation found the API server down. Also None if it cannot be read:
-    listing needs only the index."""
+    """Return when the API server went down; None if it is up or the last observation is unreadable."""
     from starters.client.last_seen import assess_freshness, read_memory
 
     try:
@@ -307,7 +306,7 @@ def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output
 
 def _show_packages(provider: Provider, name: str | None, output: str) -> None:
     if name is not None:
-        raise InvalidInput("--name", "packages belong to no cluster", "leave it out")
+        raise InvalidInput("--name", "packages are shared by all clusters", "leave it out")
     from activities.store.packages import read_package_index
 
     index = read_package_index(open_bucket(provider))

@@ -319,7 +319,7 @@ def _record_verified(bucket: "Bucket", index: "KeyIndex", fingerprints: list[str
 
 
 def _list_workers(config: "WdripConfig") -> dict[str, bool]:
-    """See `wdrip.store.keys.rotation.ListWorkers`."""
+    """Return the identity of each worker that Temporal lists, and whether it has polled recently."""
     from starters.client.temporal import translate_rpc_errors
     from wdrip.clients.temporal.connection import connect_service
     from wdrip.clients.temporal.worker_deployment import describe_queue

@@ -26,16 +26,16 @@ _FLAGS = {"schedule": "--schedule", "duration": "--duration", "timeZone": "--tim
     multiple=True,
     help="When a window opens, e.g. '0 2 * * 6'. Repeat it for several; they replace all windows.",
 )
-@click.option("--duration", metavar="TIME", help="How long each stays open, 30m to 7d; by default 4h.")
-@click.option("--time-zone", metavar="ZONE", help="Of the schedules, e.g. Asia/Shanghai; by default UTC.")
+@click.option("--duration", metavar="TIME", help="Length of each window, 30m to 7d; by default 4h.")
+@click.option("--time-zone", metavar="ZONE", help="Time zone, e.g. Asia/Shanghai; by default UTC.")
 @click.option("--off", is_flag=True, help="Remove all windows, so that work may begin at any time.")
 @context_option
 def command(
     name: str, schedules: tuple[str, ...], duration: str | None, time_zone: str | None, off: bool
 ) -> int:
-    """Show or set the windows in which work that can wait may begin.
+    """Show or set the maintenance windows, in which non-urgent work may start.
 
-    That is defragmenting etcd and renewing certificates early. Healing and scaling never wait for a window.
+    etcd defragmentation and early certificate renewal wait for a window. Healing and scaling never do.
     """
     from starters.client.session import load_config, open_bucket, require_record
     from starters.view.config import window_table

@@ -90,7 +90,7 @@ def _check_filters(config: "WdripConfig", receivers: list["Receiver"]) -> None:
 
 
 async def _try_all(settings: "NotificationSettings", only: str | None) -> list[tuple[str, str, str]]:
-    """Return name, type and error of each; the error is empty if it was sent."""
+    """Send the test messages. Return each receiver's name, type and error (empty on success)."""
     from wdrip.clients.notifications.send import ping
 
     section = settings.section

@@ -22,11 +22,11 @@ from wdrip.process_exit import exit_process
     show_default=True,
     help="How long the pause lasts from now, e.g. 30m; at most 7d.",
 )
-@click.option("--reason", metavar="TEXT", default="", help="Why; shown wherever the pause is.")
+@click.option("--reason", metavar="TEXT", default="", help="The reason, which is shown with the pause.")
 @click.option("--wait", is_flag=True, help="Wait until a step that is still running has ended.")
 @context_option
 def command(name: str, duration: timedelta, reason: str, wait: bool) -> int:
-    """Begin no step on a cluster for a while: no healing, no scaling, no automatic recovery.
+    """Pause a cluster's healing, scaling and automatic recovery for a limited time.
 
     Observation, backups and notifications go on, and `recover`, `approve` and `delete` still run. The pause
     ends by itself, or with `wdrip resume`. Pausing a paused cluster sets a new end.

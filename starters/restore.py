@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 @click.command(name="restore")
 @selection_options
 @click.option(
-    "-A", "--all-namespaces", is_flag=True, help="Everything in the backup, if nothing else is selected."
+    "-A", "--all-namespaces", is_flag=True, help="Restore all objects, if nothing else is selected."
 )
 @click.option(
     "-f",
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     help="Restore from the backups of this other cluster, which may be deleted.",
     shell_complete=complete_names,
 )
-@click.option("--to-namespace", metavar="NS", help="Put the objects of --namespace into this one.")
+@click.option("--to-namespace", metavar="NS", help="Restore the objects of --namespace into NS instead.")
 @click.option("--overwrite", is_flag=True, help="Also replace objects that exist and differ, after a backup.")
 @click.option(
     "--allow-shared-resources",
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     help="With -f: restore load balancers and cloud volumes even if that cluster still runs.",
 )
 @click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option(
     "--wait", is_flag=True, help="Wait until the selected workloads are Ready; fail if they are not."
 )
@@ -76,8 +76,8 @@ def command(
 ) -> int:
     """Put objects of a backup back into the running cluster, and leave everything else as it is.
 
-    Shows its plan and asks first. Creates what is missing; what controllers make is left to them. Then it
-    lists the workloads that are not Ready yet. The exit code is 1 if an object is refused. Opens the backup
+    Shows the plan and asks first. Creates missing objects, except those that controllers recreate, and
+    lists the workloads that are not Ready yet. The exit code is 1 if an object is rejected. Opens the backup
     in a sandbox: a machine that is billed for some minutes.
     """
     from wdrip.models.objects.requests import RestoreRequest

@@ -1,4 +1,4 @@
-"""`wdrip rollout`: move the clusters to another version of wdrip, show the progress, and move them back."""
+"""`wdrip rollout`: move the clusters to another version of wdrip, show the progress, or roll back."""
 
 import asyncio
 import math
@@ -21,13 +21,13 @@ _build_id = click.option(
     "--build-id", "build_id", metavar="VERSION", default="", help="The version to use; see `status`."
 )
 _force = click.option(
-    "--force", is_flag=True, help="Also move clusters whose use of features cannot be read."
+    "--force", is_flag=True, help="Move a cluster even if wdrip cannot tell which features it uses."
 )
 
 
 @click.group(name="rollout")
 def command() -> None:
-    """Move the clusters to another version of wdrip, gradually, and back.
+    """Move the clusters gradually to another version of wdrip, or roll back.
 
     Workers of both versions run during the rollout. A cluster moves between two steps: a step ends on the
     version on which it began. No cluster moves to a version that lacks a feature which it uses.

@@ -102,8 +102,7 @@ def _describe_timeout(status: "ClusterStatus", seconds: float) -> str:
 
 
 async def _poll_status(config: "WdripConfig", name: str, seconds: float) -> "ClusterStatus":
-    """Poll the cluster's status until it is healthy or Failed, or `seconds` have passed; return the last
-    one."""
+    """Poll until the cluster is healthy or Failed, or `seconds` have passed. Return the last status."""
     from starters.client.cluster_status import read_status
     from starters.client.status_models import ClusterHealth
     from wdrip.models.cluster.record import Phase

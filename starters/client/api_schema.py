@@ -65,7 +65,7 @@ class _Builder:
         if arguments:
             (argument,) = arguments
             models = filter(inspect.isclass, (argument, *get_args(argument)))
-            # The models have defaults for these only so that the rejection can say what is missing.
+            # These fields are required. They have defaults only so that a validator can name the missing one.
             needs_ref = any(issubclass(model, ClusterRef) and _is_request(model) for model in models)
             described["input"] = {"required": ["uid", "provider"]} if needs_ref else {}
             self._pending.append((described["input"], "validation", argument))
@@ -104,7 +104,7 @@ class _Generator(GenerateJsonSchema):
         return generated
 
     def field_title_should_be_set(self, schema: Any) -> bool:  # noqa: ARG002
-        """A title would only repeat the field's name."""
+        """Omit titles, which would only repeat the fields' names."""
         return False
 
 

@@ -61,7 +61,7 @@ async def request_verify(client: Client, request: VerifyRequest) -> VerifyResult
 async def request_full_drill(client: Client, request: FullDrillRequest) -> FullDrillResult:
     """Run a full drill, or wait for the running one if it tests the same backup.
 
-    A failed drill is a result. Raises InvalidInput or PermanentError if there is no verdict.
+    A failed drill is returned. Raises InvalidInput or PermanentError if the drill could not run.
     """
     workflow_id = names.full_drill_workflow_id(request.cluster)
     summary = f"Full drill with a backup of {request.cluster}"
@@ -73,9 +73,9 @@ async def request_full_drill(client: Client, request: FullDrillRequest) -> FullD
 
 
 async def request_rehearsal(client: Client, request: RehearsalRequest) -> RehearsalReport:
-    """Run a rehearsal, or wait for the running one if it is of the same version.
+    """Run a rehearsal, or wait for the running one if it tests the same version.
 
-    A failed rehearsal is a result. Raises InvalidInput or PermanentError if there is no verdict.
+    A failed rehearsal is returned. Raises InvalidInput or PermanentError if the rehearsal could not run.
     """
     workflow_id, version = names.rehearsal_workflow_id(request.cluster), request.package.versions.kubernetes
     summary = f"Rehearsal of Kubernetes {version} for {request.cluster}"
@@ -87,12 +87,12 @@ async def request_rehearsal(client: Client, request: RehearsalRequest) -> Rehear
 
 
 async def read_last_rehearsal(client: Client, cluster: str, uid: str) -> RehearsalReport | None:
-    """Return the report of the cluster's latest rehearsal; None unless Temporal has one with a verdict."""
+    """Return the report of the cluster's latest rehearsal; None if there is none or it did not complete."""
     return await _read_rehearsal(client, cluster, uid, None)
 
 
 async def read_rehearsals(client: Client, cluster: str, uid: str, count: int) -> list[RehearsalReport]:
-    """Return the reports of the latest `count` rehearsals, oldest first. One without a verdict has none."""
+    """Return the reports of the latest `count` rehearsals, oldest first. Incomplete runs are skipped."""
     # The latest is read directly, because Temporal lists a run with a delay.
     reports = [await read_last_rehearsal(client, cluster, uid)] if count else []
     if count > 1:

@@ -72,7 +72,7 @@ PLAN_CHANGE = "plan_change"
 APPLY = "apply"
 STOP_CHANGE = "stop_change"
 
-# The worker's check against the cloud has three minutes: workflows.create.steps.VALIDATE.
+# Longer than the worker's three-minute validation: workflows.create.steps.VALIDATE.
 _UPDATE_TIMEOUT = timedelta(minutes=4)
 _QUERY_TIMEOUT = timedelta(seconds=10)
 
@@ -126,7 +126,7 @@ async def request_plan(client: Client, request: ChangeRequest, record: ClusterRe
 
 
 async def request_apply(client: Client, request: ChangeRequest, record: ClusterRecord) -> Accepted:
-    """Begin a change. Raises InvalidInput like `request_plan`, or if its premises no longer hold."""
+    """Begin a change. Raises InvalidInput like `request_plan`, or if the plan digest has changed."""
     return await _update_from_record(client, APPLY, request, record, Accepted)
 
 

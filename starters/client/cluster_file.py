@@ -22,12 +22,12 @@ from wdrip.models.config.manifests import pack_manifests, parse_manifests
 
 @dataclass(frozen=True)
 class ClusterFile:
-    """What the files say."""
+    """A parsed config.yaml, with the content of the files that it references."""
 
     config: ClusterConfig
-    """With the policy of `auditPolicyFile` as `auditPolicy`."""
+    """The content of `auditPolicyFile` is inlined as `auditPolicy`."""
     manifests: bytes | None
-    """Packed; None if the configuration names none."""
+    """The packed add-on manifests; None if the configuration names none."""
     warnings: tuple[str, ...] = ()
 
 
@@ -58,7 +58,7 @@ def _read_config(path: Path) -> tuple[ClusterConfig, tuple[str, ...]]:
 
 @contextmanager
 def _without_collector() -> Iterator[None]:
-    """Parsed files have no cycles, and the collector's passes over them take longer the more there is."""
+    """Disable the garbage collector: it slows down the parsing of large files, which creates no cycles."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:

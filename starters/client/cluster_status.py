@@ -174,7 +174,7 @@ async def _query_into(client: Service | str, facts: Facts) -> None:
 
 
 async def _query_progress(client: Service, workflow_id: str) -> Progress:
-    """If a pass is checking the result of a change, wait a few seconds for its answer."""
+    """Query the progress, and retry briefly until a reconcile pass has observed the latest change."""
     for pause in (0, 0.2, 0.5, 1, 1):
         await asyncio.sleep(pause)
         progress = await query_in_full(client, workflow_id, names.QUERY_PROGRESS, Progress, _QUERY_TIMEOUT)

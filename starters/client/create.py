@@ -57,7 +57,7 @@ def _check_key(provider: Provider, bucket: Bucket) -> None:
 
 
 def announce_key(provider: Provider) -> None:
-    """Tell the user if the worker is about to generate the bucket's key; its log may never be read."""
+    """Tell the user if the worker is about to generate the encryption key, since few users read its log."""
     path = provider.encryption_key_file
     with suppress(WdripError):
         if is_missing(path) and resolve_key_index(open_bucket(provider)) is None:
@@ -78,7 +78,7 @@ class EncryptedUpload:
         self.reference = f"{names.TRANSIT_PREFIX}{uuid.uuid4().hex}.sealed" if content else None
 
     def upload(self) -> None:
-        """Upload it, and create the bucket if it is missing."""
+        """Encrypt and upload the content, and create the bucket if it is missing."""
         bucket = open_bucket(self._provider)
         bucket.ensure()
         if self.reference and self._content:
@@ -86,7 +86,7 @@ class EncryptedUpload:
             bucket.put(self.reference, encrypted)
 
     def delete(self) -> None:
-        """Delete it after the request was rejected."""
+        """Delete the uploaded object after the request was rejected."""
         if self.reference:
             open_bucket(self._provider).delete(self.reference)
 
@@ -94,11 +94,11 @@ class EncryptedUpload:
 def plan_builds(
     config: ClusterConfig, provider: Provider, bucket: Bucket
 ) -> tuple[str | None, list[OptionalAddon]]:
-    """Return the Kubernetes version and the add-ons to build. Raises InvalidInput if that would not help."""
+    """Return the Kubernetes version and the add-ons to build. Raises InvalidInput if no build would match."""
     index, signed = read_package_index(bucket), read_signed(provider, bucket)
 
     def is_usable(entry: PackageEntry | AddonEntry) -> bool:
-        # An upload may have been interrupted before its signature.
+        # An upload may have been interrupted before the package was signed.
         return is_trusted(entry, signed, unsigned=not provider.require_signed_packages)
 
     version = choose_build(config, list(filter(is_usable, index.packages)), provider.version_policy)

@@ -1,4 +1,4 @@
-"""Gathers what is known of a cluster for `wdrip diagnose`. A source that fails costs only its own files."""
+"""Collects the files for `wdrip diagnose`. If one source fails, the others are still collected."""
 
 import json
 from collections.abc import Callable, Sequence
@@ -31,7 +31,7 @@ from wdrip.store.history import read_history
 
 MAX_EVENTS = 5000
 MAX_STORED_LOGS = 50
-"""Of both, the latest."""
+"""The archive includes only the latest events and logs."""
 _PARALLEL_MACHINES = 8
 
 _Result = TypeVar("_Result")
@@ -39,7 +39,7 @@ _Result = TypeVar("_Result")
 
 @dataclass
 class Diagnosis:
-    """The files of the archive. Everything enters through a method that removes secrets."""
+    """The files of the archive. Every method that adds content redacts secrets."""
 
     files: dict[str, str] = field(default_factory=dict)
     missing: list[str] = field(default_factory=list)

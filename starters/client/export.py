@@ -41,7 +41,7 @@ _Dumper.add_representer(str, _represent_text)
 
 @contextmanager
 def create_file(path: str) -> Iterator[IO[str]]:
-    """Yield a file that only its owner can read. It gets its name when the body has succeeded.
+    """Yield a file that only its owner can read. It is moved to `path` only if the block succeeds.
 
     Raises InvalidInput if the file exists or cannot be written.
     """

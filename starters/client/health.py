@@ -247,7 +247,7 @@ def _build_masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
 
 
 def _find_version(record: ClusterRecord, outdated_spec: str | None) -> str:
-    """Return a master's version of Kubernetes. An outdated one may run the other package of an upgrade."""
+    """Return a master's version of Kubernetes. During an upgrade, an outdated master's may differ."""
     way = record.way_back
     for release in (way.old, way.new) if way and outdated_spec is not None else ():
         if runs_package(record, outdated_spec or "", names.ROLE_MASTER, release.software):

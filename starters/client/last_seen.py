@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
 
 STALE_AFTER = 2 * REWRITE_AFTER
-"""An idle cluster's memory is stored by the first pass after REWRITE_AFTER, and passes are 5 min apart."""
+"""Leaves a margin: an idle cluster's memory is rewritten up to one pass (5 min) after REWRITE_AFTER."""
 
 GONE = "gone"
 STOPPED = "stopped"
@@ -46,8 +46,7 @@ def read_memory(bucket: "Bucket", record: ClusterRecord) -> StoredMemory | None:
 def assess_freshness(
     record: ClusterRecord, memory: Memory, at: datetime | None, now: datetime, *, observing: bool
 ) -> LastSeen:
-    """Assess the memory that was stored at `at`. `observing` is False if passes fail or may not be
-    running."""
+    """Decide which observations stored at `at` are stale. `observing` is True if reconcile passes work."""
     if at is None:
         return LastSeen()
     masters = {machine.instance_id for machine in record.machines if machine.role == names.ROLE_MASTER}

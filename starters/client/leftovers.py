@@ -1,4 +1,4 @@
-"""Finds what Alibaba's controller manager and CSI driver have created for a cluster. A delete leaves it."""
+"""Finds the load balancers and disks, created by Alibaba's controllers, that `wdrip delete` leaves behind."""
 
 from collections.abc import Callable
 
@@ -17,7 +17,7 @@ VOLUME_TAG = ("k8s.aliyun.com", "true")
 
 
 def describe_leftovers(provider: Provider, record: ClusterRecord) -> list[str]:
-    """Return a line for the load balancers and one for the disks, if there are any or that is unknown."""
+    """Return a line for the load balancers and one for the disks, if any exist or the lookup fails."""
     lines = []
     kinds: dict[str, Callable[[Provider, ClusterRecord], list[str]]] = {
         "load balancers of Services": _find_balancers,
@@ -35,7 +35,7 @@ def describe_leftovers(provider: Provider, record: ClusterRecord) -> list[str]:
 def _find_balancers(provider: Provider, record: ClusterRecord) -> list[str]:
     slb = SlbClient(provider)
     found = slb.with_tag(CLUSTER_TAG, record.name)
-    # In the cluster's own VPC they are its own, whatever `clusterID` is. They also block the VPC's deletion.
+    # Any Service load balancer in a VPC that wdrip created is this cluster's, and blocks the VPC's deletion.
     is_own_vpc = record.vpc_id and record.config.iaas.vpc is None
     blocking = [item for item in slb.in_vpc(record.vpc_id) if SERVICE_TAG in item.tags] if is_own_vpc else []
     described = {item.balancer_id: item.address for item in found}

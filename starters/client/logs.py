@@ -88,7 +88,7 @@ class MachineLogs:
     """What was read from one machine."""
 
     logs: dict[str, str] = field(default_factory=dict)
-    """By name, not yet redacted."""
+    """The text of each log by name, not yet redacted."""
     problems: dict[str, str] = field(default_factory=dict)
     """Why a log is missing, by its name."""
 
@@ -106,7 +106,7 @@ def choose_machines(machines: Sequence[Instance], memory: Memory) -> list[Instan
 
 
 def read_machine_logs(ecs: EcsClient, machine: Instance) -> MachineLogs:
-    """Send all commands at once, and wait for them. A failure is returned, not raised."""
+    """Read a machine's logs through Cloud Assistant, in parallel. Failures are returned, not raised."""
     found, scripts = MachineLogs(), log_scripts(_role(machine))
     if machine.status != "Running":
         return MachineLogs(problems=dict.fromkeys(scripts, f"the machine is {machine.status}"))
@@ -129,7 +129,7 @@ def read_machine_logs(ecs: EcsClient, machine: Instance) -> MachineLogs:
 
 
 def _await_results(ecs: EcsClient, instance_id: str, pending: dict[str, str], found: MachineLogs) -> None:
-    """pending: the invocation ids, by the log's name."""
+    """Poll the commands and add their output to `found`. `pending` maps log names to invocation IDs."""
     sent, seconds, why = time.monotonic(), _START_SECONDS, "Cloud Assistant on the machine does not respond"
     while pending and time.monotonic() < sent + seconds:
         time.sleep(_POLL_SECONDS)

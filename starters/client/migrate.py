@@ -181,7 +181,7 @@ class _History:
             child = event.start_child_workflow_execution_initiated_event_attributes
             if child.workflow_type.name == "Recover":
                 self._recoveries[event.event_id] = _read_field(child.input, "attempt_id")
-                # Whether a user or the policy approved it, the policy waits its full pause again.
+                # Any recovery, even a manual one, restarts the cooldown of automatic recovery.
                 self._recovered = event.event_time.ToDatetime(UTC)
         elif event.HasField("child_workflow_execution_completed_event_attributes"):
             ended = event.child_workflow_execution_completed_event_attributes

@@ -34,14 +34,13 @@ from wdrip.store.lists import Item, StoredLists
 
 
 class ObjectsSession:
-    """The current context's bucket and Temporal server. Its methods block, so that a question can be asked
-    between them, and interrupted."""
+    """Runs workflows in the current context. Methods are synchronous, so Ctrl-C works at prompts."""
 
     def __init__(self, runner: asyncio.Runner) -> None:
         self._runner, self._config = runner, load_config()
         self.provider = self._config.provider()
         self.bucket = open_bucket(self.provider)
-        # Before a machine is bought for an answer that could not be read.
+        # Load the key now, so that a missing key fails before a sandbox machine is launched.
         self._lists = StoredLists(self.bucket, load_key(self.provider))
 
     def read(self, stored: StoredList, model: type[Item]) -> list[Item]:
@@ -77,13 +76,13 @@ class ObjectsRun(Generic[Result]):
     started: Run[Result]
     cluster: OwnedRef
     waiting_for: str = ""
-    """As last logged."""
+    """The wait that was logged last."""
 
     def result(self) -> Result:
         return self._wait(self.started.wait(lambda: self._poll(lambda _: None)))
 
     def await_plan(self: "ObjectsRun[RestoreResult]") -> RestorePlan:
-        """Return the plan also if the restore has failed because of it, so that the user sees it."""
+        """Wait for the restore plan. A rejected plan is returned too, so that the user can see it."""
         try:
             found: RestoreResult | RestorePlan = self._wait(
                 self.started.wait(lambda: self._poll(lambda state: state.plan))
@@ -103,7 +102,7 @@ class ObjectsRun(Generic[Result]):
             return self.runner.run(work)
 
     def decide(self, update: str, decision: RestoreDecision) -> None:
-        """Send `approve` or `withdraw`. If the restore has ended meanwhile, its result says how."""
+        """Send `approve` or `withdraw`. Does nothing if the restore has already ended."""
         with translate_rpc_errors():
             try:
                 self.runner.run(self.started.retry(partial(self._send, update, decision)))
@@ -139,7 +138,7 @@ class ObjectsRun(Generic[Result]):
 
 
 def _id_suffix(request: DiffRequest) -> str:
-    """A repeated `restore --yes` joins the one that runs. Whoever is asked gets a plan of their own."""
+    """Return the workflow ID's suffix: a hash for `restore --yes`, so that a repeat joins; else random."""
     if isinstance(request, RestoreRequest) and request.consented and not request.dry_run:
         return hashlib.sha256(request.model_dump_json(exclude={"requested_by"}).encode()).hexdigest()[:12]
     return uuid.uuid4().hex[:12]

@@ -27,7 +27,7 @@ _QUERY_TIMEOUT = timedelta(seconds=30)
 
 
 def parse_since(text: str, now: datetime) -> datetime:
-    """Read an age, or a time that is in UTC unless it has an offset. Raises InvalidInput."""
+    """Parse --since: an age, or a time that is in UTC unless it has an offset. Raises InvalidInput."""
     try:
         try:
             time = now - parse_duration(text)
@@ -47,8 +47,8 @@ def read_operations(
 ) -> tuple[str, list[Operation]]:
     """Return the cluster's uid, and the operations that ended at or after `since`, oldest first.
 
-    The history is enough for a cluster that is deleted or whose workflow does not answer. Without a history,
-    raises like `query_operations`.
+    If the cluster is deleted or its workflow does not answer, only the history in the bucket is used. If
+    there is no history either, raises like `query_operations`.
     """
     record = find_record(bucket, name)
     uid = record.uid if record else find_latest_uid(bucket, name)
@@ -75,7 +75,7 @@ def read_operations(
 
 
 def _infer_create(record: ClusterRecord) -> list[Operation]:
-    """Earlier versions did not record the create. Only a cluster that has run proves that it succeeded."""
+    """Reconstruct the create operation, which earlier versions did not record, if it clearly succeeded."""
     if record.phase not in (Phase.RUNNING, Phase.RECOVERING):
         return []
     at, why = record.created, "requested by an unknown user"

@@ -71,7 +71,7 @@ async def configure(name: str, settings: Settings) -> None:
 
 
 async def pause(name: str, seconds: int, reason: str, *, wait: bool) -> None:
-    """Pause the cluster and say so. Raises InvalidInput unless it exists and is Running.
+    """Pause the cluster and log the result. Raises InvalidInput unless it exists and is Running.
 
     wait: return only when no step is running.
     """
@@ -100,7 +100,7 @@ async def pause(name: str, seconds: int, reason: str, *, wait: bool) -> None:
 
 
 async def resume(name: str) -> None:
-    """End the cluster's pause and say so. Raises InvalidInput unless it is Running and paused."""
+    """Resume the cluster and log the result. Raises InvalidInput unless it is Running and paused."""
     config = load_config()
     provider = config.provider()
     client = await connect_with_worker(config)
@@ -113,7 +113,7 @@ async def resume(name: str) -> None:
 
 
 def warn_of_pause(record: ClusterRecord | None) -> None:
-    """Before a recovery: warn that a pause will hold the steps that complete it."""
+    """Warn if the cluster is paused, because the healing and scaling after a recovery will not run."""
     if record is not None and (current := record.pause_at(datetime.now(UTC))):
         log(
             f"warning: {record.name} is {current.describe()}; the recovery runs, but leaves one master, and "

@@ -34,13 +34,13 @@ class MasterStatus(BaseModel):
     health: Health = Health.UNKNOWN
     """Unknown while the list of members is stale."""
     last_health: Health = Health.UNKNOWN
-    """At `ClusterStatus.members_seen`."""
+    """The member's health at `ClusterStatus.members_seen`."""
     machine: str = ""
     """`gone` or `stopped`; empty if nothing is known to be wrong with it."""
     version: str = ""
     """Kubernetes version of the installed software package."""
     outdated: bool = False
-    """True if it was made from another configuration or package than a new master would be."""
+    """True if the master's configuration or package differs from the desired one."""
 
 
 class PoolStatus(BaseModel):
@@ -117,11 +117,11 @@ class ClusterStatus(BaseModel):
     full_drill: FullDrills | None = None
     """None if no full drill has ever begun."""
     sandboxes: list[SandboxMachine] = Field(default_factory=list)
-    """The sandboxes' machines in its network, which are billed."""
+    """The sandbox machines that are running, and billed, in the cluster's network."""
     offer: str = ""
     """The recovery that waits for approval, as text."""
     warnings: list[str] = Field(default_factory=list)
     """Problems that need attention but do not make the cluster unhealthy."""
     reminders: list[str] = Field(default_factory=list)
-    """What is left to do about the encryption key of its bucket."""
+    """Pending tasks for the bucket's encryption key, such as saving a copy."""
     notes: list[str] = Field(default_factory=list)

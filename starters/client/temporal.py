@@ -52,8 +52,7 @@ async def list_active_workers(client: Client) -> list[str]:
 
 
 async def list_legacy_workers(client: Client) -> dict[str, datetime]:
-    """Return the workers of wdrip 0.2.0 or earlier that may still run, and until when each counts as
-    alive."""
+    """Return the workers of wdrip 0.2.0 or earlier, each with the time until which it counts as alive."""
     return {
         worker.identity: worker.until
         for worker in await live_workers(client)
@@ -157,8 +156,7 @@ async def retry_call(call: Callable[[], Awaitable[_Answer]], outcome: str) -> _A
 
 
 def no_answer_error(cause: str, outcome: str) -> NoAnswerError:
-    """Return the error for a timeout. `outcome` says whether the operation continues, and how to follow
-    it."""
+    """Return the timeout error. `outcome` says whether the operation continues, and how to follow it."""
     return NoAnswerError(
         f"no answer from Temporal or a worker for {MAX_OUTAGE_SECONDS / 60:.0f} minutes ({cause}); {outcome}"
     )

@@ -104,8 +104,8 @@ class Update(Generic[_Answer]):
             await asyncio.sleep(temporal.PAUSE_SECONDS)
 
     async def _answer_of_closed_run(self, run_before: str) -> _Answer | None:
-        """Only the run that accepted an update knows its ID. A later run would run a recovery a second
-        time."""
+        """Return the update's result if a run that has since closed accepted it; otherwise None."""
+        # Temporal deduplicates only within a run, so resending could start a recovery twice.
         latest = await describe_workflow(self._client, self._workflow_id)
         if latest is None:
             return None
@@ -119,7 +119,7 @@ class Update(Generic[_Answer]):
         return None
 
     async def _may_be_answered(self) -> bool:
-        """False if the server is healthy, and no worker has accepted the request or answers a query."""
+        """True if a worker is alive or has accepted the request, or if the server has recently failed."""
         with suppress(RPCError):
             with suppress(WorkflowQueryFailedError):
                 handle = self._client.get_workflow_handle(self._workflow_id)

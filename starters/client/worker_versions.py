@@ -45,7 +45,7 @@ _MAX_PARALLEL = 10
 
 @dataclass(frozen=True)
 class WorkerVersions:
-    """The current state of all versions."""
+    """The deployed versions of wdrip, with their workers and workflows."""
 
     deployment: Deployment
     versions: tuple[VersionUse, ...]

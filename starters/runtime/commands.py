@@ -7,7 +7,7 @@ import click
 
 COMMANDS = {
     "adopt": "resume managing clusters after Temporal's database was lost",
-    "apply": "change a running cluster to what its file says",
+    "apply": "apply a changed configuration file to a running cluster",
     "approve": "approve the recovery that wdrip offers for a cluster",
     "backup": "take a backup of a cluster now, or verify that one restores",
     "bootstrap": "check, prepare and create a Kubernetes cluster in one command",
@@ -24,21 +24,21 @@ COMMANDS = {
     "help": "show the help of a command",
     "key": "create, save, verify and rotate the encryption key",
     "logs": "print the log of an operation that failed",
-    "maintenance": "show or set when work that can wait may begin",
+    "maintenance": "show or set a cluster's maintenance windows",
     "migrate": "take over the clusters of wdrip 0.2.0",
     "notify": "send a test message to the receivers of notifications",
-    "pause": "leave a cluster alone for a while: no healing, no scaling",
+    "pause": "pause a cluster's healing and scaling for a limited time",
     "protect": "protect a cluster from deletion, or remove the protection",
     "recover": "recover a cluster from a backup",
-    "restore": "put objects of a backup back into the running cluster",
+    "restore": "restore objects from a backup into the running cluster",
     "resume": "end a cluster's pause",
-    "rollout": "move clusters to another version of wdrip, and back",
+    "rollout": "move clusters to another version of wdrip, or roll back",
     "scale": "set how many masters a cluster has",
     "schema": "print the JSON Schema of the files that wdrip reads",
     "status": "show the health of clusters and what they wait for",
     "token": "generate the token with which machines join a cluster",
     "up": "start the local stack: Temporal, the local cloud and a worker",
-    "upgrade": "upgrade a cluster's Kubernetes, or go back",
+    "upgrade": "upgrade a cluster's Kubernetes, or roll it back",
     "version": "print the version",
     "watch": "follow the operations on a cluster until nothing is left to do",
 }
@@ -76,7 +76,6 @@ def find_similar(written: str, known: Iterable[str]) -> str:
 
 
 def unknown_word_error(what: str, written: str, meant: str, context: click.Context) -> click.UsageError:
-    """Return the error for an unknown command or resource. `meant` is the suggestion without `wdrip`, if
-    any."""
+    """Return the error for an unknown command or resource. `meant` is the subcommand to suggest, if any."""
     hint = f"; did you mean `wdrip {meant}`?" if meant else ""
     return click.UsageError(f"there is no {what} `{written}`{hint}", context)

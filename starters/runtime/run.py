@@ -26,7 +26,7 @@ HELP_OPTIONS = ["-h", "--help"]
 """click caches a command's help option on first use, so every context must pass these names."""
 
 CONTEXT = "wdrip.context"
-"""Key under which click's own context stores it."""
+"""Key of the --context value in click's `Context.meta`."""
 
 
 class Main(Protocol):
@@ -78,9 +78,9 @@ def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
 
 
 def _warn_of_carriage_return(arguments: Sequence[str]) -> None:
-    """Name the first argument that ends in a carriage return, which no message would show.
+    """Warn about the first argument that ends in a carriage return, which is invisible in messages.
 
-    It is not removed. After a backslash it means that the shell has cut the command short, and the missing
+    The CR is not stripped: after a backslash it makes the shell cut the command short, and the missing
     lines may hold a flag such as --dry-run.
     """
     for position, argument in enumerate(map(str, arguments), 1):

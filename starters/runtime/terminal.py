@@ -1,4 +1,4 @@
-"""Wraps and escapes text for a terminal, and checks that there is one to ask on."""
+"""Wraps and escapes text for a terminal, and checks that a confirmation prompt is possible."""
 
 import re
 import sys
@@ -16,7 +16,7 @@ _MIN_WIDTH = 20
 _COMMAND = re.compile(r"\[ wdrip [^\]\n]* \]|`[^`\n]*`")
 
 _FILLER = "\x01"
-"""Stands for the second column of a wide character. Control characters have been escaped, so it is free."""
+"""Placeholder for the second column of a wide character. It cannot occur in escaped text."""
 
 
 def count_columns(text: str) -> int:

@@ -40,8 +40,7 @@ def name_argument(*, required: bool = True, help: str = "The cluster's name (`cl
 
 
 def resolve_name(argument: str | None, option: str | None) -> str:
-    """Return the name given as an argument or with -n. Raises UsageError if it is missing or the two
-    differ."""
+    """Return the name given as an argument or with -n. Raises UsageError if it is missing or ambiguous."""
     if argument and option and argument != option:
         raise click.UsageError(f"two names are given, {argument} and {option}: name one cluster")
     if not argument and not option:
@@ -137,8 +136,7 @@ def output_option(*forms: str) -> Decorator:
 
 
 def _complete(candidates: Callable[[], list[str]], incomplete: str) -> list[CompletionItem]:
-    """Return the matching candidates, or none on any error: the shell must not show errors while
-    completing."""
+    """Return the matching candidates. Errors are ignored, because they would garble the shell's prompt."""
     try:
         return [CompletionItem(word) for word in candidates() if word.startswith(incomplete)]
     except Exception:  # noqa: BLE001
@@ -233,7 +231,7 @@ def selection_options(function: _Function) -> _Function:
 
 
 def require_value(option: str, value: str | None) -> str:
-    """Return an option's value; empty if it was not given. An unset shell variable must not select more."""
+    """Return an option's value, if given. Reject a blank one, or an unset shell variable would select all."""
     if value is not None and not value.strip():
         raise InvalidInput(option, "is empty", "give it a value, or leave it out")
     return value or ""
@@ -241,7 +239,7 @@ def require_value(option: str, value: str | None) -> str:
 
 @dataclass(frozen=True)
 class ChangeOptions:
-    """Their values."""
+    """The options that `wdrip apply` and `wdrip upgrade` share."""
 
     plan: bool
     yes: bool
@@ -252,7 +250,7 @@ class ChangeOptions:
     output: str
 
     def require_usable(self) -> None:
-        """Raise InvalidInput if they contradict each other."""
+        """Raise InvalidInput if the options contradict each other."""
         if self.plan and (self.yes or self.stop):
             other = "--yes" if self.yes else "--stop"
             raise InvalidInput("--plan", f"changes nothing, so it does not go with {other}", "leave one out")
@@ -264,7 +262,7 @@ def change_options(function: Callable[..., Any]) -> Callable[..., Any]:
         click.option(
             "--plan", is_flag=True, help="Show the plan and its preflight checks, and change nothing."
         ),
-        click.option("--yes", is_flag=True, help="Do not ask."),
+        click.option("--yes", is_flag=True, help="Do not ask for confirmation."),
         click.option(
             "--no-rehearsal", is_flag=True, help="Do not rehearse a new minor version in a sandbox."
         ),

@@ -1,4 +1,4 @@
-"""The dialogue of a recovery, which `wdrip recover` and the rollback of an upgrade share."""
+"""Plans, confirms and follows a recovery, for `wdrip recover` and for the rollback of an upgrade."""
 
 import asyncio
 

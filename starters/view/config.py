@@ -36,7 +36,7 @@ def format_config(config: ClusterConfig, output: str = "yaml") -> str:
 
 
 def _canonical(value: object, dumped: Any) -> Any:
-    """Return `dumped`, the JSON form of `value`, without what depends on how the file was written."""
+    """Normalize `dumped`, the JSON form of `value`: order keys, use UTC, drop secrets and unset fields."""
     if isinstance(value, BaseModel) and isinstance(dumped, dict):
         fields = {
             field.alias or name: (getattr(value, name), field)

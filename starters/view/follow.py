@@ -105,7 +105,7 @@ async def follow(
         return FAILED
     code = _report_outcome(cluster, progress, watched)
     if watched == "recover" and code == DONE:
-        # Last, so that a webhook which blocks the cluster is not overlooked.
+        # Print the notes last, so that the user notices a webhook that blocks the cluster.
         await _log_notes(client, cluster, printed_notes, since=RECOVERED_FROM)
     return code
 
@@ -202,7 +202,7 @@ class Documents(_Lines):
         content = {
             "name": self._cluster,
             **progress.model_dump(mode="json", exclude={"steps"}),
-            # The time itself changes with every pass over a healthy cluster.
+            # Print a boolean, because the timestamp changes with every reconcile pass.
             "settled": progress.settled is not None,
             "steps": to_jsonable_python([row for row in rows if row.kind == STEP]),
             "resources": to_jsonable_python([row for row in rows if row.kind not in (STEP, STAGE)]),

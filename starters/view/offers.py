@@ -62,8 +62,7 @@ def describe_plan(plan: RecoveryPlan) -> str:
 
 
 def describe_sharing(plan: RecoveryPlan) -> list[str]:
-    """Say whether the backup's source cluster still runs, and which cloud resources both clusters will
-    use."""
+    """Say whether the backup's source cluster still runs, and which cloud resources the two will share."""
     shared = plan.shared_resources.describe()
     if not plan.source_answers:
         can_run = shared and not plan.earlier

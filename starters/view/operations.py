@@ -29,7 +29,7 @@ COMPARE_DATA = "CompareData"
 
 
 def show_operations(config: WdripConfig, provider: Provider, name: str, since: str, output: str) -> None:
-    """Print the cluster's operations, oldest first. since: as the user wrote it; empty for all."""
+    """Print the cluster's operations, oldest first. `since` is the value of --since, if any."""
     start = parse_since(since, datetime.now(UTC)) if since else None
     bucket = open_bucket(provider)
     uid, recorded = read_operations(config, bucket, name, start)
@@ -54,7 +54,7 @@ def _describe_why(operation: Operation) -> str:
 
 
 def read_comparisons(bucket: "Bucket", name: str, uid: str) -> list[Operation]:
-    """Return the comparisons of etcd's data, oldest first. Passes run them, so the workflow has no record."""
+    """Return the comparisons of etcd's data, oldest first. They are stored in the reconcile memory."""
     key = names.memory_key(name)
     try:
         content = bucket.get(key)

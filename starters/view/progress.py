@@ -65,7 +65,7 @@ class Row:
 
 
 def step_mark(status: StepStatus) -> tuple[str, str]:
-    """Return the sign for a step, and its style."""
+    """Return the symbol for a step, and its style."""
     return _MARKS[_STEP_STATES[status]]
 
 
@@ -220,7 +220,7 @@ def line(row: Row, rows: Sequence[Row], now: datetime) -> str:
 
 
 def format_count(rows: Sequence[Row]) -> str:
-    """Return the finished rows out of all, e.g. `7/23`. Of a change, only the stages are known in advance."""
+    """Return the finished rows out of all, e.g. `7/23`. During a change, only its stages are counted."""
     rows = [row for row in rows if row.kind == STAGE] or rows
     return f"{sum(row.state == 'done' for row in rows)}/{len(rows)}"
 
@@ -313,7 +313,7 @@ def _stack_row(stack: "Stack") -> Row:
 
 def _resource_row(resource: "StackResource") -> Row:
     state = _row_state(resource.status)
-    # ROS has the time of the create and of the last change, and not when an update or a delete began.
+    # ROS reports when a resource was created and last changed, but not when an update or a delete began.
     created = resource.status.startswith("CREATE_")
     started = resource.updated if state == "running" else None
     return Row(

@@ -27,8 +27,7 @@ _CURRENT = LastSeen()
 def cluster_item(
     record: ClusterRecord, management: "ManagementState | None", down_since: datetime | None
 ) -> Mapping[str, object]:
-    """Return the index entry with `kept`: whether the cluster is managed, or null if unknown or
-    irrelevant."""
+    """Return the index entry as data. `kept` says whether the cluster is managed; null if undetermined."""
     managed = {
         "kept": management.managed if management else None,
         "keptDetail": management.detail if management else "",

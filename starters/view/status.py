@@ -60,7 +60,7 @@ def _print(root: Tree, width: int | None, stream: TextIO) -> None:
 
 
 def _escape_labels(branch: Tree) -> Tree:
-    """Labels quote users, machines and webhooks."""
+    """Escape control characters in all labels, which may contain text from users, machines and webhooks."""
     label = branch.label
     if isinstance(label, str):
         branch.label = escape_controls(label)
@@ -271,7 +271,7 @@ def _describe_staleness(status: ClusterStatus, now: datetime) -> list[str]:
 
 
 def add_sandboxes(branch: Tree, status: ClusterStatus, now: datetime) -> None:
-    """Add the latest full drill, and the machines that are billed, to the tree of `wdrip status`."""
+    """Add the latest full drill, and the running sandbox machines, to the tree of `wdrip status`."""
     branch.add(Text(escape_controls(f"last full drill: {_describe_full_drills(status.full_drill, now)}")))
     for machine in status.sandboxes:
         branch.add(Text(_describe_sandbox(machine, now), "yellow"))
@@ -289,7 +289,7 @@ def _describe_sandbox(machine: SandboxMachine, now: datetime) -> str:
 
 
 def _describe_full_drills(drills: FullDrills | None, now: datetime) -> str:
-    """Describe the latest verdict, and why a later drill had none."""
+    """Describe the latest full drill's result, and why a later attempt did not complete."""
     result = drills.result if drills else None
     text = (
         f"{describe_verdict(result)} ({format_duration(now - result.finished_at)} ago)" if result else "none"

@@ -11,7 +11,7 @@ _HEAD = ("VERSION", "STATE", "WORKERS", "CLUSTERS", "OTHERS", "WHAT TO DO")
 
 
 def versions_table(state: WorkerVersions, output: str = "table") -> str:
-    """Return a line for each version, newest first; then what has no version."""
+    """Return a line for each version, newest first; then one for unversioned workers and workflows."""
     rows = [_version_row(use) for use in state.versions]
     if state.unversioned or state.unversioned_workers:
         clusters = sum(workflow.type == CLUSTER for workflow in state.unversioned)

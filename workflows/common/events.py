@@ -23,7 +23,7 @@ async def record_operation(
     note: str = "",
     by: str = "",
 ) -> None:
-    """Like `ManagedCluster.log_operation`. Nothing is recorded if no workflow manages the cluster."""
+    """Signal the cluster's workflow to record a finished operation. Only warns if there is no workflow."""
     if not workflow.patched("record-operation"):
         return
     operation = Operation(

@@ -67,7 +67,7 @@ class ProgressTracker:
 
     @property
     def running_step(self) -> StepInfo | None:
-        """The step of this workflow that started last, of those that are running."""
+        """The most recently started of this workflow's running steps."""
         return next(reversed(self._running.values()), None)
 
     @property
@@ -148,7 +148,7 @@ class ProgressTracker:
         return next(iter([*failed, *cancelled]), "")
 
     def show(self) -> None:
-        """Publish the progress, with the wait of the running step, else of a child, else between steps."""
+        """Publish the progress. The wait shown is the running step's, else a child's, else any other."""
         wait: tuple[str, datetime | None, datetime | None, str] = self._wait or ("", None, None, "")
         if info := self.running_step:
             since = self._find_or_add(info).started or workflow.now()

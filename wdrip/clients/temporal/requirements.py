@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from temporalio.client import Client
 
 OLDEST_SERVER = (1, 31)
-"""Clusters move to a new version of wdrip by the upgrade on continue-as-new, which older servers lack."""
+"""Older servers lack upgrade on continue-as-new, which moves clusters to a new version of wdrip."""
 
 _TIMEOUT = timedelta(seconds=10)
 
@@ -43,7 +43,7 @@ def require_server_version(version: str) -> list[str]:
         )
     if minor(version) == OLDEST_SERVER:
         return [
-            f"on Temporal {version}, a rollout needs the upgrade on continue-as-new, which is a preview "
+            f"on Temporal {version}, `wdrip rollout` needs upgrade on continue-as-new, which is a preview "
             "that you must enable in the server's dynamic configuration; 1.32 has it by default"
         ]
     return []
@@ -63,8 +63,7 @@ async def require_search_attributes(client: "Client") -> None:
 
 
 async def _is_registered(client: "Client", attribute: str) -> bool:
-    """True if the search attribute exists. A query also shows that in Temporal Cloud, which has no operator
-    service."""
+    """True if the search attribute exists. Uses a query, because Temporal Cloud has no operator service."""
     try:
         await client.count_workflows(f"{attribute} = 'x'")
     except RPCError as error:

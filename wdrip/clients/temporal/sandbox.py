@@ -1,4 +1,4 @@
-"""Requests to a cluster's `Sandbox` workflow. Commands and activities share them."""
+"""Requests to a cluster's `Sandbox` workflow."""
 
 import asyncio
 
@@ -62,7 +62,7 @@ async def close_sandbox(client: Client, cluster: str) -> bool:
     """
     try:
         run = (await client.get_workflow_handle(names.sandbox_workflow_id(cluster)).describe()).run_id
-        # This run only: another request may open the next sandbox at once.
+        # Signal only this run, because another request may open the next sandbox at once.
         handle = client.get_workflow_handle(names.sandbox_workflow_id(cluster), run_id=run)
         await handle.signal("close")
     except RPCError as error:

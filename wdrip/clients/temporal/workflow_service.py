@@ -145,7 +145,7 @@ def _parse_cluster(run: WorkflowExecutionInfo) -> ListedCluster | None:
 
 
 def _read_text(payloads: Mapping[str, Payload], key: str) -> str:
-    """Return a text of the memo or the search attributes; empty if it is missing or is something else."""
+    """Return a string from the memo or the search attributes; empty if it is missing or not a string."""
     try:
         value = json.loads(payloads[key].data) if key in payloads else ""
     except ValueError:

@@ -13,7 +13,7 @@ from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.reconcile.pause import Pause
 
 _SHOWN_FOR = timedelta(minutes=10)
-"""How long after its end a change is part of the progress, for those who follow it."""
+"""How long a finished change stays in the progress, so that a waiting command sees its outcome."""
 
 
 class StepStatus(StrEnum):
@@ -54,7 +54,7 @@ class ChangeProgress(BaseModel):
 
     @classmethod
     def recent(cls, change: Change | None, now: datetime) -> "ChangeProgress | None":
-        """Return the progress of a change; None once it is long over."""
+        """Return the progress of a change; None if it ended more than ten minutes ago."""
         if change is None or (not change.is_active and now - (change.ended or change.started) > _SHOWN_FOR):
             return None
         return cls.of(change)

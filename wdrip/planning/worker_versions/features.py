@@ -14,7 +14,7 @@ from wdrip.models.keys import KeyIndex, KeyState
 
 @dataclass(frozen=True)
 class StoredCluster:
-    """What the bucket says about a cluster."""
+    """A cluster's stored documents, which show the features that it uses."""
 
     record: ClusterRecord
     objects: StoredObjects | None = None
@@ -23,7 +23,7 @@ class StoredCluster:
     """The bucket's key index; None if it has none."""
     has_paused_nodes: bool | None = False
     has_held_machines: bool | None = False
-    """Both as of the last pass; None if its memory cannot be read."""
+    """This field and the previous one are from the last reconcile pass; None if its memory is unreadable."""
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ class Feature:
 
     description: str
     is_used: Callable[[StoredCluster], bool | None]
-    """None: unknown."""
+    """Returns None if that cannot be determined."""
 
 
 def _encrypts_secrets(cluster: StoredCluster) -> bool | None:
@@ -43,26 +43,27 @@ def _encrypts_secrets(cluster: StoredCluster) -> bool | None:
 
 
 def _has_rotated_key(cluster: StoredCluster) -> bool:
-    """Earlier versions read only the first key of the file, and reject backups from before a rotation."""
+    """True once a key rotation has begun. Earlier versions read only one key, and reject older backups."""
     keys = cluster.keys
     return keys is not None and bool(keys.rotating_to or keys.fingerprints(KeyState.RETIRED))
 
 
 def _has_network_settings(cluster: StoredCluster) -> bool:
-    """Earlier versions would ignore them in the stack's template, and on new machines."""
+    """True if the cluster has settings that earlier versions would omit from the stack and new machines."""
     config = cluster.record.config
     machines = config.iaas.deployment_set or config.iaas.metadata_tokens != "optional"
     return bool(config.iaas.vpc or machines or config.api_endpoint.is_restricted or config.runtime.registries)
 
 
 def _is_changing(cluster: StoredCluster) -> bool:
-    """Earlier versions would ignore the change, launch the wrong software, and not hold the way back."""
+    """True during a change or a rollback window."""
+    # Earlier versions would ignore the change, launch the wrong software, and not keep the rollback's backup.
     record = cluster.record
     return bool(record.stage_kind or record.worker_software or record.transition or record.way_back)
 
 
 def _has_added_zones(cluster: StoredCluster) -> bool:
-    """Earlier versions would give the stack's vSwitches other ranges."""
+    """True if zones were added after the create. Earlier versions would change the vSwitches' CIDRs."""
     first = cluster.record.first_zones
     return bool(first) and first != list(cluster.record.config.iaas.all_zones)
 
@@ -125,7 +126,7 @@ FEATURES: Mapping[str, Feature] = {
         "maintenanceWindows", lambda cluster: bool(cluster.record.config.maintenance_windows)
     ),
 }
-"""By advertised name, which must never change."""
+"""The keys are the names that workers advertise, so they must never change."""
 
 SUPPORTED = frozenset(FEATURES)
 
@@ -133,8 +134,7 @@ SUPPORTED = frozenset(FEATURES)
 def find_blocker(
     cluster: StoredCluster | str, *, present: Collection[str], target: Collection[str], force: bool = False
 ) -> str:
-    """Return why a cluster must not move to a version, e.g. `uses kubernetes.encryptSecrets`; empty if it
-    may.
+    """Return what blocks a cluster's move to a version, e.g. `uses kubernetes.encryptSecrets`, if anything.
 
     `cluster` is an error message if the bucket could not be read. `present` and `target` are the features of
     the two versions. `force` allows the move if the cluster's use of a missing feature is unknown.

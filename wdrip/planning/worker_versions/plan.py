@@ -1,4 +1,4 @@
-"""Rolling a version of wdrip out to the clusters, and back."""
+"""Decides which worker version clusters move to when a version of wdrip is deployed or rolled back."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -96,7 +96,7 @@ class VersionUse:
 
     @property
     def stranded(self) -> bool:
-        """True if something depends on it and no worker of it runs."""
+        """True if the version has open workflows but no running worker."""
         return self.in_use and not self.workers
 
 
@@ -190,7 +190,7 @@ def find_clusters_leaving_ramp(
 
 
 def missing_features_error(build: str, blockers: Mapping[str, str]) -> InvalidInput:
-    """Return the error that refuses a move. `blockers` has a reason for each cluster, e.g. `uses …`."""
+    """Return the error that rejects a move. `blockers` has a reason for each cluster, e.g. `uses …`."""
     listed = [f"cluster {name} {why}" for name, why in sorted(blockers.items())[:MAX_LISTED]]
     more = f", and {len(blockers) - MAX_LISTED} more" if len(blockers) > MAX_LISTED else ""
     return InvalidInput(

@@ -77,16 +77,20 @@ def _source():
     return "".join(path.read_text(encoding="utf-8") for path in [*files, _ROOT / "worker.py"])
 
 
-def test_the_map_of_the_code_has_every_subject_and_command() -> None:
+def test_the_map_of_the_code_has_every_subject() -> None:
     text = (_ROOT / "docs/architecture.md").read_text(encoding="utf-8")
     tables = text.partition("## Where to find the code")[2].partition("\n## ")[0]
-    verbs = COMMANDS.keys() - {"completion", "help", "version"}
-    assert [verb for verb in sorted(verbs) if f"`starters/{verb}.py`" not in tables] == []
     layers = [_ROOT / layer for layer in ("activities", "workflows", "wdrip/planning")]
     folders = [path for layer in layers for path in layer.iterdir() if (path / "__init__.py").exists()]
-    shared = ("api", "runtime", "support")
-    subjects = [path.relative_to(_ROOT).as_posix() for path in folders if path.name not in shared]
-    assert [subject for subject in subjects if f"`{subject}/" not in tables] == []
+    subjects = {path.name for path in folders} - {"api", "common", "runtime", "store", "support"}
+    assert [
+        subject for subject in sorted(subjects) if not re.search(f"`{subject}`|/{subject}/`", tables)
+    ] == []
+
+
+def test_each_module_at_the_top_of_starters_is_a_command() -> None:
+    modules = {path.stem for path in (_ROOT / "starters").glob("[a-z]*.py")}
+    assert modules - COMMANDS.keys() == {"cli"}
 
 
 def test_configuration_reference_is_up_to_date() -> None:

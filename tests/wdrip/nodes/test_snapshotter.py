@@ -25,7 +25,7 @@ def test_imports_and_the_nftables_probe_use_the_snapshotter_of_the_pods(
 ) -> None:
     # The boot preparations would reach the host's control groups.
     monkeypatch.setattr(operations, "render_standalone", lambda _: "#!/bin/bash\n")
-    monkeypatch.setattr("tests.wdrip.nodes.test_install_package.CTR", _CTR)
+    monkeypatch.setattr("tests.wdrip.nodes.installed_package.CTR", _CTR)
     sandbox.program("mount", f"#!/bin/bash\n[[ {snapshotter} == overlayfs ]]\n")
     for program in ("umount", "kubectl"):
         sandbox.program(program, "#!/bin/bash\n")

@@ -12,14 +12,12 @@ from wdrip.models.change.change import Change, StageKind
 from wdrip.models.change.template import Template, Transition, UntaggedSpecs
 from wdrip.models.change.way_back import WayBack
 from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.cluster.settings import SETTING_FIELDS
 from wdrip.models.config.cluster import ClusterConfig, Network
 from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.pause import Pause
 
 MAX_NOTES = 20
-
-_POLICIES = ("backup", "deletion_protection", "certificates_after", "maintenance_windows", "quorum_loss")
-"""The fields of the configuration that no stage of a change writes: users may set them while it runs."""
 
 
 def _limit_notes(notes: list[str]) -> list[str]:
@@ -182,8 +180,8 @@ class ClusterRecord(Stored):
             return self
         new: dict[str, object] = {"asked": self._find_asked(template)}
         if config := template.config:
-            policies = {name: getattr(self.config, name) for name in _POLICIES}
-            new["config"] = config.model_copy(update=policies)
+            settings = {name: getattr(self.config, name) for name in SETTING_FIELDS}
+            new["config"] = config.model_copy(update=settings)
         if software := template.software:
             new |= {"software": software, "package": software.name, "actual": Versions.of_package(software)}
         if template.addon_packages is not None:

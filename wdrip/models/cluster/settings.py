@@ -46,6 +46,11 @@ class Settings(BaseModel):
     within, in_words = apply_to, description  # released names
 
 
+SETTING_FIELDS = (*Settings.model_fields, "quorum_loss")
+"""The fields of `ClusterConfig` that take effect as soon as they are stored. No stage of a change writes
+them, so users can set them while a change runs. `quorum_loss` is set only by `wdrip apply`."""
+
+
 class ConfigureRequest(ClusterRef):
     """Input of the `configure` update."""
 

@@ -11,6 +11,7 @@ from pydantic import BaseModel
 
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.plan import Difference, Effect
+from wdrip.models.cluster.settings import SETTING_FIELDS
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.usual_spellings import with_usual_spellings
 from wdrip.planning.create.network import MAX_ZONES
@@ -27,11 +28,7 @@ EFFECTS: Mapping[str, Effect] = MappingProxyType(
         "namespace": Effect.NOTHING,
         "iaas.workerCount": Effect.NOTHING,
         "addons.manifests": Effect.NOTHING,
-        "backup": Effect.SETTING,
-        "deletionProtection": Effect.SETTING,
-        "certificatesAfter": Effect.SETTING,
-        "quorumLoss": Effect.SETTING,
-        "maintenanceWindows": Effect.SETTING,
+        **{ClusterConfig.model_fields[name].alias or name: Effect.SETTING for name in SETTING_FIELDS},
         "iaas.zones": Effect.STACK,
         "iaas.vpc": Effect.STACK,
         "apiEndpoint.allowedSources": Effect.STACK,

@@ -8,13 +8,25 @@ import pytest
 from pydantic import BaseModel
 
 from starters.view.config import format_config, present_config
-from tests.wdrip.planning.change.clusters import PACKAGES, apply, carry_out, cluster, file, kinds, package
+from tests.wdrip.planning.change.clusters import (
+    NOW,
+    PACKAGES,
+    apply,
+    carry_out,
+    cluster,
+    file,
+    kinds,
+    package,
+)
+from tests.wdrip.planning.change.upgrades import upgrading
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.plan import ChangeRequest, Effect
+from wdrip.models.change.change import StageKind
+from wdrip.models.cluster.changes import finish_stage, stop_change
 from wdrip.models.cluster.digests import master_digest, worker_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.planning.change.differences import EFFECTS, FIXED, VERSIONS
+from wdrip.planning.change.differences import EFFECTS, FIXED, VERSIONS, with_fields
 from wdrip.planning.change.plan import plan_request
 
 K, J, H = "cn-hangzhou-k", "cn-hangzhou-j", "cn-hangzhou-h"
@@ -81,6 +93,20 @@ def test_a_field_outdates_exactly_the_machines_that_the_plan_replaces(path: str)
     assert bool(plan.stages) == (effect not in (Effect.NOTHING, Effect.SETTING))
     assert apply(after, edits).is_empty
     assert apply_printed(after).is_empty
+
+
+@pytest.mark.parametrize("path", [path for path, effect in EFFECTS.items() if effect is Effect.SETTING])
+@pytest.mark.parametrize("stops", [False, True])
+def test_a_running_change_reverts_no_setting(path: str, stops: bool) -> None:
+    wanted = file({path: OTHER_VALUES[path]})
+    record = upgrading(StageKind.ROLL_MASTERS if stops else StageKind.REHEARSE)
+    record = record.model_copy(update={"config": with_fields(record.config, wanted, path)})
+    if stops:
+        record = stop_change(record, "failed", NOW, record.change.previous)
+    while record.stage_kind:
+        record = finish_stage(record, NOW)
+    assert record.config.kubernetes.version == ("1.36.8" if stops else "1.37.3")
+    assert record.config == with_fields(record.config, wanted, path)
 
 
 def test_all_fields_change_in_one_plan() -> None:

@@ -42,9 +42,7 @@ class ChangePlanning(ActivityGroup):
             plan = plan_rollback(clients, record, request)
         else:
             plan = _plan_forward(clients, record, request, machines)
-        plan = with_machines(
-            plan, record, machines, memory.last_members, read_stored_objects(clients, record)
-        )
+        plan = with_machines(plan, record, machines, memory, read_stored_objects(clients, record))
         return with_plan_digest(plan, record)
 
 

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
+from typing import Self
 
 from pydantic import ValidationError
 
@@ -10,11 +12,51 @@ from wdrip.models.api.node_pool import NodePoolSpec, Strategy
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.apply.plan import ChangePlan, PlannedPool
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.change import StageKind
+from wdrip.models.change.change import ChangeStage, StageKind
+from wdrip.models.change.template import Template
 from wdrip.models.cluster.digests import DesiredSpecs, untagged_specs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
-from wdrip.models.reconcile.members import EtcdMember
+from wdrip.models.reconcile.memory import Memory, PoolMemory
+from wdrip.planning.pools.outdated import select_replaced
+
+
+@dataclass(frozen=True)
+class PlannedRollouts:
+    """Predicts which machines a change replaces, for its plan and its preflight checks."""
+
+    stages: tuple[tuple[ChangeStage, DesiredSpecs], ...]
+    """Each stage that replaces machines, with the specs that apply while it runs."""
+    final: ClusterRecord
+    """The record after the change."""
+
+    @classmethod
+    def of(
+        cls, record: ClusterRecord, stages: Sequence[ChangeStage], template: Template | None = None
+    ) -> Self:
+        """Apply `template` and then each stage's template to the record, as the change will."""
+        record = record.model_copy(update={"untagged": untagged_specs(record)}).with_template(template)
+        rollouts = []
+        for stage in stages:
+            record = record.with_template(stage.template)
+            if stage.kind.replaces_machines:
+                rollouts.append((stage, DesiredSpecs.of(record)))
+        return cls(tuple(rollouts), record)
+
+    def includes(self, kind: StageKind) -> bool:
+        return any(stage.kind is kind for stage, _ in self.stages)
+
+    def replaces(self, machine: MachineState, pool: NodePoolSpec | None, memory: Memory) -> bool:
+        """True if any stage replaces the machine. pool: the spec of its NodePool, if it has one."""
+        if machine.role == names.ROLE_MASTER:
+            return any(
+                stage.kind is StageKind.ROLL_MASTERS and specs.is_master_outdated(machine.spec)
+                for stage, specs in self.stages
+            )
+        known = (memory.pools or {}).get(machine.node_pool, PoolMemory())
+        return pool is not None and any(
+            select_replaced([machine], pool, known, specs, stage) for stage, specs in self.stages
+        )
 
 
 def list_outdated_masters(record: ClusterRecord, machines: Sequence[MachineState]) -> list[MachineState]:
@@ -29,48 +71,35 @@ def has_worker_of_other_version(record: ClusterRecord, machines: Sequence[Machin
     return any(specs.is_behind_version(machine.spec) for machine in machines if machine.node_pool)
 
 
-def record_after_plan(record: ClusterRecord, plan: ChangePlan) -> ClusterRecord:
-    """Return the record from which machines are made once the plan is done."""
-    final = record.model_copy(update={"untagged": untagged_specs(record)}).with_template(plan.template)
-    for stage in plan.stages:
-        final = final.with_template(stage.template)
-    return final
-
-
 def with_machines(
     plan: ChangePlan,
     record: ClusterRecord,
     machines: Sequence[MachineState],
-    members: Sequence[EtcdMember],
+    memory: Memory,
     objects: StoredObjects | None,
 ) -> ChangePlan:
     """Add the masters and the pools that the plan's stages replace."""
-    final = record_after_plan(record, plan)
-    leaders = {member.name for member in members if member.leader}
+    rollouts = PlannedRollouts.of(record, plan.stages, plan.template)
+    leaders = {member.name for member in memory.last_members if member.leader}
     masters = sorted(
-        list_outdated_masters(final, machines),
+        (machine for machine in machines if rollouts.replaces(machine, None, memory)),
         key=lambda machine: (machine.node_name in leaders, machine.created, machine.instance_id),
     )
-    rolls = [stage for stage in plan.stages if stage.kind is StageKind.ROLL_POOLS]
-    upgrades, specs = any(stage.template for stage in rolls), DesiredSpecs.of(final)
-    pools, unchanged = [], []
-    for name, spec in _list_pools(objects) if rolls else ():
+    specs, pools, unchanged = DesiredSpecs.of(rollouts.final), [], []
+    for name, spec in _list_pools(objects) if rollouts.includes(StageKind.ROLL_POOLS) else ():
         own = [machine for machine in machines if machine.node_pool == name]
-        outdated = sum(specs.is_behind_cluster(machine.spec, spec) for machine in own)
-        other_version = sum(specs.is_behind_version(machine.spec) for machine in own) if upgrades else 0
-        if replaced := outdated if spec.strategy else other_version:
+        if replaced := sum(rollouts.replaces(machine, spec, memory) for machine in own):
             strategy = spec.strategy or Strategy()
             surge, unavailable = str(strategy.max_surge), str(strategy.max_unavailable)
             pools.append(
                 PlannedPool(name=name, machines=replaced, max_surge=surge, max_unavailable=unavailable)
             )
-        elif outdated:
+        elif any(specs.is_behind_cluster(machine.spec, spec) for machine in own):
             unchanged.append(name)
     note = f"node pools without a strategy get the change only on new machines: {abbreviate_list(unchanged)}"
-    replaces_masters = any(stage.kind is StageKind.ROLL_MASTERS for stage in plan.stages)
     return plan.model_copy(
         update={
-            "masters": [machine.instance_id for machine in masters if replaces_masters],
+            "masters": [machine.instance_id for machine in masters],
             "pools": pools,
             "notes": [*plan.notes, *[note] * bool(unchanged)],
         }

@@ -13,7 +13,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import MAX_TAGS_BESIDE_SPEC, NodePoolSpec
 from wdrip.models.api.stored_objects import StoredObject
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.change import ChangePhase, StageKind
+from wdrip.models.change.change import ChangePhase, ChangeStage, StageKind
 from wdrip.models.cluster.digests import DesiredSpecs, pool_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, NodePoolState
@@ -72,6 +72,30 @@ def select_outdated(
         or (zones and machine.zone_id not in zones)
         or (specs and specs.is_behind_cluster(machine.spec, spec))
     ]
+
+
+def is_upgrade_stage(stage: ChangeStage | None) -> bool:
+    """True if the stage sets the worker nodes' package, in an upgrade or a rollback."""
+    return stage is not None and stage.kind is StageKind.ROLL_POOLS and stage.template is not None
+
+
+def select_replaced(
+    machines: Iterable[MachineState],
+    spec: NodePoolSpec,
+    known: PoolMemory,
+    specs: DesiredSpecs,
+    stage: ChangeStage | None,
+) -> list[MachineState]:
+    """Return the machines of a pool that are replaced during `stage`, or outside a change if it is None.
+
+    The plan, the preflight checks and the rollout all use this rule.
+    """
+    if stage is not None and stage.kind is not StageKind.ROLL_POOLS:
+        # The control plane is not ready for new worker nodes yet.
+        return []
+    if spec.strategy is not None:
+        return select_outdated(machines, spec, known, specs)
+    return [one for one in machines if is_upgrade_stage(stage) and specs.is_behind_version(one.spec)]
 
 
 def find_outdated(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
@@ -145,19 +169,11 @@ def _find_due(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
     record, specs = plane.record, plane.specs
     if record is None or specs is None or pool.deleting:
         return []
-    if record.stage_kind not in (None, StageKind.ROLL_POOLS):
-        # The control plane is not ready for new worker nodes yet.
-        return []
-    machines = plane.machines_by_pool.get(pool.name, ())
-    if pool.spec.strategy is None:
-        stage = record.change.stage if record.change else None
-        # Only a stage that sets the version: the plan of any other does not name these pools.
-        in_upgrade = stage is not None and stage.template is not None
-        return [machine for machine in machines if in_upgrade and specs.is_behind_version(machine.spec)]
-    if record.change is not None and record.change.phase is ChangePhase.STOPPED:
-        # Whether that change goes on or back is the user's decision.
-        return select_outdated(machines, pool.spec, _read_memory(plane, pool), None)
-    return find_outdated(plane, pool)
+    machines, known = plane.machines_by_pool.get(pool.name, ()), _read_memory(plane, pool)
+    if pool.spec.strategy and record.change and record.change.phase is ChangePhase.STOPPED:
+        # Only edits of the pool count: the user decides whether to resume the change or to roll it back.
+        return select_outdated(machines, pool.spec, known, None)
+    return select_replaced(machines, pool.spec, known, specs, record.change.stage if record.change else None)
 
 
 def _lacks_last_machine(plane: ControlPlane, pool: NodePoolState) -> bool:

@@ -259,5 +259,5 @@ def test_plan_counts_only_the_upgraded_machines_of_a_pool_without_strategy():
     objects = StoredObjects(
         cluster_uid=record.uid, seen=NOW, master_set=StoredObject(name="m", spec={}), node_pools=(pool,)
     )
-    (planned,) = with_machines(back(record, master, *workers), record, workers, [], objects).pools
+    (planned,) = with_machines(back(record, master, *workers), record, workers, Memory(), objects).pools
     assert planned.machines == 1

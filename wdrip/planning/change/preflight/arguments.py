@@ -98,7 +98,7 @@ def check_new_kubelet_gates(scope: Scope) -> Iterator[Problem]:
     """Find gates that an older kubelet would get for the first time: all kubelets share one ConfigMap."""
     record = scope.record
     tried, oldest = record.config, record.worker_software or record.software
-    if scope.returns_to and record.way_back:
+    if scope.is_rollback and record.way_back:
         tried, oldest = record.way_back.old.config, record.way_back.old.software
     version = oldest.versions.kubernetes if oldest else record.kubernetes_version.removeprefix("v")
     added = sorted(_list_kubelet_gates(scope.target) - _list_kubelet_gates(tried) - REMOVED_GATES.keys())

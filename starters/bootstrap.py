@@ -128,7 +128,7 @@ def _prepare(config: "WdripConfig", file: "ClusterFile") -> None:
 
     report = run_checks(config, file.config, omitted={"package"})
     print(format_report(report, "table"), flush=True)
-    if failed := [result.name for result in report.failures]:
+    if failed := report.failed_checks:
         raise PermanentError(f"nothing was created; fix {', '.join(failed)} as shown above, and run it again")
     provider = config.provider()
     bucket = open_bucket(provider)

@@ -56,9 +56,9 @@ def _check(cluster: "ClusterConfig | None", warnings: tuple[str, ...], output: s
     except InvalidInput as error:
         if error.field == "--context":
             raise
-        report = Report(results=[describe_error("config", error)])
+        report = Report(findings={"config": describe_error(error)})
     print(format_report(report, output))
-    return FAILED if report.failures else DONE
+    return FAILED if report.failed_checks else DONE
 
 
 def _print_policy(cluster: "ClusterConfig | None") -> int:

@@ -24,7 +24,7 @@ from wdrip.errors import WdripError
 from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import BackupIndex
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
-from wdrip.planning.backup.health import describe_public_access, evaluate_backup_health, find_due_backup
+from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup, find_public_access
 from wdrip.store.backups import BackupStore
 
 _RPC_TIMEOUT = timedelta(seconds=10)
@@ -70,15 +70,14 @@ class BackupHealthChecks(ActivityGroup):
 
     def _describe_public_access(self, record: ClusterRecord, first: Bucket) -> str:
         """Describe public access to the first bucket or, if that is private, to the second."""
-        problem = describe_public_access(first.name, first.settings().acl)
+        problem = find_public_access(first.name, first.settings().acl)
         target = record.config.backup.copy_to
-        if problem or target is None:
-            return problem
-        with suppress(WdripError):
+        if problem is None and target is not None:
             # An unreachable second bucket is reported separately, as missing copies.
-            second = self._clients.second_bucket(record.provider, target)
-            return describe_public_access(second.name, second.settings().acl)
-        return ""
+            with suppress(WdripError):
+                second = self._clients.second_bucket(record.provider, target)
+                problem = find_public_access(second.name, second.settings().acl)
+        return str(problem or "")
 
 
 async def _find_due_backup(

@@ -6,7 +6,7 @@
 with its own credentials.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -21,6 +21,7 @@ from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.infrastructure.template import stack_template
 from wdrip.models.base.version import minor
+from wdrip.models.change.findings import Finding
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.optional_addon import enabled_addons
 from wdrip.models.config.provider import Provider
@@ -37,15 +38,6 @@ MIN_MASTER_VCPUS = 2
 
 class NotCheckedError(WdripError):
     """The cloud's answer does not show whether the check would pass."""
-
-
-@dataclass(frozen=True)
-class Finding:
-    """The result of a check that has passed."""
-
-    message: str
-    warnings: Sequence[str] = ()
-    """They become notes of the cluster."""
 
 
 @dataclass
@@ -91,25 +83,27 @@ class Check:
 
 def check_name(candidate: Candidate) -> Finding:
     require_new(candidate.config.clusterid, candidate.bucket)
-    return Finding(f"the bucket has no cluster {candidate.config.clusterid}")
+    return Finding.passed(f"the bucket has no cluster {candidate.config.clusterid}")
 
 
 def check_machine(candidate: Candidate) -> Finding:
     iaas = candidate.config.iaas
     require_offered(candidate.config, candidate.provider, candidate.ecs)
-    return Finding(f"ECS offers the type, disk and image in {', '.join(iaas.all_zones)}")
+    return Finding.passed(f"ECS offers the type, disk and image in {', '.join(iaas.all_zones)}")
 
 
 def check_image(candidate: Candidate) -> Finding:
     if minor(candidate.config.kubernetes.version) > minor(BUILT_MINORS[-1]):
         # Probably mistyped, which the check of the package reports.
-        return Finding("wdrip does not know what this version needs; the first machine is checked")
+        return Finding.passed("wdrip does not know what this version needs; the first machine is checked")
     known, asked = require_image_runs(candidate.config), candidate.config.iaas.image
-    return Finding(known, [f"image {asked} is {candidate.image_id}"] if candidate.image_id != asked else [])
+    return Finding.passed(
+        known, [f"image {asked} is {candidate.image_id}"] if candidate.image_id != asked else []
+    )
 
 
 def check_package(candidate: Candidate) -> Finding:
-    return Finding(candidate.software.package.name, candidate.software.notes)
+    return Finding.passed(candidate.software.package.name, candidate.software.notes)
 
 
 def check_network(candidate: Candidate) -> Finding:
@@ -117,7 +111,9 @@ def check_network(candidate: Candidate) -> Finding:
     require_registries(config)
     require_routable_sources(config)
     notes = require_vpc(config, lambda: candidate.clients.vpc(candidate.provider.key))
-    return Finding(f"fits into {config.iaas.vpc.id}" if config.iaas.vpc else "gets a VPC of its own", notes)
+    return Finding.passed(
+        f"fits into {config.iaas.vpc.id}" if config.iaas.vpc else "gets a VPC of its own", notes
+    )
 
 
 def check_stack(candidate: Candidate) -> Finding:
@@ -128,7 +124,7 @@ def check_stack(candidate: Candidate) -> Finding:
             f"a ROS stack {cluster} exists that no cluster in the index owns",
             "delete the stack in the ROS console, or choose another name",
         )
-    return Finding(f"ROS has no stack {names.stack_name(cluster)}")
+    return Finding.passed(f"ROS has no stack {names.stack_name(cluster)}")
 
 
 def check_template(candidate: Candidate) -> Finding:
@@ -139,7 +135,7 @@ def check_template(candidate: Candidate) -> Finding:
     except PermanentError as error:
         remedy = "check that ROS is enabled for the account; if it is, report this as a bug of wdrip"
         raise InvalidInput("template", str(error), remedy) from error
-    return Finding("ROS accepts the cluster's template")
+    return Finding.passed("ROS accepts the cluster's template")
 
 
 def check_zone(candidate: Candidate) -> Finding:
@@ -151,7 +147,7 @@ def check_zone(candidate: Candidate) -> Finding:
         availability.require_zone_has("enhanced NAT gateways", iaas.zoneid, gateways, gateways & balancers)
     if not balancers or gateways == set():
         raise NotCheckedError(f"{'VPC' if balancers else 'CLB'} does not report its zones")
-    return Finding(f"{iaas.zoneid} has load balancers{' and NAT gateways' if gateways else ''}")
+    return Finding.passed(f"{iaas.zoneid} has load balancers{' and NAT gateways' if gateways else ''}")
 
 
 def check_stock(candidate: Candidate) -> Finding:
@@ -160,7 +156,7 @@ def check_stock(candidate: Candidate) -> Finding:
     if iaas.zoneid not in stock:
         raise NotCheckedError(f"ECS does not report the stock of {iaas.instance} in {iaas.zoneid}")
     warnings = availability.require_stock(candidate.config, stock)
-    return Finding(f"{iaas.instance} is in stock in {iaas.zoneid}", warnings)
+    return Finding.passed(f"{iaas.instance} is in stock in {iaas.zoneid}", warnings)
 
 
 def check_fit(candidate: Candidate) -> Finding:
@@ -174,7 +170,7 @@ def check_fit(candidate: Candidate) -> Finding:
         raise NotCheckedError(
             f"ECS does not report which {'disks' if types else 'images'} fit {iaas.instance}"
         )
-    return Finding(f"{iaas.instance} boots the image from a {iaas.disk.type} disk")
+    return Finding.passed(f"{iaas.instance} boots the image from a {iaas.disk.type} disk")
 
 
 def check_quota(candidate: Candidate) -> Finding:
@@ -191,7 +187,7 @@ def check_limits(limits: AccountLimits, vcpus: int) -> Finding:
     if limits.max_vcpus is None or limits.used_vcpus is None:
         raise NotCheckedError("ECS does not report the quota of vCPUs")
     availability.require_vcpus(vcpus, limits.used_vcpus, limits.max_vcpus)
-    return Finding(f"{limits.used_vcpus} of {limits.max_vcpus} pay-as-you-go vCPUs are used")
+    return Finding.passed(f"{limits.used_vcpus} of {limits.max_vcpus} pay-as-you-go vCPUs are used")
 
 
 CREATE_CHECKS = (

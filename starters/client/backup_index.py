@@ -12,7 +12,7 @@ from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Verification, VerificationKind
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.cluster.record import ClusterRecord, Phase
-from wdrip.planning.backup.health import describe_public_access, evaluate_backup_health
+from wdrip.planning.backup.health import evaluate_backup_health, find_public_access
 from wdrip.planning.backup.schedule import format_duration
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ def warn_of_bucket_settings(bucket: "Bucket") -> None:
     with suppress(WdripError):
         # Only the bucket's owner can read its settings; other users can still list backups.
         settings = bucket.settings()
-        if problem := describe_public_access(bucket.name, settings.acl):
+        if problem := find_public_access(bucket.name, settings.acl):
             log(f"warning: {problem}")
         if settings.versioning:
             log(

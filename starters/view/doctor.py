@@ -1,11 +1,12 @@
 """Prints the results of `wdrip doctor`."""
 
 from collections import Counter
-from dataclasses import asdict
+from dataclasses import replace
 
-from starters.client.doctor.report import Report, Status
+from starters.client.doctor.report import Report
 from starters.view.documents import TABLES, format_list
 from starters.view.tables import table
+from wdrip.models.change.findings import Finding, Status
 
 _COUNTED = {
     Status.PASSED: "passed",
@@ -17,9 +18,16 @@ _COUNTED = {
 
 def format_report(report: Report, output: str) -> str:
     if output not in TABLES:
-        items = [{**asdict(result), "status": str(result.status)} for result in report.results]
-        return format_list("Check", items, output)
-    rows = [(result.name, str(result.status), result.details) for result in report.results]
-    counts = Counter(result.status for result in report.results)
+        return format_list("Check", [_to_item(*entry) for entry in report.findings.items()], output)
+    rows = [
+        (name, str(finding.status), str(replace(finding, field="") if finding.field == name else finding))
+        for name, finding in report.findings.items()
+    ]
+    counts = Counter(finding.status for finding in report.findings.values())
     summary = ", ".join(f"{counts[status]} {text}" for status, text in _COUNTED.items() if counts[status])
     return f"{table(('CHECK', 'STATUS', 'DETAILS'), rows, output)}\n\n{summary}"
+
+
+def _to_item(name: str, found: Finding) -> dict[str, str]:
+    status, message = str(found.status), "; ".join(filter(None, (found.message, *found.warnings)))
+    return {"name": name, "status": status, "message": message, "field": found.field, "remedy": found.remedy}

@@ -8,11 +8,10 @@ from activities.create.checklist import require_arguments
 from activities.store.packages import has_package, read_package_index, read_pinned_hashes
 from activities.support.clients import Clients
 from wdrip.errors import InvalidInput
-from wdrip.models.change.findings import Severity
+from wdrip.models.change.findings import Finding, Status
 from wdrip.models.config.optional_addon import enabled_addons
 from wdrip.planning.change.preflight import health
 from wdrip.planning.change.preflight.nodes import surges
-from wdrip.planning.change.preflight.report import Problem
 from wdrip.planning.change.preflight.scope import Scope
 from wdrip.planning.create.images import require_image_runs, why_pool_image_fails
 from wdrip.planning.create.optional_addons import require_addons
@@ -55,47 +54,44 @@ def require_valid_target(clients: Clients, scope: Scope) -> None:
         require_arguments(new, bucket, package)
 
 
-def check_pool_images(reads: Reads) -> Iterator[Problem]:
+def check_pool_images(reads: Reads) -> Iterator[Finding]:
     for pool in reads.replaced_pools():
         image = pool.spec.infra.image_id
-        if reason := why_pool_image_fails(reads.scope.target, image):
-            yield Problem(f"NodePool {pool.name}: {reason.field}: {reason.problem}", reason.remedy)
+        if finding := why_pool_image_fails(reads.scope.target, image):
+            yield finding.in_pool(pool.name)
         elif image and reads.ecs.image(image) is None:
-            yield Problem(
-                f"NodePool {pool.name}: the image {image} no longer exists", "change spec.infra.imageId"
+            yield Finding(f"the image {image} no longer exists", "change spec.infra.imageId").in_pool(
+                pool.name
             )
 
 
-def check_pool_specs(reads: Reads) -> Iterator[Problem]:
-    """A pool whose spec is refused launches no machine."""
+def check_pool_specs(reads: Reads) -> Iterator[Finding]:
+    """Find the pools that could not launch replacements because their spec is invalid."""
+    zones, version = tuple(reads.scope.target.iaas.all_zones), reads.scope.version
     for pool in reads.replaced_pools():
-        if reason := why_no_spec_tag(pool):
-            yield Problem(f"NodePool {pool.name}: {reason.field}: {reason.problem}", reason.remedy)
-        for found in find_spec_problems(
-            pool.spec, tuple(reads.scope.target.iaas.all_zones), reads.scope.version
-        ):
-            yield Problem(f"NodePool {pool.name}: {found.field}: {found.problem}", found.remedy)
+        findings = why_no_spec_tag(pool), *find_spec_problems(pool.spec, zones, version)
+        yield from (finding.in_pool(pool.name) for finding in findings if finding)
 
 
-def check_master_stock(reads: Reads) -> Iterator[Problem]:
+def check_master_stock(reads: Reads) -> Iterator[Finding]:
     candidate = _candidate(reads.clients, reads.scope)
     try:
         for check in (checklist.check_machine, checklist.check_stock, checklist.check_fit):
             for warning in check(candidate).warnings:
-                yield Problem(warning, "choose another instance type, or try later", Severity.WARNING)
+                yield Finding(warning, "choose another instance type, or try later", Status.WARNING)
     except InvalidInput as error:
-        yield Problem(f"{error.field}: {error.problem}", error.remedy)
+        yield Finding.of_error(error)
 
 
-def check_pool_stock(reads: Reads) -> Iterator[Problem]:
+def check_pool_stock(reads: Reads) -> Iterator[Finding]:
     for pool in reads.replaced_pools():
         try:
             reads.new_instance_type(pool.name)
         except InvalidInput as error:
-            yield Problem(f"NodePool {pool.name}: {error.field}: {error.problem}", error.remedy)
+            yield Finding.of_error(error).in_pool(pool.name)
 
 
-def check_quota(reads: Reads) -> Iterable[Problem]:
+def check_quota(reads: Reads) -> Iterable[Finding]:
     """A pool can go on with room for one machine, however large its surge is."""
     limits = reads.clients.account(reads.record.provider).limits()
     if limits.max_vcpus is None or limits.used_vcpus is None:

@@ -13,47 +13,46 @@ from wdrip.clients.kubernetes.objects.fields import get_list, get_map
 from wdrip.clients.kubernetes.objects.pods import budget_state
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.findings import Severity
+from wdrip.models.change.findings import Finding, Status
 from wdrip.planning.change.preflight import apis, arguments, health, nodes, webhooks, workloads
 from wdrip.planning.change.preflight.arguments import Argument
-from wdrip.planning.change.preflight.report import Problem
 
 
-def check_skew(reads: Reads) -> Iterable[Problem]:
+def check_skew(reads: Reads) -> Iterable[Finding]:
     return health.check_skew(reads.scope, reads.nodes())
 
 
-def check_nodes_ready(reads: Reads) -> Iterable[Problem]:
+def check_nodes_ready(reads: Reads) -> Iterable[Finding]:
     return health.check_nodes_ready(reads.scope, reads.nodes())
 
 
-def check_joins(reads: Reads) -> Iterator[Problem]:
+def check_joins(reads: Reads) -> Iterator[Finding]:
     if problems := find_join_problems(reads.api()):
         text = f"no machine can join: {describe_problems(problems)}"
-        yield Problem(text, "wait until wdrip has repaired it; see `wdrip status`", Severity.WARNING)
+        yield Finding(text, "wait until wdrip has repaired it; see `wdrip status`", Status.WARNING)
 
 
-def check_members(reads: Reads) -> Iterable[Problem]:
+def check_members(reads: Reads) -> Iterable[Finding]:
     reports = query_masters(reads.ecs, reads.machines(), at_once=True)
     if reports.split:
-        return [Problem(reports.split, "see `wdrip status`")]
+        return [Finding(reports.split, "see `wdrip status`")]
     if reports.members is None:
         raise TemporaryError(reports.refused or "no master has listed etcd's members")
     return health.check_members(reads.scope, reports.members, reads.masters(), reports.disagreement)
 
 
-def check_configured_gates(reads: Reads) -> Iterable[Problem]:
+def check_configured_gates(reads: Reads) -> Iterable[Finding]:
     target = reads.scope.target
     gates = get_map(target.kubernetes.kubelet, "featureGates")
     kubelet = objects.gates_argument("the kubelet", gates, "kubernetes.kubelet.featureGates")
     return arguments.check_gates([*objects.configured_arguments(target), kubelet], reads.scope.version)
 
 
-def check_new_kubelet_gates(reads: Reads) -> Iterable[Problem]:
+def check_new_kubelet_gates(reads: Reads) -> Iterable[Finding]:
     return arguments.check_new_kubelet_gates(reads.scope)
 
 
-def check_edited_gates(reads: Reads) -> Iterator[Problem]:
+def check_edited_gates(reads: Reads) -> Iterator[Finding]:
     """Check the ConfigMaps, without what the configuration has put there: the change rewrites that."""
     version = reads.scope.version
     yield from arguments.check_gates(reads.kubeadm_edits(), version)
@@ -71,7 +70,7 @@ def check_edited_gates(reads: Reads) -> Iterator[Problem]:
         yield from arguments.check_gates([objects.gates_argument(component, gates, source)], version)
 
 
-def check_pool_gates(reads: Reads) -> Iterable[Problem]:
+def check_pool_gates(reads: Reads) -> Iterable[Finding]:
     found = [
         Argument("the kubelet", name, value, f"spec.kubeletArguments of NodePool {pool.name}")
         for pool in reads.replaced_pools()
@@ -80,7 +79,7 @@ def check_pool_gates(reads: Reads) -> Iterable[Problem]:
     return arguments.check_gates(found, reads.scope.version)
 
 
-def check_edited_flags(reads: Reads) -> Iterator[Problem]:
+def check_edited_flags(reads: Reads) -> Iterator[Finding]:
     edits = reads.kubeadm_edits()
     yield from arguments.check_files(edits)
     for package in reads.scope.packages:
@@ -93,7 +92,7 @@ def check_edited_flags(reads: Reads) -> Iterator[Problem]:
         yield from arguments.check_flags(edits, version, known)
 
 
-def check_static_pods(reads: Reads) -> Iterable[Problem]:
+def check_static_pods(reads: Reads) -> Iterable[Finding]:
     record, scope = reads.record, reads.scope
     # Masters of a change that has stopped may still run with its arguments.
     templates = [stage.template for stage in record.change.stages] if record.change else []
@@ -105,14 +104,14 @@ def check_static_pods(reads: Reads) -> Iterable[Problem]:
     return arguments.check_static_pods(masters, pods, configured)
 
 
-def check_requests(reads: Reads) -> Iterator[Problem]:
+def check_requests(reads: Reads) -> Iterator[Finding]:
     yield from apis.check_requests(
         list(filter(None, reads.metrics().values())), reads.scope.version, clock.now()
     )
     _require_metrics(reads)
 
 
-def check_served_certificates(reads: Reads) -> Iterator[Problem]:
+def check_served_certificates(reads: Reads) -> Iterator[Finding]:
     yield from apis.check_served_certificates(list(filter(None, reads.metrics().values())))
     _require_metrics(reads)
 
@@ -122,7 +121,7 @@ def _require_metrics(reads: Reads) -> None:
         raise TemporaryError(f"master {abbreviate_list(silent)} has not returned its API server's metrics")
 
 
-def check_alpha_objects(reads: Reads) -> Iterable[Problem]:
+def check_alpha_objects(reads: Reads) -> Iterable[Finding]:
     custom = {crd["metadata"]["name"] for crd in reads.crds()}
     found = {
         resource: [
@@ -135,17 +134,17 @@ def check_alpha_objects(reads: Reads) -> Iterable[Problem]:
     return apis.check_alpha_objects(found, reads.scope.version)
 
 
-def check_crds(reads: Reads) -> Iterator[Problem]:
+def check_crds(reads: Reads) -> Iterator[Finding]:
     for crd in map(objects.crd_facts, reads.crds()):
         yield from webhooks.check_crd(crd, crd.converter is None or reads.backends(*crd.converter) != [])
 
 
-def check_admission(reads: Reads) -> Iterator[Problem]:
+def check_admission(reads: Reads) -> Iterator[Finding]:
     if blocking := find_blockage(reads.api()):
-        yield Problem(blocking.problem, blocking.remedy)
+        yield Finding(blocking.problem, blocking.remedy)
 
 
-def check_webhooks(reads: Reads) -> Iterator[Problem]:
+def check_webhooks(reads: Reads) -> Iterator[Finding]:
     guards = [
         guard for found in reads.webhook_configurations() for guard in objects.guarding_webhooks(*found)
     ]
@@ -160,7 +159,7 @@ def check_webhooks(reads: Reads) -> Iterator[Problem]:
             yield from webhooks.check_webhook(guard, blocked, backends, reads.replaced_nodes())
 
 
-def check_authorities(reads: Reads) -> Iterable[Problem]:
+def check_authorities(reads: Reads) -> Iterable[Finding]:
     clients = [
         *(
             (f'webhook "{webhook["name"]}"', webhook["clientConfig"])
@@ -175,7 +174,7 @@ def check_authorities(reads: Reads) -> Iterable[Problem]:
     )
 
 
-def check_budgets(reads: Reads) -> Iterable[Problem]:
+def check_budgets(reads: Reads) -> Iterable[Finding]:
     budgets, whole = [], set()
     for found in reads.api().list_budgets():
         budgets.append(budget_state(found))
@@ -185,19 +184,19 @@ def check_budgets(reads: Reads) -> Iterable[Problem]:
     return nodes.check_budgets(reads.nodes(), (state for state, _ in reads.pods()), budgets, whole)
 
 
-def check_pods(reads: Reads) -> Iterator[Problem]:
+def check_pods(reads: Reads) -> Iterator[Finding]:
     yield from workloads.check_stranded_pods(reads.nodes(), reads.removal_cost())
     yield from workloads.check_evicted_pods(reads.removal_cost())
 
 
-def check_daemon_sets(reads: Reads) -> Iterable[Problem]:
+def check_daemon_sets(reads: Reads) -> Iterable[Finding]:
     return nodes.check_daemon_sets(reads.nodes(), map(objects.template_pod, reads.api().list_daemon_sets()))
 
 
-def check_volumes(reads: Reads) -> Iterator[Problem]:
+def check_volumes(reads: Reads) -> Iterator[Finding]:
     yield from workloads.check_volumes(reads.nodes(), reads.removal_cost())
     yield from workloads.check_unlocated_volumes(*reads.volumes_and_pods())
 
 
-def check_taints(reads: Reads) -> Iterable[Problem]:
+def check_taints(reads: Reads) -> Iterable[Finding]:
     return nodes.check_taints(reads.nodes())

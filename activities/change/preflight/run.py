@@ -13,13 +13,13 @@ from activities.support.parallel import run_parallel
 from wdrip.errors import WdripError
 from wdrip.models.apply.plan import ChangePlan
 from wdrip.models.change.change import ChangeStage
+from wdrip.models.change.findings import Finding, PreflightFinding, Status
 from wdrip.models.change.findings import PreflightCheck as Check
-from wdrip.models.change.findings import PreflightFinding, Severity
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.change.preflight.report import Problem, summarize
+from wdrip.planning.change.preflight.report import summarize
 from wdrip.planning.change.preflight.scope import Scope
 
-_Rule = Callable[[Reads], Iterable[Problem]]
+_Rule = Callable[[Reads], Iterable[Finding]]
 
 _CHECKS_OF_ROLLBACK = (Check.WEBHOOKS, Check.BUDGETS, Check.NODES, Check.CAPACITY)
 
@@ -51,8 +51,8 @@ def check_rollback(clients: Clients, record: ClusterRecord, plan: ChangePlan) ->
 
 def _only_warning(rule: _Rule) -> _Rule:
     @wraps(rule)
-    def warn(reads: Reads) -> Iterator[Problem]:
-        return (replace(problem, severity=Severity.WARNING) for problem in rule(reads))
+    def warn(reads: Reads) -> Iterator[Finding]:
+        return (replace(problem, status=Status.WARNING) for problem in rule(reads))
 
     return warn
 
@@ -101,9 +101,9 @@ def _select_rules(scope: Scope) -> list[tuple[Check, _Rule]]:
     return [(check, rule) for check, rule, applies in table if applies]
 
 
-def _run_rule(rule: _Rule, reads: Reads) -> list[Problem]:
+def _run_rule(rule: _Rule, reads: Reads) -> list[Finding]:
     """Return the rule's problems, including those that it found before a read failed."""
-    found = list[Problem]()
+    found = list[Finding]()
     try:
         found.extend(rule(reads))
     except WdripError as error:
@@ -114,5 +114,5 @@ def _run_rule(rule: _Rule, reads: Reads) -> list[Problem]:
     return found
 
 
-def _unknown(reason: str) -> Problem:
-    return Problem(f"not checked: {reason}", "plan again later, or check it yourself", Severity.UNKNOWN)
+def _unknown(reason: str) -> Finding:
+    return Finding(f"not checked: {reason}", "plan again later, or check it yourself", Status.UNKNOWN)

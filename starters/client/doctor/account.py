@@ -6,7 +6,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from uuid import UUID
 
-from activities.create.checklist import Candidate, Finding, NotCheckedError
+from activities.create.checklist import Candidate, NotCheckedError
 from activities.support.clients import Clients
 from starters.client.session import list_records
 from wdrip import names
@@ -14,6 +14,7 @@ from wdrip.clients.credentials.policy import least_policy, list_missing_actions
 from wdrip.clients.errors import ForbiddenError, NotFoundError
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.infrastructure.template import UPDATED_TYPES, stack_parameters, stack_template
+from wdrip.models.change.findings import Finding
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
@@ -45,9 +46,9 @@ def check_credentials(provider: Provider, clients: Clients) -> Finding:
         clients.ecs(provider.key).zones()
         raise NotCheckedError(f"ECS accepts them, but their owner is unknown: {error}") from error
     if identity.kind != "Account":
-        return Finding(identity.arn)
+        return Finding.passed(identity.arn)
     warning = "prefer a RAM user or role with the policy that `wdrip doctor --policy` prints"
-    return Finding(f"the root user of account {identity.account_id}", [warning])
+    return Finding.passed(f"the root user of account {identity.account_id}", [warning])
 
 
 def check_permissions(provider: Provider, clients: Clients) -> Finding:
@@ -86,7 +87,7 @@ def check_permissions(provider: Provider, clients: Clients) -> Finding:
         raise InvalidInput("credentials", f"may not call {', '.join(denied)}", _POLICY_REMEDY)
     if unanswered:
         raise unanswered[0]
-    return Finding(f"{len(calls)} read calls are allowed; those that change something were not tried")
+    return Finding.passed(f"{len(calls)} read calls are allowed; those that change something were not tried")
 
 
 def check_policy(provider: Provider, clients: Clients, cluster: ClusterConfig | None) -> Finding:
@@ -101,7 +102,7 @@ def check_policy(provider: Provider, clients: Clients, cluster: ClusterConfig | 
         needed = set(ros.required_actions(template, parameters, ["CreateStack", "DeleteStack"]))
         for_updates = ros.required_actions(template, parameters, ["UpdateStack"])
     except ForbiddenError:
-        return Finding(
+        return Finding.passed(
             "the credentials lack ros:GenerateTemplatePolicy, so their policy is probably outdated",
             [f"a stack may fail, and sandboxes share the cluster's security group: {_POLICY_REMEDY}"],
         )
@@ -113,8 +114,10 @@ def check_policy(provider: Provider, clients: Clients, cluster: ClusterConfig | 
     subject = "the cluster's stack" if cluster else "a security group (--config checks a whole stack)"
     if missing := list_missing_actions(least_policy(creates_vpc=not (cluster and cluster.iaas.vpc)), needed):
         problem = f"ROS needs more for {subject} than `wdrip doctor --policy` prints"
-        return Finding(problem, [f"also grant {', '.join(missing)}"])
-    return Finding(f"`wdrip doctor --policy` has all {len(needed)} actions that ROS needs for {subject}")
+        return Finding.passed(problem, [f"also grant {', '.join(missing)}"])
+    return Finding.passed(
+        f"`wdrip doctor --policy` has all {len(needed)} actions that ROS needs for {subject}"
+    )
 
 
 def check_dry_run(candidate: Candidate) -> Finding:
@@ -136,7 +139,7 @@ def check_dry_run(candidate: Candidate) -> Finding:
             problem = f"a complete dry run needs the network of a machine in {iaas.zoneid}, and there is none"
             raise NotCheckedError(problem) from error
         raise NotCheckedError(f"in the network of another machine, {network.vswitch_id}: {error}") from error
-    return Finding("ECS would launch the first master")
+    return Finding.passed("ECS would launch the first master")
 
 
 def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | None) -> Finding:
@@ -146,7 +149,7 @@ def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | No
     """
     quota = clients.account(provider.key).limits().max_daily_commands
     if quota is None:
-        return Finding("ECS reports no daily quota of Cloud Assistant for this account")
+        return Finding.passed("ECS reports no daily quota of Cloud Assistant for this account")
     policies = {new.clusterid: new.backup} if new else {}
     # The bucket has a check of its own.
     with suppress(WdripError):
@@ -160,7 +163,7 @@ def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | No
         f"{availability.count_clusters_in_quota(quota, each)} clusters that need {each} each"
     )
     if not needed or availability.count_clusters_in_quota(quota, needed):
-        return Finding(message)
+        return Finding.passed(message)
     problem = f"this bucket's clusters need {needed} of Cloud Assistant's {quota} commands a day when idle"
     remedy = "request more quota in the Quota Center, or back up less often"
-    return Finding(problem, [f"if ECS enforces that quota, too little is left for healing: {remedy}"])
+    return Finding.passed(problem, [f"if ECS enforces that quota, too little is left for healing: {remedy}"])

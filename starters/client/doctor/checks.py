@@ -9,7 +9,6 @@ from activities.create.checklist import (
     CREATE_CHECKS,
     MIN_MASTER_VCPUS,
     Candidate,
-    Finding,
     NotCheckedError,
     check_limits,
     check_name,
@@ -25,6 +24,7 @@ from wdrip.clients.temporal.connection import connect, installation
 from wdrip.clients.temporal.worker_deployment import describe_queue
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.base.text import abbreviate_list
+from wdrip.models.change.findings import Finding
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import WdripConfig
 
@@ -47,7 +47,7 @@ def run_checks(
     provider, clients, report = config.provider(), ConfiguredClients(config.environment), Report(omitted)
     index = open_bucket(provider)
     context = f"context {config.current_context}, region {provider.region}"
-    report.run("config", lambda: Finding(context, [*config.warnings(), *file_warnings]))
+    report.run("config", lambda: Finding.passed(context, [*config.warnings(), *file_warnings]))
     report.run("credentials", partial(account.check_credentials, provider, clients))
     report.run("permissions", partial(account.check_permissions, provider, clients), "credentials")
     report.run("policy", partial(account.check_policy, provider, clients, cluster), "credentials")
@@ -89,7 +89,9 @@ def _check_name(report: Report, candidate: Candidate) -> Finding:
         if error.field != "clusterid":
             raise
     report.omitted = {*report.omitted, "stack"}
-    return Finding(f"cluster {candidate.config.clusterid} exists", ["a new one needs another `clusterid`"])
+    return Finding.passed(
+        f"cluster {candidate.config.clusterid} exists", ["a new one needs another `clusterid`"]
+    )
 
 
 def _check_zone(candidate: Candidate) -> Finding:
@@ -105,17 +107,19 @@ def _check_zone(candidate: Candidate) -> Finding:
 def _check_api_access(config: ClusterConfig) -> Finding:
     endpoint = config.api_endpoint
     if not endpoint.public:
-        return Finding("the API server has no public address")
+        return Finding.passed("the API server has no public address")
     if endpoint.allowed_sources is not None and _ANYWHERE not in endpoint.allowed_sources:
-        return Finding("only `apiEndpoint.allowedSources` and the VPC can reach port 6443")
-    return Finding("port 6443 is open to the internet", ["restrict it with `apiEndpoint.allowedSources`"])
+        return Finding.passed("only `apiEndpoint.allowedSources` and the VPC can reach port 6443")
+    return Finding.passed(
+        "port 6443 is open to the internet", ["restrict it with `apiEndpoint.allowedSources`"]
+    )
 
 
 def _check_metadata(config: ClusterConfig) -> Finding:
     if config.iaas.metadata_tokens == "required":
-        return Finding("the metadata service needs a token")
+        return Finding.passed("the metadata service needs a token")
     warning = "set `iaas.metadataTokens: required`, if the image's agents use tokens"
-    return Finding("the metadata service answers pods without a token", [warning])
+    return Finding.passed("the metadata service answers pods without a token", [warning])
 
 
 async def check_server(config: WdripConfig) -> Finding:
@@ -124,7 +128,7 @@ async def check_server(config: WdripConfig) -> Finding:
     warnings = requirements.require_server_version(version)
     await requirements.require_search_attributes(client)
     server = f"{version}, namespace" if version else "namespace"
-    return Finding(f"{server} {installation(config)}, with wdrip's search attributes", warnings)
+    return Finding.passed(f"{server} {installation(config)}, with wdrip's search attributes", warnings)
 
 
 async def check_worker(config: WdripConfig) -> Finding:
@@ -141,7 +145,7 @@ async def check_worker(config: WdripConfig) -> Finding:
             if worker.build_id in queue.accepting_builds and worker.until > datetime.now(UTC)
         }
         if ready:
-            return Finding(f"ready: {abbreviate_list(sorted(ready))}")
+            return Finding.passed(f"ready: {abbreviate_list(sorted(ready))}")
         if clock() > deadline:
             raise no_worker_error(client)
         await asyncio.sleep(0.5)

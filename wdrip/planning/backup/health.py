@@ -7,6 +7,7 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, VerificationKind
 from wdrip.models.base.cron import Cron
+from wdrip.models.change.findings import Finding
 from wdrip.models.config.backup_policy import BackupPolicy
 
 _GRACE = timedelta(minutes=5)
@@ -29,7 +30,7 @@ def evaluate_backup_health(
     """Check the cluster's backups against the policy.
 
     since: when the schedule was created; no backup was due before. failure: why the latest attempt failed, if
-    it did. exposed: the result of `describe_public_access`.
+    it did. exposed: the text of `find_public_access`, if any.
     """
     good = next((entry for entry in index.entries if entry.good), None)
     # A backup dated in the future by a wrong clock must not hide that new ones are missing.
@@ -109,14 +110,14 @@ def uncopied_since(index: BackupIndex) -> datetime | None:
     return entry.taken_at if len(waiting) < len(wanted) else copy.due_since
 
 
-def describe_public_access(bucket: str, acl: str) -> str:
-    """Return a warning with its fix if the bucket is public; empty if it is private."""
+def find_public_access(bucket: str, acl: str) -> Finding | None:
+    """Return a finding if the bucket is public; None if it is private."""
     if acl == "private":
-        return ""
+        return None
     access = "read and change" if acl == "public-read-write" else "read"
-    return (
-        f"anyone on the internet may {access} bucket {bucket} (ACL {acl}), and with it the Secrets in "
-        f"backups: `ossutil set-acl oss://{bucket} private -b`"
+    return Finding(
+        f"anyone on the internet may {access} bucket {bucket} (ACL {acl}), including the Secrets in backups",
+        f"run `ossutil set-acl oss://{bucket} private -b`",
     )
 
 

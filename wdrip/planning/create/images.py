@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from wdrip.errors import InvalidInput
 from wdrip.models.base.version import minor
+from wdrip.models.change.findings import Finding
 from wdrip.models.config.cluster import ClusterConfig
 
 RECOMMENDED = "acs:alibaba_cloud_linux_3_2104_lts_x64"
@@ -53,7 +54,7 @@ def require_image_runs(config: ClusterConfig) -> str:
     return known.describe() if known else "wdrip does not know this image; the first machine is checked"
 
 
-def why_pool_image_fails(config: ClusterConfig, image: str) -> InvalidInput | None:
+def why_pool_image_fails(config: ClusterConfig, image: str) -> Finding | None:
     """Return why a machine with a pool's own image could not join; None if no reason is known."""
     known, field = find_known(image), "spec.infra.imageId"
     if known is None or image == config.iaas.image:
@@ -61,10 +62,10 @@ def why_pool_image_fails(config: ClusterConfig, image: str) -> InvalidInput | No
     try:
         _require_kernel(field, known, config.kubernetes.version)
     except InvalidInput as error:
-        return error
+        return Finding.of_error(error)
     if _uses_nftables(config) and known.kernel < _NFTABLES_KERNEL:
         problem = f"{known.describe()}, and kube-proxy's mode nftables needs {_dotted(_NFTABLES_KERNEL)}"
-        return InvalidInput(field, problem, "leave it out, or choose a newer image")
+        return Finding(problem, "leave it out, or choose a newer image", field=field)
     return None
 
 

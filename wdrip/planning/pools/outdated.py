@@ -14,6 +14,7 @@ from wdrip.models.api.node_pool import MAX_TAGS_BESIDE_SPEC, NodePoolSpec
 from wdrip.models.api.stored_objects import StoredObject
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change.change import ChangePhase, ChangeStage, StageKind
+from wdrip.models.change.findings import Finding
 from wdrip.models.cluster.digests import DesiredSpecs, pool_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, NodePoolState
@@ -21,7 +22,6 @@ from wdrip.models.reconcile.memory import Attempt, KnownMachine, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.machines import classify_machines
-from wdrip.planning.pools.spec import SpecProblem
 
 MAX_FAILED_BATCHES = 2
 """So many launches in a row whose machines fail stop a rollout. One failure may be a faulty host."""
@@ -156,13 +156,13 @@ def why_stalled(plane: ControlPlane, pool: NodePoolState) -> str:
     return stall.message if stall is not None and (since is None or stall.at > since) else ""
 
 
-def why_no_spec_tag(pool: NodePoolState) -> SpecProblem | None:
+def why_no_spec_tag(pool: NodePoolState) -> Finding | None:
     """Return why the pool's new machines cannot record what they are made from; None if they can."""
     count = len(pool.spec.infra.tags)
     if count <= MAX_TAGS_BESIDE_SPEC:
         return None
     problem = f"has {count} tags, and ECS has no room for wdrip's tag of the spec"
-    return SpecProblem("spec.infra.tags", problem, f"remove {count - MAX_TAGS_BESIDE_SPEC}")
+    return Finding(problem, f"remove {count - MAX_TAGS_BESIDE_SPEC}", field="spec.infra.tags")
 
 
 def _find_due(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:

@@ -2,11 +2,11 @@
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.base import patterns
 from wdrip.models.base.version import minor
+from wdrip.models.change.findings import Finding
 from wdrip.models.config.kubelet_arguments import SINCE, find_disallowed_flags
 
 MAX_BYTES = 6000
@@ -30,18 +30,6 @@ _RESERVED_TAG_PREFIXES = ("aliyun", "acs:")
 """Tag keys must not begin with these, nor contain a URL (ECS, TagResources)."""
 
 
-@dataclass(frozen=True)
-class SpecProblem:
-    """A problem in a NodePool's spec, with the same fields as InvalidInput."""
-
-    field: str
-    problem: str
-    remedy: str
-
-    def __str__(self) -> str:
-        return f"{self.field}: {self.problem}; {self.remedy}"
-
-
 def zones_for(spec: NodePoolSpec, cluster_zones: Sequence[str]) -> tuple[str, ...]:
     """Return the zones over which a pool is spread: its own, or else the cluster's."""
     return tuple(dict.fromkeys(spec.infra.zones)) or tuple(cluster_zones)
@@ -49,7 +37,7 @@ def zones_for(spec: NodePoolSpec, cluster_zones: Sequence[str]) -> tuple[str, ..
 
 def find_spec_problems(
     spec: NodePoolSpec, cluster_zones: tuple[str, ...], kubernetes: str
-) -> tuple[SpecProblem, ...]:
+) -> tuple[Finding, ...]:
     """Validate a spec. cluster_zones: those that have a vSwitch. kubernetes: the cluster's version."""
     return (
         *_check_zones(spec, cluster_zones),
@@ -63,24 +51,24 @@ def find_spec_problems(
     )
 
 
-def find_name_problems(name: str) -> tuple[SpecProblem, ...]:
+def find_name_problems(name: str) -> tuple[Finding, ...]:
     """Check the name's length: Kubernetes accepts 253 characters, which is too long for a label."""
     if len(name) <= _MAX_NAME_LENGTH:
         return ()
     problem = f"has {len(name)} characters; the label of its Nodes allows {_MAX_NAME_LENGTH}"
-    return (SpecProblem("metadata.name", problem, "create the pool under a shorter name"),)
+    return (Finding(problem, "create the pool under a shorter name", field="metadata.name"),)
 
 
-def _check_zones(spec: NodePoolSpec, cluster_zones: tuple[str, ...]) -> list[SpecProblem]:
+def _check_zones(spec: NodePoolSpec, cluster_zones: tuple[str, ...]) -> list[Finding]:
     remedy = f"choose from {', '.join(cluster_zones)}, or add the zone to the cluster's configuration"
     return [
-        SpecProblem("spec.infra.zones", f"the cluster has no vSwitch in {zone}", remedy)
+        Finding(f"the cluster has no vSwitch in {zone}", remedy, field="spec.infra.zones")
         for zone in spec.infra.zones
         if zone not in cluster_zones
     ]
 
 
-def _check_tags(spec: NodePoolSpec) -> list[SpecProblem]:
+def _check_tags(spec: NodePoolSpec) -> list[Finding]:
     problems = []
     for key, value in spec.infra.tags.items():
         if key.startswith(_WDRIP_PREFIX):
@@ -93,11 +81,11 @@ def _check_tags(spec: NodePoolSpec) -> list[SpecProblem]:
             problem = f"{key} contains a URL, which Alibaba Cloud rejects"
         else:
             continue
-        problems.append(SpecProblem("spec.infra.tags", problem, "choose another key or value"))
+        problems.append(Finding(problem, "choose another key or value", field="spec.infra.tags"))
     return problems
 
 
-def _check_labels(spec: NodePoolSpec) -> list[SpecProblem]:
+def _check_labels(spec: NodePoolSpec) -> list[Finding]:
     problems = []
     for key in spec.labels:
         domain = key.partition("/")[0] if "/" in key else ""
@@ -109,7 +97,7 @@ def _check_labels(spec: NodePoolSpec) -> list[SpecProblem]:
             problem = f"a kubelet may not set the label {key} on its Node"
         else:
             continue
-        problems.append(SpecProblem("spec.labels", problem, "choose one such as example.com/tier"))
+        problems.append(Finding(problem, "choose one such as example.com/tier", field="spec.labels"))
     return problems
 
 
@@ -120,52 +108,52 @@ def _is_restricted(domain: str) -> bool:
     return f".{domain}".endswith((".kubernetes.io", ".k8s.io"))
 
 
-def _check_taints(spec: NodePoolSpec) -> list[SpecProblem]:
+def _check_taints(spec: NodePoolSpec) -> list[Finding]:
     pairs = [(taint.key, taint.effect) for taint in spec.taints]
     return [
-        SpecProblem("spec.taints", f"{key} appears twice with {effect}", "keep one of them")
+        Finding(f"{key} appears twice with {effect}", "keep one of them", field="spec.taints")
         for key, effect in sorted({pair for pair in pairs if pairs.count(pair) > 1})
     ]
 
 
-def _check_arguments(spec: NodePoolSpec, kubernetes: str) -> list[SpecProblem]:
+def _check_arguments(spec: NodePoolSpec, kubernetes: str) -> list[Finding]:
     field = "spec.kubeletArguments"
     refused = [
-        SpecProblem(
-            field,
+        Finding(
             f"{name[:_MAX_QUOTED_LENGTH]!r} is not a flag that a pool may set",
             _SET_ELSEWHERE.get(name, "use one that docs/operations/node-pools.md lists, such as max-pods"),
+            field=field,
         )
         for name in find_disallowed_flags(spec.kubelet_arguments)
     ]
     unknown = [
-        SpecProblem(field, f"the kubelet of Kubernetes {kubernetes} has no flag {name}", "remove it")
+        Finding(f"the kubelet of Kubernetes {kubernetes} has no flag {name}", "remove it", field=field)
         for name in spec.kubelet_arguments
         if minor(kubernetes) < SINCE.get(name, (1, 0))
     ]
     return refused + unknown
 
 
-def _check_size(spec: NodePoolSpec) -> list[SpecProblem]:
+def _check_size(spec: NodePoolSpec) -> list[Finding]:
     pairs = [*spec.labels.items(), *spec.kubelet_arguments.items()]
     size = sum(len(key) + len(value) for key, value in pairs)
     size += sum(len(taint.key) + len(taint.value) + len(taint.effect) for taint in spec.taints)
     if size <= MAX_BYTES:
         return []
     problem = f"labels, taints and kubeletArguments have {size} characters together"
-    return [SpecProblem("spec", problem, f"shorten or remove some: the limit is {MAX_BYTES}")]
+    return [Finding(problem, f"shorten or remove some: the limit is {MAX_BYTES}", field="spec")]
 
 
-def _check_strategy(spec: NodePoolSpec) -> list[SpecProblem]:
+def _check_strategy(spec: NodePoolSpec) -> list[Finding]:
     strategy = spec.strategy
     if strategy is None or not {strategy.max_surge, strategy.max_unavailable} <= {0, "0%"}:
         return []
-    return [SpecProblem("spec.strategy", "maxSurge and maxUnavailable are both 0", "raise one of them")]
+    return [Finding("maxSurge and maxUnavailable are both 0", "raise one of them", field="spec.strategy")]
 
 
-def _check_bounds(spec: NodePoolSpec) -> list[SpecProblem]:
+def _check_bounds(spec: NodePoolSpec) -> list[Finding]:
     bounds = spec.autoscaling
     if bounds is None or bounds.min <= bounds.max:
         return []
     problem = f"min {bounds.min} is above max {bounds.max}"
-    return [SpecProblem("spec.autoscaling", problem, "raise max or lower min")]
+    return [Finding(problem, "raise max or lower min", field="spec.autoscaling")]

@@ -13,7 +13,7 @@ from wdrip.package import NEWEST_VERSION
 from wdrip.planning.create.images import KNOWN_IMAGES, require_image_runs, why_pool_image_fails
 
 CENTOS, UBUNTU = "centos_7_9_x64_20G_alibase_20210623.vhd", "ubuntu_22_04_x64_20G_alibase_20250629.vhd"
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[4]
 
 
 def config(image, version=NEWEST_VERSION, mode="ipvs"):
@@ -39,7 +39,7 @@ def test_a_custom_image_is_left_to_the_machine():
 
 
 def test_a_pool_needs_the_kernel_of_the_mode_that_the_cluster_really_has():
-    assert "nftables needs 5.13" in why_pool_image_fails(config(UBUNTU, mode="nftables"), NEW_IMAGE).problem
+    assert "nftables needs 5.13" in why_pool_image_fails(config(UBUNTU, mode="nftables"), NEW_IMAGE).message
     assert why_pool_image_fails(config(NEW_IMAGE, mode="nftables"), "debian_11_11_x64.vhd") is None
 
 

@@ -8,10 +8,9 @@ from typing import Self
 
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
-from wdrip.models.change.findings import Severity
+from wdrip.models.change.findings import Finding, Status, failed_if
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.change.preflight.removals import REMOVED_APIS
-from wdrip.planning.change.preflight.report import Problem, error_if
 
 MIN_COUNTING_TIME = timedelta(days=1)
 """A shorter time misses the clients that run once a day."""
@@ -49,7 +48,7 @@ class ServerMetrics:
         return cls(started, frozenset(deprecated), frozenset(name for name, value in values.items() if value))
 
 
-def check_requests(servers: Sequence[ServerMetrics], version: str, now: datetime) -> Iterator[Problem]:
+def check_requests(servers: Sequence[ServerMetrics], version: str, now: datetime) -> Iterator[Finding]:
     """Find removed APIs that a client has requested from any of the API servers."""
     if not servers:
         return
@@ -57,19 +56,19 @@ def check_requests(servers: Sequence[ServerMetrics], version: str, now: datetime
     since = f"{started:%Y-%m-%d %H:%M} UTC"
     for api, release in sorted({item for server in servers for item in server.deprecated}):
         if minor(release) <= minor(version):
-            yield Problem(
+            yield Finding(
                 f"a client has requested {api} since {since}, and Kubernetes {release} no longer serves that",
                 "find it by `k8s.io/removed-release` in the audit log, and update it unless it is part of "
                 "Kubernetes; then ignore this check, because an API server counts until it restarts",
                 # An alpha API is often a kind's only one, which the garbage collector and wdrip list.
-                error_if("alpha" not in api.rpartition("/")[2]),
+                failed_if("alpha" not in api.rpartition("/")[2]),
             )
     if now - started < MIN_COUNTING_TIME:
         text = f"the API servers have counted requests for removed APIs only since {since}"
-        yield Problem(text, "check clients that run rarely yourself", Severity.WARNING)
+        yield Finding(text, "check clients that run rarely yourself", Status.WARNING)
 
 
-def check_alpha_objects(objects: Mapping[ApiResource, Sequence[str]], version: str) -> Iterator[Problem]:
+def check_alpha_objects(objects: Mapping[ApiResource, Sequence[str]], version: str) -> Iterator[Finding]:
     """objects: the names in each built-in resource that has only an alpha version, and is stored so."""
     for resource, found in objects.items():
         if not found:
@@ -79,19 +78,19 @@ def check_alpha_objects(objects: Mapping[ApiResource, Sequence[str]], version: s
         removed = REMOVED_APIS.get(resource.api_version)
         if removed is not None and removed <= minor(version)[1]:
             text = f"{subject}, which Kubernetes 1.{removed} can neither read nor delete"
-            yield Problem(text, f"save what you need, then run {command}")
+            yield Finding(text, f"save what you need, then run {command}")
         else:
             text = f"{subject}, and a new minor version need not read an alpha version"
-            yield Problem(text, "see what the rehearsal reports", Severity.WARNING)
+            yield Finding(text, "see what the rehearsal reports", Status.WARNING)
 
 
-def check_served_certificates(servers: Sequence[ServerMetrics]) -> Iterator[Problem]:
+def check_served_certificates(servers: Sequence[ServerMetrics]) -> Iterator[Finding]:
     """Find certificates that an API server was shown, and that Go always refuses since 1.24."""
     for counter in sorted({counter for server in servers for counter in server.counters}):
         for suffix, flaw in _WEAK_CERTIFICATES.items():
             if counter.endswith(suffix):
                 peer = "an aggregated API" if "aggregator" in counter else "a webhook"
-                yield Problem(
+                yield Finding(
                     f"the certificate of {peer} {flaw} ({counter}), which the new API servers refuse",
                     "find it by `invalid-cert.kubernetes.io` in the audit log and issue a new one; "
                     "then ignore this check, because an API server counts until it restarts",

@@ -6,10 +6,9 @@ from types import MappingProxyType
 
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
-from wdrip.models.change.findings import Severity
+from wdrip.models.change.findings import Finding, Status
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.change.preflight.removals import LOCKED_GATES, REMOVED_APIS, REMOVED_GATES
-from wdrip.planning.change.preflight.report import Problem
 from wdrip.planning.change.preflight.scope import Scope
 from wdrip.planning.create.arguments import API_SERVER, CONTROLLER_MANAGER, SCHEDULER
 
@@ -74,27 +73,27 @@ class StaticPod:
 
 def check_flags(
     arguments: Iterable[Argument], version: str, known: Mapping[str, Collection[str]]
-) -> Iterator[Problem]:
+) -> Iterator[Finding]:
     """Find flags that a component lacks. known: each component's flags in that version."""
     for argument in arguments:
         if argument.name not in known[argument.component]:
-            yield Problem(
+            yield Finding(
                 f"{argument.component} {version} has removed or deprecated --{argument.name}",
                 f"remove it from {argument.source}, or ignore this check and let the rehearsal try it",
             )
 
 
-def check_gates(arguments: Iterable[Argument], version: str) -> Iterator[Problem]:
+def check_gates(arguments: Iterable[Argument], version: str) -> Iterator[Finding]:
     """Find feature gates and API versions with which a component of that version would not start."""
     target = minor(version)[1]
     for argument in arguments:
         for key, value in argument.split():
             if reason := _why_rejected(argument.name, key, value, target):
                 text = f"{reason}, so {argument.component} would not start"
-                yield Problem(text, f"remove it from {argument.source}")
+                yield Finding(text, f"remove it from {argument.source}")
 
 
-def check_new_kubelet_gates(scope: Scope) -> Iterator[Problem]:
+def check_new_kubelet_gates(scope: Scope) -> Iterator[Finding]:
     """Find gates that an older kubelet would get for the first time: all kubelets share one ConfigMap."""
     record = scope.record
     tried, oldest = record.config, record.worker_software or record.software
@@ -103,7 +102,7 @@ def check_new_kubelet_gates(scope: Scope) -> Iterator[Problem]:
     version = oldest.versions.kubernetes if oldest else record.kubernetes_version.removeprefix("v")
     added = sorted(_list_kubelet_gates(scope.target) - _list_kubelet_gates(tried) - REMOVED_GATES.keys())
     if added and minor(version) < minor(scope.version):
-        yield Problem(
+        yield Finding(
             f"new machines with Kubernetes {version} would get the feature gate {abbreviate_list(added)}, "
             "and a kubelet does not start with a gate that it does not know",
             "leave it out of kubernetes.kubelet.featureGates while machines run two versions",
@@ -133,20 +132,20 @@ def _why_rejected(flag: str, key: str, value: str, target: int) -> str:
     return ""
 
 
-def check_files(edits: Iterable[Argument]) -> Iterator[Problem]:
+def check_files(edits: Iterable[Argument]) -> Iterator[Finding]:
     """Find files that users' own arguments in kubeadm-config name. Nothing copies them."""
     for argument in edits:
         if argument.value.startswith("/") and not argument.name.endswith("log-path"):
-            yield Problem(
+            yield Finding(
                 f"--{argument.name} of {argument.component} names a file that new masters do not get",
                 f"make sure that their image has it, or remove it from {argument.source}",
-                Severity.WARNING,
+                Status.WARNING,
             )
 
 
 def check_static_pods(
     masters: Collection[str], pods: Iterable[StaticPod], configured: Iterable[Argument]
-) -> Iterator[Problem]:
+) -> Iterator[Finding]:
     """Find what was put into /etc/kubernetes/manifests by hand. Values are not quoted: they may be secret.
 
     configured: the arguments in kubeadm-config, and in the configuration before and after the change.
@@ -166,17 +165,15 @@ def check_static_pods(
             if word.startswith("--") and not is_default and (pod.name, name, value) not in settings:
                 edited.setdefault((pod.name, name), []).append(pod.node)
     for (component, name), nodes in sorted(edited.items()):
-        yield Problem(
+        yield Finding(
             f"--{name} of {component} was set by hand on {abbreviate_list(nodes, 1)}, and a new master would "
             + ("not decrypt the Secrets" if name == "encryption-provider-config" else "not have it"),
             "put it into the cluster's configuration or the ConfigMap kube-system/kubeadm-config",
         )
     for name, nodes in sorted(others.items()):
         text = f"the static pod {name} on {abbreviate_list(nodes, 1)} is not copied to a new machine"
-        yield Problem(text, "run it from a DaemonSet, unless the image has it", Severity.WARNING)
+        yield Finding(text, "run it from a DaemonSet, unless the image has it", Status.WARNING)
     if unseen:
         missing = sorted(f"{name}-{node}" for node, name in unseen)
         text = f"not checked: the API has no mirror pod {abbreviate_list(missing, 1)}"
-        yield Problem(
-            text, "compare /etc/kubernetes/manifests with kubeadm-config yourself", Severity.UNKNOWN
-        )
+        yield Finding(text, "compare /etc/kubernetes/manifests with kubeadm-config yourself", Status.UNKNOWN)

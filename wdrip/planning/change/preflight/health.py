@@ -6,11 +6,10 @@ from contextlib import suppress
 from wdrip import names
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
-from wdrip.models.change.findings import Severity
+from wdrip.models.change.findings import Finding, Status, failed_if
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.planning.change.preflight.nodes import NodeFacts
-from wdrip.planning.change.preflight.report import Problem, error_if
 from wdrip.planning.change.preflight.scope import Scope
 from wdrip.planning.facts.topology import runs_on
 
@@ -20,21 +19,21 @@ MAX_KUBELET_SKEW = 3
 _HEAL_FIRST = "wait until `wdrip status` shows that it is healed"
 
 
-def check_nodes_ready(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
+def check_nodes_ready(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
     """Only an upgrade is refused: another change, such as a new instance type, may be what healing needs."""
     nodes = [node for node in nodes if not node.held]
     for role in (names.ROLE_MASTER, names.ROLE_WORKER):
         if down := [node.name for node in nodes if node.role == role and not node.node.ready]:
-            severity = error_if(bool(scope.packages) and role == names.ROLE_MASTER)
-            yield Problem(f"{role} {abbreviate_list(down)} is not Ready", _HEAL_FIRST, severity)
+            status = failed_if(bool(scope.packages) and role == names.ROLE_MASTER)
+            yield Finding(f"{role} {abbreviate_list(down)} is not Ready", _HEAL_FIRST, status)
     if paused := [node.name for node in nodes if node.replaced and node.paused]:
         text = f"Node {abbreviate_list(paused)} is paused, and the change waits until it may be replaced"
-        yield Problem(text, f"remove its annotation {names.ANNOTATION_PAUSED}", Severity.WARNING)
+        yield Finding(text, f"remove its annotation {names.ANNOTATION_PAUSED}", Status.WARNING)
 
 
 def check_members(
     scope: Scope, members: Sequence[EtcdMember], masters: Sequence[MachineState], disagreement: str
-) -> Iterator[Problem]:
+) -> Iterator[Finding]:
     """Compare etcd's members with the masters. A rehearsal cannot: a restore writes a new membership."""
     texts = [f"the masters disagree about the members: {disagreement}"] if disagreement else []
     for member in members:
@@ -52,10 +51,10 @@ def check_members(
         for master in masters
         if not any(runs_on(member, master) for member in members)
     ]
-    return (Problem(text, _HEAL_FIRST, error_if(bool(scope.packages))) for text in texts)
+    return (Finding(text, _HEAL_FIRST, failed_if(bool(scope.packages))) for text in texts)
 
 
-def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
+def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
     """Compare each kubelet with the newest API server that it meets. A master's stands for its API server."""
     present, last = minor(scope.record.kubernetes_version)[1], minor(scope.version)[1]
     # A chain may begin with a step for etcd alone.
@@ -75,13 +74,13 @@ def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
         text = (
             f"Node {abbreviate_list(found)} runs {version}, too old for Kubernetes {scope.version}: {limit}"
         )
-        yield Problem(text, remedy)
+        yield Finding(text, remedy)
     if held := [node.name for node in nodes if node.held]:
         text = f"Node {abbreviate_list(held)} is held because of its local data, and is not upgraded"
-        yield Problem(text, "see `wdrip status`", Severity.WARNING)
+        yield Finding(text, "see `wdrip status`", Status.WARNING)
     if foreign := [node.name for node in nodes if not node.role and not node.held]:
         text = f"Node {abbreviate_list(foreign)} is not a machine of wdrip, and is not upgraded"
-        yield Problem(text, "upgrade it yourself, and give it the new kube-proxy image", Severity.WARNING)
+        yield Finding(text, "upgrade it yourself, and give it the new kube-proxy image", Status.WARNING)
 
 
 def count_master_vcpus(new: int, old: list[int]) -> int:
@@ -93,11 +92,11 @@ def count_master_vcpus(new: int, old: list[int]) -> int:
     return peak
 
 
-def check_quota(needs: Mapping[str, int], used: int, quota: int) -> Iterator[Problem]:
+def check_quota(needs: Mapping[str, int], used: int, quota: int) -> Iterator[Finding]:
     """needs: vCPUs by what needs them, e.g. `the masters`."""
     for subject, vcpus in needs.items():
         if vcpus and used + vcpus > quota:
-            yield Problem(
+            yield Finding(
                 f"{used} of the account's {quota} pay-as-you-go vCPUs in this region are used, and replacing "
                 f"{subject} needs {vcpus} more",
                 "request more quota in the Quota Center, or release machines",

@@ -5,9 +5,8 @@ from dataclasses import dataclass, field
 
 from wdrip.models.api.node_pool import NodePoolSpec, Strategy
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.findings import Severity
+from wdrip.models.change.findings import Finding, Status, failed_if
 from wdrip.models.observation.workload import HOSTNAME, BudgetState, NodeCapacity, PodState
-from wdrip.planning.change.preflight.report import Problem, error_if
 from wdrip.planning.pools.drain import find_blocked_pods
 from wdrip.planning.workloads.scheduling import matches_node, selects
 
@@ -76,7 +75,7 @@ def check_budgets(
     pods: Iterable[PodState],
     budgets: Sequence[BudgetState],
     whole: Collection[str],
-) -> Iterator[Problem]:
+) -> Iterator[Finding]:
     """Find the budgets that would block a drain. whole: those whose pods are all healthy."""
     replaced = {node.name: node for node in nodes if node.replaced}
     blocked: dict[str, list[PodState]] = {}
@@ -97,15 +96,15 @@ def check_budgets(
         stops = not all(spec and spec.drain.on_timeout == "Delete" for spec in specs)
         if name not in single:
             text = f"PodDisruptionBudgets {name} overlap, so pod {names} can never be evicted"
-            yield Problem(text, "change their selectors so that one covers each pod", error_if(stops))
+            yield Finding(text, "change their selectors so that one covers each pod", failed_if(stops))
         elif name in whole:
             text = (
                 f"PodDisruptionBudget {name} allows no eviction of {names}, though all its pods are healthy"
             )
-            yield Problem(text, _advise_on_budget(name, in_pools=all(specs)), error_if(stops))
+            yield Finding(text, _advise_on_budget(name, in_pools=all(specs)), failed_if(stops))
         else:
             text = f"PodDisruptionBudget {name} allows no eviction of {names} while it has unhealthy pods"
-            yield Problem(text, "make them healthy, or the drain waits for them", Severity.WARNING)
+            yield Finding(text, "make them healthy, or the drain waits for them", Status.WARNING)
 
 
 def _selects_pod(budget: BudgetState, pod: PodState) -> bool:
@@ -126,7 +125,7 @@ def _advise_on_budget(name: str, *, in_pools: bool) -> str:
     return advice + override if in_pools else advice
 
 
-def check_daemon_sets(nodes: Sequence[NodeFacts], templates: Iterable[PodState]) -> Iterator[Problem]:
+def check_daemon_sets(nodes: Sequence[NodeFacts], templates: Iterable[PodState]) -> Iterator[Finding]:
     """Find DaemonSets that select a Node, but not its replacement. templates: a pod for each DaemonSet."""
     pairs = [(node, node.afterwards) for node in nodes if node.replaced]
     for pod in templates:
@@ -135,7 +134,7 @@ def check_daemon_sets(nodes: Sequence[NodeFacts], templates: Iterable[PodState])
             yield lost_selector(f"DaemonSet {pod.full_name}", describe_loss(pod, node))
 
 
-def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
+def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
     """Find taints that reserve a Node today, and that its replacement would lack."""
     lost: dict[str, list[str]] = {}
     for node in nodes:
@@ -145,7 +144,7 @@ def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Problem]:
                 lost.setdefault(taint.key, []).append(node.name)
     for key, names in sorted(lost.items()):
         text = f"Node {abbreviate_list(names, 1)} has the taint {key}, which no spec gives to its replacement"
-        yield Problem(text, "add it to spec.taints of a NodePool, if it must stay", Severity.WARNING)
+        yield Finding(text, "add it to spec.taints of a NodePool, if it must stay", Status.WARNING)
 
 
 def describe_loss(pod: PodState, node: NodeFacts) -> str:
@@ -155,7 +154,7 @@ def describe_loss(pod: PodState, node: NodeFacts) -> str:
     return f"the label {abbreviate_list(labels)}, which was set by hand" if labels else "the name of its Node"
 
 
-def lost_selector(subject: str, lost: str) -> Problem:
+def lost_selector(subject: str, lost: str) -> Finding:
     """Return the error for a pod or DaemonSet that no new Node matches."""
     remedy = "select a label from spec.labels of a NodePool, or node-role.kubernetes.io/control-plane"
-    return Problem(f"{subject} selects {lost}; a new Node will not match", remedy)
+    return Finding(f"{subject} selects {lost}; a new Node will not match", remedy)

@@ -4,9 +4,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from wdrip.models.change.findings import Severity
+from wdrip.models.change.findings import Finding, Status, failed_if
 from wdrip.models.observation.workload import Selector
-from wdrip.planning.change.preflight.report import Problem, error_if
 from wdrip.planning.recovery.admission import Webhook
 from wdrip.planning.workloads.scheduling import selects
 
@@ -64,7 +63,7 @@ class CrdFacts:
 
 def check_webhook(
     guard: GuardingWebhook, blocked: Sequence[str], backends: Collection[str], replaced: Collection[str]
-) -> Iterator[Problem]:
+) -> Iterator[Finding]:
     """blocked: from `list_blocked`. backends: the Nodes of its ready pods."""
     webhook, nodes = guard.webhook, set(backends)
     if not nodes:
@@ -76,31 +75,31 @@ def check_webhook(
         )
     else:
         return
-    yield Problem(
+    yield Finding(
         f'webhook "{webhook.name}" {state}, and blocks {" and ".join(blocked)} while it is down',
         f"{remedy}, or set failurePolicy: Ignore with `kubectl edit {webhook.kind} {webhook.configuration}`",
-        error_if(not guard.conditional),
+        failed_if(not guard.conditional),
     )
 
 
-def check_crd(crd: CrdFacts, can_convert: bool) -> Iterator[Problem]:
+def check_crd(crd: CrdFacts, can_convert: bool) -> Iterator[Finding]:
     """A new API server has no cache: it must read and convert every stored object."""
     for version in sorted(set(crd.stored) - set(crd.versions)):
         text = f"CRD {crd.name} may have objects stored as {version}, which its spec no longer has"
-        yield Problem(
+        yield Finding(
             text, "add the version again, rewrite the objects, and remove it from status.storedVersions"
         )
     if crd.converter and not can_convert:
-        yield Problem(
+        yield Finding(
             f"the conversion webhook of CRD {crd.name} has no ready pod, so its objects may be impossible to "
             "list, and garbage collection would stall",
             f"start the pods of Service {'/'.join(crd.converter)}, or delete the CRD if it is a leftover",
-            error_if(len(crd.versions) > 1),
+            failed_if(len(crd.versions) > 1),
         )
 
 
-def check_authorities(weak: Iterable[tuple[str, str]]) -> Iterator[Problem]:
+def check_authorities(weak: Iterable[tuple[str, str]]) -> Iterator[Finding]:
     """weak: each caBundle's owner and flaw. Go does not verify a root's own signature."""
     for owner, flaw in weak:
         text = f"the caBundle of {owner} {flaw}, and the API server refuses a certificate that does too"
-        yield Problem(text, "check the certificate that it serves, or issue both again", Severity.WARNING)
+        yield Finding(text, "check the certificate that it serves, or issue both again", Status.WARNING)

@@ -46,8 +46,7 @@ def command(config_file: Path | None, policy: bool, output: str) -> int:
 
 
 def _check(cluster: "ClusterConfig | None", warnings: tuple[str, ...], output: str) -> int:
-    from starters.client.doctor.checks import run_checks
-    from starters.client.doctor.report import Report, describe_error
+    from starters.client.doctor.checks import Report, describe_error, run_checks
     from starters.view.doctor import format_report
     from wdrip.models.config.provider import WdripConfig
 

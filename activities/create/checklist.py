@@ -9,8 +9,11 @@ with its own credentials.
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
+from ipaddress import IPv4Network
 
-from activities.create.network_checks import require_registries, require_routable_sources, require_vpc
+from cryptography import x509
+
+from activities.machine.run_command import LAUNCHER_SECONDS
 from activities.store.packages import read_manifest, read_package_index
 from activities.support.clients import Clients
 from wdrip import names
@@ -18,7 +21,8 @@ from wdrip.clients.account import AccountLimits
 from wdrip.clients.ecs import EcsClient, is_image_family
 from wdrip.clients.errors import ForbiddenError, NotFoundError
 from wdrip.clients.oss import Bucket
-from wdrip.errors import InvalidInput, PermanentError, WdripError
+from wdrip.clients.vpc import VpcClient
+from wdrip.errors import InvalidInput, PermanentError, SeveralInvalid, WdripError
 from wdrip.infrastructure.template import stack_template
 from wdrip.models.base.version import minor
 from wdrip.models.change.findings import Finding
@@ -26,8 +30,11 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.optional_addon import enabled_addons
 from wdrip.models.config.provider import Provider
 from wdrip.models.package import PackageEntry
+from wdrip.nodes.launcher import launch
+from wdrip.nodes.registries import configure_registries
 from wdrip.planning.create import arguments, availability
 from wdrip.planning.create.images import require_image_runs
+from wdrip.planning.create.network import list_problems
 from wdrip.planning.create.optional_addons import require_addons
 from wdrip.planning.create.versions import BUILT_MINORS, PackageChoice, choose_package
 from wdrip.store.keys.package_hashes import require_trusted
@@ -82,7 +89,7 @@ class Check:
 
 
 def check_name(candidate: Candidate) -> Finding:
-    require_new(candidate.config.clusterid, candidate.bucket)
+    _require_unused_name(candidate.config.clusterid, candidate.bucket)
     return Finding.passed(f"the bucket has no cluster {candidate.config.clusterid}")
 
 
@@ -109,7 +116,7 @@ def check_package(candidate: Candidate) -> Finding:
 def check_network(candidate: Candidate) -> Finding:
     config = candidate.config
     require_registries(config)
-    require_routable_sources(config)
+    _require_routable_sources(config)
     notes = require_vpc(config, lambda: candidate.clients.vpc(candidate.provider.key))
     return Finding.passed(
         f"fits into {config.iaas.vpc.id}" if config.iaas.vpc else "gets a VPC of its own", notes
@@ -233,7 +240,7 @@ def require_offered(config: ClusterConfig, provider: Provider, ecs: EcsClient) -
     availability.require_image(config, ecs.image(config.iaas.image))
 
 
-def require_new(cluster: str, bucket: Bucket) -> None:
+def _require_unused_name(cluster: str, bucket: Bucket) -> None:
     """Raise InvalidInput when the index has a cluster of that name."""
     if bucket.get(names.cluster_key(cluster)) is not None:
         raise InvalidInput(
@@ -260,3 +267,57 @@ def require_arguments(config: ClusterConfig, bucket: Bucket, package: PackageEnt
     known = read_manifest(bucket, package).arguments if config.kubernetes.has_arguments else {}
     arguments.require_arguments(config, version, known)
     arguments.require_kubelet_fields(config, version)
+
+
+def require_vpc(config: ClusterConfig, connect: Callable[[], VpcClient]) -> list[str]:
+    """Raise InvalidInput unless the cluster fits into `iaas.vpc`, if set. Return notes for the user."""
+    wanted = config.iaas.vpc
+    if wanted is None:
+        return []
+    client = connect()
+    vpc = client.vpc(wanted.id)
+    vswitches = {vswitch_id: client.vswitch(vswitch_id) for vswitch_id in wanted.vswitches.values()}
+    if problems := list_problems(config, wanted, vpc.ranges if vpc else None, vswitches):
+        raise problems[0] if len(problems) == 1 else SeveralInvalid(problems)
+    if vpc and vpc.nat_gateway_ids:
+        return []
+    return [
+        f"{wanted.id} has no NAT gateway, and wdrip adds none: without another route, machines cannot pull "
+        "images from the internet"
+    ]
+
+
+def _require_routable_sources(config: ClusterConfig) -> None:
+    """Raise InvalidInput if an allowed source is in the pods' or Services' range.
+
+    The load balancer keeps the client's address, so a master would send its answers into the cluster. That
+    may begin long after the create, when a Node gets that part of the range.
+    """
+    for source in config.api_endpoint.allowed_sources or ():
+        for field, cidr in (("podcidr", config.network.podcidr), ("svccidr", config.network.svccidr)):
+            if IPv4Network(source).subnet_of(cidr):
+                raise InvalidInput(
+                    f"network.{field}",
+                    f"{cidr} contains {source} of apiEndpoint.allowedSources, which masters could not answer",
+                    "choose another range; the cluster's own pods need no entry in the list",
+                )
+
+
+def require_registries(config: ClusterConfig) -> None:
+    """Raise InvalidInput unless machines can receive and use `runtime.registries`."""
+    registries = config.runtime.registries
+    for index, registry in enumerate(registries):
+        try:
+            if registry.ca:
+                x509.load_pem_x509_certificates(registry.ca.encode())
+        except ValueError:
+            field, remedy = f"runtime.registries[{index}].ca", "copy the whole file below `ca: |`"
+            raise InvalidInput(field, "has a damaged certificate", remedy) from None
+    try:
+        launch(configure_registries(registries), LAUNCHER_SECONDS)
+    except ValueError:
+        raise InvalidInput(
+            "runtime.registries",
+            "is too long for a command to a machine",
+            "shorten each `ca` to the one root certificate that is needed",
+        ) from None

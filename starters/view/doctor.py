@@ -3,7 +3,7 @@
 from collections import Counter
 from dataclasses import replace
 
-from starters.client.doctor.report import Report
+from starters.client.doctor.checks import Report
 from starters.view.documents import TABLES, format_list
 from starters.view.tables import table
 from wdrip.models.change.findings import Finding, Status

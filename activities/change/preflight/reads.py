@@ -32,9 +32,8 @@ from wdrip.models.sandbox.dump import ApiResource
 from wdrip.nodes.launcher import render
 from wdrip.planning.change.preflight.apis import ServerMetrics
 from wdrip.planning.change.preflight.arguments import Argument
-from wdrip.planning.change.preflight.nodes import NodeFacts
+from wdrip.planning.change.preflight.nodes import NodeFacts, assess_change
 from wdrip.planning.change.preflight.scope import Scope
-from wdrip.planning.change.preflight.workloads import assess_change
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.pools.autoscaler.template import GPU
 from wdrip.planning.pools.node_labels import find_user_labels

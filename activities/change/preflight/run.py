@@ -1,22 +1,21 @@
-"""The preflight of a change: which checks apply, and what a failed read means."""
+"""Selects the preflight checks that apply to a change, runs them, and collects their findings."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial, wraps
 from logging import getLogger
 
-from activities.change.preflight import cloud_checks as cloud
-from activities.change.preflight import cluster_checks as cluster
+from activities.change.preflight import checks
 from activities.change.preflight.reads import Reads
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from wdrip.errors import WdripError
 from wdrip.models.apply.plan import ChangePlan
+from wdrip.models.base.text import truncate_bytes
 from wdrip.models.change.change import ChangeStage
-from wdrip.models.change.findings import Finding, PreflightFinding, Status
+from wdrip.models.change.findings import Finding, PreflightFinding, Severity, Status
 from wdrip.models.change.findings import PreflightCheck as Check
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.change.preflight.report import summarize
 from wdrip.planning.change.preflight.scope import Scope
 
 _Rule = Callable[[Reads], Iterable[Finding]]
@@ -24,6 +23,17 @@ _Rule = Callable[[Reads], Iterable[Finding]]
 _CHECKS_OF_ROLLBACK = (Check.WEBHOOKS, Check.BUDGETS, Check.NODES, Check.CAPACITY)
 
 _log = getLogger(__name__)
+
+MAX_PER_CHECK = 8
+_MAX_BYTES = 600
+"""Of a problem or a remedy, which quote names that users chose."""
+
+
+_SEVERITIES = {
+    Status.FAILED: Severity.ERROR,
+    Status.WARNING: Severity.WARNING,
+    Status.UNKNOWN: Severity.UNKNOWN,
+}
 
 
 def run_preflight(
@@ -34,7 +44,7 @@ def run_preflight(
     Raises InvalidInput if a create would refuse the new configuration, or else the cloud's errors.
     """
     scope = Scope.of(record, stages)
-    cloud.require_valid_target(clients, scope)
+    checks.require_valid_target(clients, scope)
     return _run_rules(clients, scope, _select_rules(scope))
 
 
@@ -42,9 +52,9 @@ def check_rollback(clients: Clients, record: ClusterRecord, plan: ChangePlan) ->
     """Return what the way back would wait for or lose. It may be urgent, so only lost data is an error."""
     scope = Scope.of_rollback(record, plan)
     rules = [
-        (check, rule if rule is cluster.check_volumes else _only_warning(rule))
+        (check, rule if rule is checks.check_volumes else _only_warning(rule))
         for check, rule in _select_rules(scope)
-        if check in _CHECKS_OF_ROLLBACK or rule is cluster.check_new_kubelet_gates
+        if check in _CHECKS_OF_ROLLBACK or rule is checks.check_new_kubelet_gates
     ]
     return _run_rules(clients, scope, rules)
 
@@ -62,7 +72,7 @@ def _run_rules(
 ) -> list[PreflightFinding]:
     with Reads(clients, scope) as reads:
         results = run_parallel([partial(_run_rule, rule, reads) for _, rule in rules], len(rules))
-    return summarize(
+    return _summarize(
         (check, problem) for (check, _), found in zip(rules, results, strict=True) for problem in found
     )
 
@@ -70,33 +80,33 @@ def _run_rules(
 def _select_rules(scope: Scope) -> list[tuple[Check, _Rule]]:
     masters, workers, machines = scope.replaces_masters, scope.replaces_workers, scope.replaces_machines
     table: list[tuple[Check, _Rule, bool]] = [
-        (Check.SKEW, cluster.check_skew, scope.is_upgrade),
-        (Check.HEALTH, cluster.check_nodes_ready, machines),
-        (Check.HEALTH, cluster.check_joins, machines),
-        (Check.ETCD, cluster.check_members, masters),
-        (Check.ARGUMENTS, cluster.check_configured_gates, machines),
-        (Check.ARGUMENTS, cluster.check_new_kubelet_gates, machines),
-        (Check.ARGUMENTS, cluster.check_edited_gates, machines),
-        (Check.ARGUMENTS, cluster.check_edited_flags, masters),
-        (Check.ARGUMENTS, cluster.check_pool_gates, workers),
-        (Check.MANIFESTS, cluster.check_static_pods, machines),
-        (Check.APIS, cluster.check_requests, scope.raises_minor),
-        (Check.APIS, cluster.check_alpha_objects, scope.raises_minor),
-        (Check.CRDS, cluster.check_crds, masters),
-        (Check.WEBHOOKS, cluster.check_admission, machines),
-        (Check.WEBHOOKS, cluster.check_webhooks, machines),
-        (Check.CERTIFICATES, cluster.check_served_certificates, scope.is_upgrade),
-        (Check.CERTIFICATES, cluster.check_authorities, scope.is_upgrade),
-        (Check.BUDGETS, cluster.check_budgets, machines),
-        (Check.NODES, cluster.check_volumes, machines),
-        (Check.NODES, cluster.check_pods, machines),
-        (Check.NODES, cluster.check_daemon_sets, machines),
-        (Check.NODES, cluster.check_taints, machines),
-        (Check.POOLS, cloud.check_pool_images, workers),
-        (Check.POOLS, cloud.check_pool_specs, workers),
-        (Check.CAPACITY, cloud.check_master_stock, masters),
-        (Check.CAPACITY, cloud.check_pool_stock, workers),
-        (Check.CAPACITY, cloud.check_quota, machines),
+        (Check.SKEW, checks.check_skew, scope.is_upgrade),
+        (Check.HEALTH, checks.check_nodes_ready, machines),
+        (Check.HEALTH, checks.check_joins, machines),
+        (Check.ETCD, checks.check_members, masters),
+        (Check.ARGUMENTS, checks.check_configured_gates, machines),
+        (Check.ARGUMENTS, checks.check_new_kubelet_gates, machines),
+        (Check.ARGUMENTS, checks.check_edited_gates, machines),
+        (Check.ARGUMENTS, checks.check_edited_flags, masters),
+        (Check.ARGUMENTS, checks.check_pool_gates, workers),
+        (Check.MANIFESTS, checks.check_static_pods, machines),
+        (Check.APIS, checks.check_requests, scope.raises_minor),
+        (Check.APIS, checks.check_alpha_objects, scope.raises_minor),
+        (Check.CRDS, checks.check_crds, masters),
+        (Check.WEBHOOKS, checks.check_admission, machines),
+        (Check.WEBHOOKS, checks.check_webhooks, machines),
+        (Check.CERTIFICATES, checks.check_served_certificates, scope.is_upgrade),
+        (Check.CERTIFICATES, checks.check_authorities, scope.is_upgrade),
+        (Check.BUDGETS, checks.check_budgets, machines),
+        (Check.NODES, checks.check_volumes, machines),
+        (Check.NODES, checks.check_pods, machines),
+        (Check.NODES, checks.check_daemon_sets, machines),
+        (Check.NODES, checks.check_taints, machines),
+        (Check.POOLS, checks.check_pool_images, workers),
+        (Check.POOLS, checks.check_pool_specs, workers),
+        (Check.CAPACITY, checks.check_master_stock, masters),
+        (Check.CAPACITY, checks.check_pool_stock, workers),
+        (Check.CAPACITY, checks.check_quota, machines),
     ]
     return [(check, rule) for check, rule, applies in table if applies]
 
@@ -116,3 +126,28 @@ def _run_rule(rule: _Rule, reads: Reads) -> list[Finding]:
 
 def _unknown(reason: str) -> Finding:
     return Finding(f"not checked: {reason}", "plan again later, or check it yourself", Status.UNKNOWN)
+
+
+def _summarize(found: Iterable[tuple[Check, Finding]]) -> list[PreflightFinding]:
+    """Convert the findings for the plan: worst first, without duplicates, and limited in number and size."""
+    by_check: dict[Check, list[Finding]] = {}
+    for check, finding in sorted(dict.fromkeys(found), key=lambda item: list(Status).index(item[1].status)):
+        by_check.setdefault(check, []).append(finding)
+    converted = [
+        PreflightFinding(
+            check=check,
+            severity=_SEVERITIES[finding.status],
+            problem=truncate_bytes(" ".join(finding.text.split()), _MAX_BYTES),
+            remedy=truncate_bytes(finding.remedy, _MAX_BYTES),
+        )
+        for check, findings in by_check.items()
+        for finding in _limit(findings)
+    ]
+    return sorted(converted, key=lambda finding: list(Severity).index(finding.severity))
+
+
+def _limit(findings: list[Finding]) -> list[Finding]:
+    shown, rest = findings[:MAX_PER_CHECK], findings[MAX_PER_CHECK:]
+    if not rest:
+        return shown
+    return [*shown, Finding(f"{len(rest)} more not shown", "fix these, then plan again", rest[0].status)]

@@ -1,7 +1,8 @@
-"""All checks of `wdrip doctor`, in their order."""
+"""Runs the checks of `wdrip doctor` in order, and reports their findings."""
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 
@@ -15,16 +16,16 @@ from activities.create.checklist import (
     check_zone,
 )
 from activities.support.clients import ConfiguredClients
-from starters.client.doctor import account, bucket
-from starters.client.doctor.report import Report
+from starters.client.doctor import cloud
 from starters.client.session import open_bucket
 from starters.client.temporal import no_worker_error, translate_rpc_errors
+from starters.runtime.logging import log_verbose
 from wdrip.clients.temporal import requirements
 from wdrip.clients.temporal.connection import connect, installation
 from wdrip.clients.temporal.worker_deployment import describe_queue
-from wdrip.errors import InvalidInput, WdripError
+from wdrip.errors import InvalidInput, PermanentError, SeveralInvalid, UnreachableError, WdripError
 from wdrip.models.base.text import abbreviate_list
-from wdrip.models.change.findings import Finding
+from wdrip.models.change.findings import Finding, Status
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import WdripConfig
 
@@ -32,6 +33,49 @@ _ANYWHERE = "0.0.0.0/0"
 
 _WORKER_SECONDS = 5
 """A worker that has just started needs a moment to make its version the current one."""
+
+
+@dataclass
+class Report:
+    """Runs checks, and collects their findings by name."""
+
+    omitted: Collection[str] = ()
+    """The names of the checks to skip."""
+    findings: dict[str, Finding] = field(default_factory=dict)
+    _causes: dict[str, str] = field(default_factory=dict)
+    """For each check that failed or could not run, the name of the check that failed."""
+
+    @property
+    def failed_checks(self) -> list[str]:
+        return [name for name, finding in self.findings.items() if finding.status is Status.FAILED]
+
+    def run(self, name: str, check: Callable[[], Finding], needs: str = "") -> None:
+        """Run the check, unless the earlier check named by `needs` has failed."""
+        if name in self.omitted:
+            return
+        if cause := self._causes.get(needs):
+            self._causes[name] = cause
+            self.findings[name] = Finding(f"not checked, because `{cause}` failed", status=Status.UNKNOWN)
+            return
+        log_verbose(f"check {name}")
+        try:
+            self.findings[name] = check()
+        except WdripError as error:
+            self.findings[name] = describe_error(error)
+        if self.findings[name].status is Status.FAILED:
+            self._causes[name] = name
+
+
+def describe_error(error: WdripError) -> Finding:
+    """Convert a check's error: Failed if it is permanent or there is no connection, otherwise Unknown."""
+    if isinstance(error, UnreachableError):
+        error = error.refusal()
+    if isinstance(error, InvalidInput):
+        others = error.each[1:] if isinstance(error, SeveralInvalid) else ()
+        return Finding(error.problem, "; ".join((error.remedy, *map(str, others))), field=error.field)
+    if isinstance(error, PermanentError):
+        return Finding(error.problem, error.remedy)
+    return Finding(str(error), status=Status.UNKNOWN)
 
 
 def run_checks(
@@ -48,18 +92,18 @@ def run_checks(
     index = open_bucket(provider)
     context = f"context {config.current_context}, region {provider.region}"
     report.run("config", lambda: Finding.passed(context, [*config.warnings(), *file_warnings]))
-    report.run("credentials", partial(account.check_credentials, provider, clients))
-    report.run("permissions", partial(account.check_permissions, provider, clients), "credentials")
-    report.run("policy", partial(account.check_policy, provider, clients, cluster), "credentials")
-    report.run("bucket", partial(bucket.check_bucket, index), "credentials")
-    report.run("key", partial(bucket.check_key, provider, index), "bucket")
+    report.run("credentials", partial(cloud.check_credentials, provider, clients))
+    report.run("permissions", partial(cloud.check_permissions, provider, clients), "credentials")
+    report.run("policy", partial(cloud.check_policy, provider, clients, cluster), "credentials")
+    report.run("bucket", partial(cloud.check_bucket, index), "credentials")
+    report.run("key", partial(cloud.check_key, provider, index), "bucket")
     if cluster is None:
         limits = clients.account(provider.key).limits
-        report.run("package", partial(bucket.check_any_package, index), "bucket")
+        report.run("package", partial(cloud.check_any_package, index), "bucket")
         report.run("quota", lambda: check_limits(limits(), MIN_MASTER_VCPUS), "credentials")
     else:
         _run_cluster_checks(report, Candidate(cluster, provider, clients))
-    report.run("commands", partial(account.check_commands, provider, clients, cluster), "credentials")
+    report.run("commands", partial(cloud.check_commands, provider, clients, cluster), "credentials")
     report.run("temporal", lambda: asyncio.run(check_server(config)))
     report.run("worker", lambda: asyncio.run(check_worker(config)), "temporal")
     return report
@@ -74,9 +118,9 @@ def _run_cluster_checks(report: Report, candidate: Candidate) -> None:
             report.run("zone", partial(_check_zone, candidate), check.needs)
         else:
             report.run(check.name, partial(check.run, candidate), check.needs)
-    report.run("dry-run", partial(account.check_dry_run, candidate), "machine")
+    report.run("dry-run", partial(cloud.check_dry_run, candidate), "machine")
     if target := config.backup.copy_to:
-        report.run("copies", partial(bucket.check_second_bucket, candidate.provider, target), "credentials")
+        report.run("copies", partial(cloud.check_second_bucket, candidate.provider, target), "credentials")
     report.run("api-access", partial(_check_api_access, config))
     report.run("metadata", partial(_check_metadata, config))
 

@@ -10,8 +10,8 @@ from alibabacloud_ecs20140526 import models
 from alibabacloud_ecs20140526.client import Client
 
 from activities.create.api_access import AllowListChange, ApiAccess
+from activities.create.checklist import require_vpc
 from activities.create.infrastructure import Infrastructure
-from activities.create.network_checks import require_vpc
 from activities.delete.teardown import CloudResources
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import is_in_cluster_network

@@ -6,7 +6,7 @@ import tomllib
 
 import pytest
 
-from activities.create.network_checks import require_registries
+from activities.create.checklist import require_registries
 from tests.wdrip.nodes.sandbox import Sandbox
 from tests.world.networks import config_with
 from wdrip.errors import InvalidInput

@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 
+from activities.change.preflight.run import MAX_PER_CHECK
 from tests.activities.change.preflight.preflight_cluster import (
     PreflightCluster,
     assert_finds,
@@ -21,7 +22,6 @@ from wdrip.errors import InvalidInput
 from wdrip.models.change.template import Template
 from wdrip.names import ANNOTATION_PAUSED
 from wdrip.planning.change.preflight.health import count_master_vcpus
-from wdrip.planning.change.preflight.report import MAX_PER_CHECK
 from wdrip.security.bundle import SecretsBundle
 
 BUDGETS = "/apis/policy/v1/poddisruptionbudgets"

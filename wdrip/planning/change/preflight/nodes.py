@@ -1,14 +1,31 @@
-"""What depends on the Nodes that are replaced: budgets, and labels, taints and names that no spec gives."""
+"""Checks how replacing Nodes affects workloads: budgets, labels, taints, local volumes and capacity."""
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from wdrip.models.api.node_pool import NodePoolSpec, Strategy
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change.findings import Finding, Status, failed_if
-from wdrip.models.observation.workload import HOSTNAME, BudgetState, NodeCapacity, PodState
+from wdrip.models.observation.workload import (
+    HOSTNAME,
+    SAFE_TO_EVICT,
+    Amounts,
+    BudgetState,
+    NodeCapacity,
+    PodState,
+    VolumeState,
+    Workload,
+)
 from wdrip.planning.pools.drain import find_blocked_pods
-from wdrip.planning.workloads.scheduling import matches_node, selects
+from wdrip.planning.workloads.removal import RemovalCost, assess_removal
+from wdrip.planning.workloads.scheduling import (
+    free_resources,
+    group_by_node,
+    matches_node,
+    needs_eviction,
+    selects,
+)
+from wdrip.planning.workloads.volumes import consent_command
 
 _SYSTEM_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", "wdrip/")
 
@@ -131,7 +148,7 @@ def check_daemon_sets(nodes: Sequence[NodeFacts], templates: Iterable[PodState])
     for pod in templates:
         left = (node for node, new in pairs if matches_node(pod, node.node) and not matches_node(pod, new))
         if node := next(left, None):
-            yield lost_selector(f"DaemonSet {pod.full_name}", describe_loss(pod, node))
+            yield _report_lost_selector(f"DaemonSet {pod.full_name}", _describe_loss(pod, node))
 
 
 def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
@@ -147,14 +164,98 @@ def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
         yield Finding(text, "add it to spec.taints of a NodePool, if it must stay", Status.WARNING)
 
 
-def describe_loss(pod: PodState, node: NodeFacts) -> str:
+def _describe_loss(pod: PodState, node: NodeFacts) -> str:
     """Return what the pod selects that the Node's replacement lacks."""
     keys = {*pod.node_selector, *(item.key for term in pod.node_affinity for item in term.requirements)}
     labels = [key for key in node.lost_labels if key in keys]
     return f"the label {abbreviate_list(labels)}, which was set by hand" if labels else "the name of its Node"
 
 
-def lost_selector(subject: str, lost: str) -> Finding:
+def _report_lost_selector(subject: str, lost: str) -> Finding:
     """Return the error for a pod or DaemonSet that no new Node matches."""
     remedy = "select a label from spec.labels of a NodePool, or node-role.kubernetes.io/control-plane"
     return Finding(f"{subject} selects {lost}; a new Node will not match", remedy)
+
+
+def assess_change(
+    nodes: Sequence[NodeFacts],
+    pods: Sequence[PodState],
+    volumes: Sequence[VolumeState],
+    growth: Mapping[str, Amounts],
+) -> RemovalCost:
+    """Return the cost of removing every Node that is replaced, with their replacements as room.
+
+    growth: how much more each Node's replacement has, by Node name. It is negative for a smaller machine.
+    """
+    daemons = group_by_node(pod for pod in pods if not needs_eviction(pod))
+    coming = {}
+    for node in nodes:
+        if node.replaced:
+            free, more = free_resources(node.node, daemons.get(node.name, ())), growth.get(node.name, {})
+            room = {name: max(free.get(name, 0) + more.get(name, 0), 0) for name in {*free, *more}}
+            coming[node.name] = node.afterwards.model_copy(update={"allocatable": room})
+    workload = Workload(nodes=tuple(node.node for node in nodes), pods=tuple(pods), volumes=tuple(volumes))
+    return assess_removal(workload, coming.keys(), list(coming.values()))
+
+
+def check_volumes(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Finding]:
+    """Report the local volumes of each Node. They are an error unless a user has consented to their loss."""
+    for node in nodes:
+        volumes = [f"{volume.name} ({volume.describe()})" for volume in cost.volumes.get(node.name, ())]
+        if not volumes:
+            continue
+        text = f"PersistentVolume {abbreviate_list(volumes)} exists only on Node {node.name}"
+        if node.has_consent:
+            remedy = "a user has consented to that, so copy what you still need first"
+            yield Finding(f"{text}, and is deleted with its machine", remedy, Status.WARNING)
+        else:
+            remedy = f"move the data first, or allow its deletion with `{consent_command(node.name)}`"
+            yield Finding(f"{text}, and would be deleted with its machine", remedy)
+
+
+def check_unlocated_volumes(volumes: Sequence[VolumeState], pods: Sequence[PodState]) -> Iterator[Finding]:
+    """Warn of the `hostPath` volumes that hold no machine, because nothing says which one has their data."""
+    mounted = {f"{pod.namespace}/{claim}" for pod in pods if pod.node for claim in pod.claims}
+    unlocated = [
+        f"{volume.name} (claim {volume.claim})"
+        for volume in volumes
+        if volume.storage == "node" and not volume.terms and volume.claim not in mounted
+    ]
+    if unlocated:
+        text = (
+            f"PersistentVolume {abbreviate_list(unlocated)} is a hostPath that no pod mounts, so wdrip "
+            "cannot tell which machine has its data, and may delete it"
+        )
+        yield Finding(text, "give it a node affinity, or copy the data first", Status.WARNING)
+
+
+def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Finding]:
+    """Report the pods that would fit on no Node. Room is an estimate, so only a lost selector is an error."""
+    by_name, staying = {node.name: node for node in nodes}, [node.node for node in nodes if not node.replaced]
+    unselected, unfit = dict[str, list[str]](), dict[str, list[str]]()
+    for found in cost.stranded:
+        pod, node = found.pod, by_name[found.pod.node]
+        loses_its_match = found.pinned and matches_node(pod, node.node)
+        # A matching Node that is not Ready now may be Ready by the time of the drain.
+        if pod.pinned or (loses_its_match and not any(matches_node(pod, other) for other in staying)):
+            unselected.setdefault(_describe_loss(pod, node), []).append(pod.full_name)
+        else:
+            unfit.setdefault(found.reason, []).append(pod.full_name)
+    for lost, names in sorted(unselected.items()):
+        yield _report_lost_selector(f"pod {abbreviate_list(names)}", lost)
+    for reason, names in sorted(unfit.items()):
+        text = f"pod {abbreviate_list(names)} may fit on no Node after the change: {reason}"
+        yield Finding(text, "change the pod or the NodePool, or add a Node that suits it", Status.WARNING)
+
+
+def check_evicted_pods(cost: RemovalCost) -> Iterator[Finding]:
+    """Warn of the pods that lose something when they are evicted."""
+    if bare := [pod.full_name for pod in cost.evicted if not pod.owner]:
+        text = f"pod {abbreviate_list(bare)} has no controller, so nothing recreates it after a drain"
+        yield Finding(text, "run it from a Deployment or a Job", Status.WARNING)
+    if writers := [f"{pod.full_name} ({pod.host_path})" for pod in cost.host_paths]:
+        text = f"pod {abbreviate_list(writers)} can write to a hostPath, which is deleted with the machine"
+        yield Finding(text, "move data that must last to a PersistentVolume", Status.WARNING)
+    if unsafe := [pod.full_name for pod in cost.unsafe_to_evict]:
+        text = f'pod {abbreviate_list(unsafe)} is evicted although it has {SAFE_TO_EVICT}: "false"'
+        yield Finding(text, "let it finish first, or protect it with a PodDisruptionBudget", Status.WARNING)

@@ -1,4 +1,4 @@
-"""Checks of the cloud account: credentials, permissions, a dry run, and Cloud Assistant's quota."""
+"""Checks the cloud account and the bucket: credentials, permissions, quotas, the key and packages."""
 
 import re
 from collections.abc import Callable
@@ -7,18 +7,27 @@ from datetime import UTC, datetime
 from uuid import UUID
 
 from activities.create.checklist import Candidate, NotCheckedError
+from activities.store.packages import read_package_index
 from activities.support.clients import Clients
 from starters.client.session import list_records
 from wdrip import names
+from wdrip.clients.bucket_errors import BucketDeniedError
 from wdrip.clients.credentials.policy import least_policy, list_missing_actions
 from wdrip.clients.errors import ForbiddenError, NotFoundError
+from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.infrastructure.template import UPDATED_TYPES, stack_parameters, stack_template
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change.findings import Finding
-from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
+from wdrip.planning.backup.health import find_public_access
 from wdrip.planning.create import availability
+from wdrip.security.key_file import is_missing
+from wdrip.store.keys.index import key_reminders
+from wdrip.store.keys.master_key import require_bucket_without_key, require_key
+from wdrip.store.second_copies import second_bucket
 
 _POLICY_REMEDY = "grant the policy that `wdrip doctor --policy` prints"
 
@@ -167,3 +176,53 @@ def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | No
     problem = f"this bucket's clusters need {needed} of Cloud Assistant's {quota} commands a day when idle"
     remedy = "request more quota in the Quota Center, or back up less often"
     return Finding.passed(problem, [f"if ECS enforces that quota, too little is left for healing: {remedy}"])
+
+
+def check_bucket(bucket: Bucket) -> Finding:
+    try:
+        settings = bucket.settings()
+        bucket.reject_suspended_versioning(settings)
+        # Calls about objects take another endpoint and other permissions than the settings.
+        next(bucket.list(names.CLUSTERS_PREFIX), None)
+        bucket.get(names.PACKAGE_INDEX_KEY)
+    except NotFoundError:
+        warning = "the first create makes it, and only then can its endpoint be checked"
+        return Finding.passed(f"{bucket.name} does not exist, so its name is free", [warning])
+    except BucketDeniedError as error:
+        raise error.refusal() from error
+    except PermanentError as error:
+        if "UserDisable" not in str(error):
+            raise
+        problem = "is locked for an unpaid bill or for security, or has not activated OSS (UserDisable)"
+        raise InvalidInput("account", problem, "check its bills and OSS in the console") from error
+    if finding := find_public_access(bucket.name, settings.acl):
+        raise InvalidInput("bucketName", finding.message, finding.remedy)
+    return Finding.passed(
+        f"{bucket.name} is private, {'with' if settings.versioning else 'without'} versioning"
+    )
+
+
+def check_second_bucket(provider: Provider, target: CopyTarget) -> Finding:
+    try:
+        return check_bucket(second_bucket(provider, target.bucket, target.region))
+    except InvalidInput as error:
+        if error.field == "account":
+            raise
+        raise InvalidInput("backup.copyTo.bucket", error.problem, error.remedy) from error
+
+
+def check_key(provider: Provider, bucket: Bucket) -> Finding:
+    path = provider.encryption_key_file
+    if is_missing(path):
+        require_bucket_without_key(path, bucket)
+        return Finding.passed(
+            "there is no encryption key yet", ["`wdrip key create` or `wdrip bootstrap` makes it"]
+        )
+    return Finding.passed(f"{path} has key {require_key(provider, bucket).id}", key_reminders(bucket))
+
+
+def check_any_package(bucket: Bucket) -> Finding:
+    versions = [package.versions.kubernetes for package in read_package_index(bucket).packages]
+    if not versions:
+        return Finding.passed("the bucket has none", ["`wdrip build --upload` or `wdrip bootstrap` adds one"])
+    return Finding.passed(f"the bucket has Kubernetes {abbreviate_list(sorted(set(versions)))}")

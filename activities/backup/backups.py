@@ -24,8 +24,8 @@ from wdrip.models.backup.requests import (
     UploadedSnapshot,
 )
 from wdrip.models.base.stored import read_stored
-from wdrip.models.cluster.matching import find_mismatch
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
+from wdrip.models.cluster.reference import find_mismatch
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.backup.health import uncopied_since

@@ -34,8 +34,8 @@ from activities.tasks import RecoverTask
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest
-from wdrip.models.cluster.matching import NAMESPACE_HINT
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.models.cluster.reference import NAMESPACE_HINT
 from wdrip.planning.backup.schedule import build_backup_spec
 
 WORKFLOW = "ScheduledBackup"

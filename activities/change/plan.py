@@ -22,7 +22,7 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.planning.change.differences import with_value
 from wdrip.planning.change.machines import has_worker_of_other_version, list_outdated_masters, with_machines
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_findings, with_plan_digest
-from wdrip.planning.change.rollback import plan_back, plan_finalize, require_rollback
+from wdrip.planning.change.rollback import plan_finalize, plan_rollback, require_rollback
 from wdrip.planning.etcd.quorum import has_quorum
 from wdrip.store.backups import BackupStore
 from wdrip.store.second_copies import second_bucket
@@ -39,7 +39,7 @@ class ChangePlanning(ActivityGroup):
         in_service = machines_in_service(clients.ecs(record.provider), record)
         machines = [machine for machine in in_service if machine.instance_id not in memory.held]
         if request.back or request.finalize:
-            plan = plan_rollback(clients, record, request)
+            plan = plan_rollback_or_finalize(clients, record, request)
         else:
             plan = _plan_forward(clients, record, request, machines)
         plan = with_machines(plan, record, machines, memory, read_stored_objects(clients, record))
@@ -89,7 +89,7 @@ def _resolve_image(ecs: EcsClient, present: str, written: str) -> tuple[str, lis
     return present, [f"{written} has a newer image; to get it, write {newest.image_id} as iaas.image"]
 
 
-def plan_rollback(clients: Clients, record: ClusterRecord, request: ChangeRequest) -> ChangePlan:
+def plan_rollback_or_finalize(clients: Clients, record: ClusterRecord, request: ChangeRequest) -> ChangePlan:
     """Plan a request with `back` or `finalize`. Raises InvalidInput if it cannot be carried out."""
     ecs, bucket = clients.ecs(record.provider), clients.bucket(record.provider)
     if request.finalize:
@@ -108,5 +108,5 @@ def plan_rollback(clients: Clients, record: ClusterRecord, request: ChangeReques
     if members is None or not has_quorum(members):
         problem = f"etcd of {record.name} shows no quorum, so no machine can be replaced"
         raise InvalidInput("--back", problem, f"see `wdrip status {record.name}` and `wdrip recover`")
-    plan = plan_back(record, machines, members, BackupStore(bucket, record.name).index(), clock.now())
+    plan = plan_rollback(record, machines, members, BackupStore(bucket, record.name).index(), clock.now())
     return with_findings(plan, check_rollback(clients, record, plan), request.ignored_checks)

@@ -1,5 +1,18 @@
-"""A rehearsal: the old version, then the new one, run on the open backup with the cluster's settings."""
+"""A rehearsal: the old version, then the new one, run on the open backup with the cluster's settings.
 
+component NAME [REASON]         it started, or why it did not
+served NAME GROUP/VERSION       a resource that can be listed
+unreadable NAME STATUS BODY     the API server's answer to a list that failed
+keys PREFIX COUNT               etcd's keys below /registry/PREFIX
+crd NAME STRATEGY               a CRD and its conversion
+aggregated GROUP/VERSION
+admission NAME
+"""
+
+import base64
+import gzip
+import re
+import zlib
 from itertools import count
 
 from temporalio import activity
@@ -7,13 +20,12 @@ from temporalio import activity
 from activities.api.session import cluster_api
 from activities.backup.backups import read_running_cluster
 from activities.backup.snapshots import URL_SECONDS, parsing_output
-from activities.change.actions.write_config import (
+from activities.change.actions.control_plane import (
     desired_cluster_configuration,
     desired_kubelet_configuration,
     parse_document,
     render_shared,
 )
-from activities.change.api_inventory import parse_inventory
 from activities.machine.bootstrap import image_repository
 from activities.machine.run_command import run_operation
 from activities.recovery.offers import read_backup_secrets
@@ -27,7 +39,7 @@ from activities.support.clients import ActivityGroup
 from activities.support.parallel import run_both
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.kubernetes.api import ClusterApi
-from wdrip.errors import InvalidInput
+from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.apply.rehearsal import ApiInventory, RehearsalReport, RehearsalRequest
 from wdrip.models.change.change import Change
 from wdrip.models.change.template import Template
@@ -41,7 +53,12 @@ from wdrip.planning.change.addons import with_images_of
 from wdrip.planning.change.rehearsal import judge_rehearsal, require_next_version
 from wdrip.planning.create.addons import DNS
 from wdrip.security.machine_files import sandbox_archive
+from wdrip.security.redaction import redact
+from wdrip.store.dumps import describe_answer
 from wdrip.store.keys.package_hashes import require_trusted
+
+_COMMAND_FAILED = re.compile(r'^"command failed" err="(.*?)"?$')
+"""How Kubernetes' components log the error that ends them."""
 
 
 class Rehearsals(ActivityGroup):
@@ -132,3 +149,30 @@ def _read_coredns(api: ClusterApi, record: ClusterRecord, task: RehearsalTask) -
     known = [task.backup.package, *filter(None, [record.worker_software])]
     is_own = with_images_of(containers, DNS, image_repository(record.config), task.request.package, known)
     return _read_data(api, DNS) if is_own else {}
+
+
+def parse_inventory(version: str, encoded: str) -> ApiInventory:
+    """Parse an API inventory that is compressed, and in base64. Raises PermanentError if it is incomplete."""
+    try:
+        text = gzip.decompress(base64.b64decode(encoded)).decode(errors="replace")
+    except (ValueError, EOFError, gzip.BadGzipFile, zlib.error):
+        raise PermanentError(f"the sandbox's report about Kubernetes {version} is incomplete") from None
+    inventory = ApiInventory(version)
+    for line in text.split("\n"):
+        kind, name, rest = [*line.split(" ", 2), "", ""][:3]
+        match kind:
+            case "component":
+                inventory.components[name] = redact(_COMMAND_FAILED.sub(r"\1", rest))
+            case "served":
+                inventory.served.setdefault(name, set()).add(rest)
+            case "unreadable":
+                inventory.unreadable[name] = redact(describe_answer(rest))
+            case "keys":
+                inventory.keys[name] = int(rest)
+            case "crd":
+                inventory.conversions[name] = rest
+            case "aggregated":
+                inventory.aggregated.append(name)
+            case "admission":
+                inventory.admission.append(name)
+    return inventory

@@ -19,8 +19,8 @@ from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.base.patterns import DNS_LABEL
 from wdrip.models.base.stored import read_stored
-from wdrip.models.cluster.matching import find_mismatch
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.cluster.reference import find_mismatch
 from wdrip.models.package import PackageEntry
 from wdrip.models.sandbox.dump import DumpRequest
 from wdrip.planning.sandbox.backups import bad_backup_error, choose_backup

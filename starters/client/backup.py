@@ -16,7 +16,7 @@ from wdrip.errors import InvalidInput
 from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.requests import MEMO_FIRST_BACKUP, BackupRequest, VerifyRequest, VerifyResult
-from wdrip.models.cluster.matching import NAMESPACE_HINT
+from wdrip.models.cluster.reference import NAMESPACE_HINT
 from wdrip.models.sandbox.drill import FullDrillRequest, FullDrillResult
 
 _TIMEOUT_HOURS = {"Backup": 1, "VerifyBackup": 2, "FullDrill": 3, "Rehearse": 6}

@@ -37,11 +37,10 @@ from wdrip.clients.temporal.workflow_service import query_in_full
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest
 from wdrip.models.base.stored import NotUnderstoodError
-from wdrip.models.cluster.matching import NAMESPACE_HINT, is_other_cluster
 from wdrip.models.cluster.pause import PauseRequest, ResumeRequest
 from wdrip.models.cluster.progress import Progress
 from wdrip.models.cluster.record import ClusterRecord, Phase
-from wdrip.models.cluster.reference import ClusterContext, ClusterRef
+from wdrip.models.cluster.reference import NAMESPACE_HINT, ClusterContext, ClusterRef, is_other_cluster
 from wdrip.models.cluster.requests import (
     Accepted,
     AdoptRequest,

@@ -90,7 +90,7 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
         if (code := await _follow(target, plan, options.output)) != DONE:
             return code
     if plan.restores:
-        return await offer_control_plane(
+        return await _offer_control_plane_rollback(
             name, plan.restores, ask=not options.yes, wait=options.wait, output=options.output
         )
     return DONE
@@ -165,7 +165,7 @@ async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
     return code
 
 
-async def offer_control_plane(name: str, date: str, *, ask: bool, wait: bool, output: str) -> int:
+async def _offer_control_plane_rollback(name: str, date: str, *, ask: bool, wait: bool, output: str) -> int:
     """Offer the recovery from the backup of that date. Unless `ask`, leave the offer for `wdrip approve`."""
     log("the worker nodes run the old version; the control plane returns only by a recovery")
     request = RecoverRequest(date=date, requested_by=getpass.getuser())

@@ -9,9 +9,13 @@ from temporalio.client import WorkflowUpdateFailedError
 from tests.starters.api_schema import assert_matches
 from tests.world.examples import example_yaml
 from tests.world.stage import Stage
-from wdrip.models.cluster.direct_create import MAX_MANIFESTS_BYTES, describe_ignored, find_bad_manifest
 from wdrip.models.cluster.record import Phase
-from wdrip.models.cluster.requests import CreateRequest
+from wdrip.models.cluster.requests import (
+    MAX_MANIFESTS_BYTES,
+    CreateRequest,
+    describe_ignored,
+    find_bad_manifest,
+)
 
 CONFIG_MAP = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"}}
 SECRET = {**CONFIG_MAP, "kind": "Secret", "stringData": {"password": "hunter2"}}

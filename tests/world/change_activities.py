@@ -12,7 +12,7 @@ from wdrip.models.package import PackageEntry
 from wdrip.models.reconcile.memory import Memory
 from wdrip.package.versions import companions
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_plan_digest
-from wdrip.planning.change.rollback import plan_back, plan_finalize
+from wdrip.planning.change.rollback import plan_finalize, plan_rollback
 
 
 def package_of(version: str) -> PackageEntry:
@@ -35,7 +35,7 @@ def change_activities(world: World) -> list[Callable[[PlanTask], ChangePlan]]:
         seen = world.cluster.observed(record, Memory()).observation
         if task.request.back:
             backups = BackupIndex.of(entry for entry in world.store if entry.name == record.name)
-            plan = plan_back(record, seen.machines, seen.members, backups, seen.at)
+            plan = plan_rollback(record, seen.machines, seen.members, backups, seen.at)
         elif task.request.finalize:
             plan = plan_finalize(record, seen.machines)
         else:

@@ -8,7 +8,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.backup.drills import Drills
     from activities.tasks import VerifyTask
     from wdrip.models.backup.requests import BackupRequest, VerifyRequest, VerifyResult
-    from wdrip.models.cluster.matching import find_missing_field
+    from wdrip.models.cluster.reference import find_missing_field
     from wdrip.names import Queue
 from workflows.backup.common import (
     find_epoch,

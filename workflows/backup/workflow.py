@@ -15,7 +15,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip import names
     from wdrip.models.backup.index import BackupEntry
     from wdrip.models.backup.requests import BackupRequest, CopyRequest, VerifyRequest
-    from wdrip.models.cluster.matching import find_missing_field
+    from wdrip.models.cluster.reference import find_missing_field
     from wdrip.models.sandbox.drill import FullDrillRequest
     from wdrip.names import Queue
 from workflows.backup.common import (

@@ -6,9 +6,8 @@ Each raises ApplicationError of type InvalidInput to reject a request, and chang
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from wdrip.models.cluster.matching import find_mismatch, find_missing_field
     from wdrip.models.cluster.record import Phase
-    from wdrip.models.cluster.reference import ClusterRef
+    from wdrip.models.cluster.reference import ClusterRef, find_mismatch, find_missing_field
     from wdrip.models.cluster.requests import AdoptRequest, ScaleRequest
     from wdrip.models.cluster.settings import ConfigureRequest
     from wdrip.models.reconcile.master_replicas import check_replicas

@@ -14,7 +14,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip import names
     from wdrip.failures import INVALID_INPUT
     from wdrip.models.backup.index import BackupEntry
-    from wdrip.models.cluster.matching import find_mismatch, find_missing_field
+    from wdrip.models.cluster.reference import find_mismatch, find_missing_field
     from wdrip.models.objects.reports import (
         Action,
         AppliedPlan,

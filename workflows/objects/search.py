@@ -13,7 +13,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.sandbox.dumps import SandboxRequests
     from wdrip import names
     from wdrip.failures import INVALID_INPUT
-    from wdrip.models.cluster.matching import find_missing_field
+    from wdrip.models.cluster.reference import find_missing_field
     from wdrip.models.objects.reports import FoundBackup, ObjectsState
     from wdrip.models.objects.requests import DiffRequest, FindRequest
     from wdrip.models.objects.tasks import Inspection, InspectTask

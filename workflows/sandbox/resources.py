@@ -18,8 +18,8 @@ with workflow.unsafe.imports_passed_through():
         SandboxTask,
     )
     from wdrip import names
-    from wdrip.models.cluster.matching import find_missing_field
     from wdrip.models.cluster.record import ClusterKey, MachineRecord
+    from wdrip.models.cluster.reference import find_missing_field
     from wdrip.models.sandbox.dump import DumpRequest
     from wdrip.models.sandbox.machine import Purpose
     from wdrip.names import Queue

@@ -16,7 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest
     from wdrip.models.backup.index import BackupEntry
     from wdrip.models.backup.requests import BackupRequest
-    from wdrip.models.cluster.matching import find_missing_field
+    from wdrip.models.cluster.reference import find_missing_field
     from wdrip.models.sandbox.drill import FullDrillRequest
     from wdrip.models.sandbox.dump import DumpRequest
     from wdrip.models.sandbox.machine import Purpose

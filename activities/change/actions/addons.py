@@ -25,11 +25,11 @@ from wdrip.planning.change.addons import (
     TEMPLATE_GENERATION,
     describe_rollout,
     list_changed_images,
+    list_known_packages,
     list_switched_addons,
-    plan_rollout_around,
+    plan_rollout_without,
     with_images_of,
 )
-from wdrip.planning.change.former import list_known_packages
 from wdrip.planning.create.addons import DNS, PROXY
 from wdrip.planning.facts.topology import instance_of
 
@@ -74,7 +74,7 @@ def _update_image(
             raise PermanentError(f"{problem}; {name} still has its new image, because {error}") from error
         _set_image(api, record, name, record.worker_software)
         if name == PROXY and _list_held_nodes(clients, record, api):
-            # The controller would leave the new pods running, see `plan_rollout_around`.
+            # The controller would leave the new pods running, see `plan_rollout_without`.
             _await_rollout(clients, record, api, _KINDS[name], name)
         problem = f"{name} has its previous image again: {problem}"
     if problem:
@@ -154,10 +154,10 @@ def _list_held_nodes(clients: Clients, record: ClusterRecord, api: ClusterApi) -
 
 
 def _replace_next_pod(api: ClusterApi, daemon_set: Json, held: set[str]) -> tuple[int, str]:
-    """Carry out `plan_rollout_around`. Return how many pods are new, and what is missing."""
+    """Carry out `plan_rollout_without`. Return how many pods are new, and what is missing."""
     generation = get_map(daemon_set, "metadata", "annotations").get(TEMPLATE_GENERATION, "")
     pods = [addon_pod(pod) for pod in api.list_system_pods()]
-    updated, missing, pod = plan_rollout_around(held, daemon_set_addon(daemon_set), generation, pods)
+    updated, missing, pod = plan_rollout_without(held, daemon_set_addon(daemon_set), generation, pods)
     refusal = api.evict(SYSTEM, pod) if pod else ""
     return updated, refusal or missing
 

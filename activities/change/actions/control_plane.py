@@ -1,17 +1,35 @@
-"""What `kubeadm upgrade apply` does once for a cluster, and `kubeadm join` never does."""
+"""The stages before and after the masters are replaced. They do what `kubeadm upgrade apply` would."""
 
 import base64
+from collections.abc import Callable
+from functools import partial
 from time import monotonic
 
+import yaml
+
 from activities.api.session import cluster_api
+from activities.change.actions.secrets import complete_bundle
+from activities.create.first_master import kubeadm_input
 from activities.support.clients import Clients
 from activities.support.waiting import Pending, wait_for
+from wdrip import names
 from wdrip.clients.errors import extract_refusal
-from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi
 from wdrip.errors import PermanentError, WdripError
-from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.change.join_config import list_required_bindings
+from wdrip.models.cluster.changes import list_former_records
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord
+from wdrip.nodes.kubeadm import dump_yaml, shared_configurations
+from wdrip.nodes.repair_operations import KUBEADM_CONFIG, kubelet_config_map_name
+from wdrip.planning.change.addons import addon_tags, list_known_packages
+from wdrip.planning.change.join_config import (
+    Document,
+    list_required_bindings,
+    merge_cluster_configuration,
+    merge_fields,
+    with_dns_tag,
+)
+from wdrip.planning.create.addons import DNS
 from wdrip.security import pki
 
 SIGNING_SECONDS = 120
@@ -20,8 +38,10 @@ SIGNING_SECONDS = 120
 _CHECK = "wdrip-upgrade-check"
 _REMEDY = "check the log of kube-controller-manager with `wdrip logs`"
 
+_NO_MACHINE = MachineRecord(instance_id="", private_ip="", zone_id="", role=names.ROLE_MASTER)
 
-def add_missing_bindings(api: ClusterApi, record: ClusterRecord) -> None:
+
+def _add_missing_bindings(api: ClusterApi, record: ClusterRecord) -> None:
     """Create the bindings that the record's version needs. Existing ones stay as users have changed them."""
     objects = OwnObjectsApi.sharing(api)
     for binding in list_required_bindings(record.kubernetes_version):
@@ -44,7 +64,7 @@ def finish_control_plane(clients: Clients, record: ClusterRecord) -> list[str]:
     }
     until = monotonic() + SIGNING_SECONDS
     with cluster_api(clients, record) as api:
-        add_missing_bindings(api, record)
+        _add_missing_bindings(api, record)
         objects = OwnObjectsApi.sharing(api)
 
         def is_signed() -> bool | Pending:
@@ -65,3 +85,73 @@ def finish_control_plane(clients: Clients, record: ClusterRecord) -> list[str]:
                 raise
             return [f"the issuing of kubelet certificates was not checked: {error}"]
     return []
+
+
+def write_config(clients: Clients, record: ClusterRecord) -> list[str]:
+    """kubeadm-config comes last: until then machines can join as before."""
+    complete_bundle(clients, record)
+    kubelet_config = kubelet_config_map_name(record.kubernetes_version)
+    with cluster_api(clients, record) as api:
+        _add_missing_bindings(api, record)
+        return [
+            *_update(api, kubelet_config, "kubelet", partial(desired_kubelet_configuration, record)),
+            *_update(
+                api, KUBEADM_CONFIG, "ClusterConfiguration", partial(desired_cluster_configuration, record)
+            ),
+        ]
+
+
+def desired_cluster_configuration(record: ClusterRecord, live: Document) -> Document:
+    """Return the ClusterConfiguration in kubeadm-config as it must be for the record's masters."""
+    former = [render_shared(state)[0] for state in list_former_records(record)]
+    tag = addon_tags(record.software).get(DNS) if record.software else None
+    own_tags = [addon_tags(known).get(DNS, "") for known in list_known_packages(record)]
+    desired = render_shared(record)[0]
+    try:
+        merged = merge_cluster_configuration(live, desired, former)
+        return with_dns_tag(merged, tag, own_tags) if tag else merged
+    except (KeyError, TypeError, AttributeError) as error:
+        problem = f"ConfigMap {SYSTEM}/{KUBEADM_CONFIG} has a field of the wrong shape ({error!r})"
+        raise PermanentError(f"{problem}; correct it with kubectl edit") from error
+
+
+def desired_kubelet_configuration(record: ClusterRecord, live: Document) -> Document:
+    """Return the KubeletConfiguration in kubelet-config as it must be for the record's machines."""
+    return merge_fields(
+        live, render_shared(record)[1], [render_shared(state)[1] for state in list_former_records(record)]
+    )
+
+
+def render_shared(record: ClusterRecord) -> tuple[Document, Document]:
+    """Return wdrip's own ClusterConfiguration and KubeletConfiguration for the record."""
+    endpoints = (record.endpoints.private, record.endpoints.public)
+    return shared_configurations(
+        kubeadm_input(record.config, record.kubernetes_version, _NO_MACHINE, endpoints, record.transition)
+    )
+
+
+def _update(api: ClusterApi, name: str, key: str, change: Callable[[Document], Document]) -> list[str]:
+    """Change the document in a ConfigMap, and read it back: a mutating webhook may have undone that."""
+    for is_written in (False, True):
+        found = api.system_object("configmaps", name) or {}
+        live = parse_document((found.get("data") or {}).get(key, ""))
+        if live is None:
+            # The repair that precedes every join writes it from the record.
+            return [f"ConfigMap {SYSTEM}/{name} is missing or damaged; it is repaired before a machine joins"]
+        desired = change(live)
+        if desired == live:
+            return []
+        if not is_written:
+            api.change_system_object("configmaps", found, {"data": {key: dump_yaml(desired)}})
+    raise PermanentError(
+        f"ConfigMap {SYSTEM}/{name} was changed back at once; exempt it from the webhook or tool at fault"
+    )
+
+
+def parse_document(text: str) -> Document | None:
+    """Return the object in a ConfigMap's YAML; None if there is none."""
+    try:
+        documents = list(yaml.safe_load_all(text))
+    except (yaml.YAMLError, ValueError, RecursionError):
+        return None
+    return next((found for found in documents if isinstance(found, dict) and "kind" in found), None)

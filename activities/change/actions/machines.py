@@ -20,11 +20,11 @@ from wdrip.clients.errors import CredentialsError, ThrottledError
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.infrastructure.template import stack_template
 from wdrip.models.base.text import abbreviate_list
+from wdrip.models.cluster.changes import list_former_records
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.package import PackageEntry
 from wdrip.nodes.registries import configure_registries, ignores_registries
-from wdrip.planning.change.former import list_former_records
 
 PARALLEL_MACHINES = 20
 TRIES = 2

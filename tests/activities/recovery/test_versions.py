@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.change.actions.write_config import desired_kubelet_configuration, render_shared
+from activities.change.actions.control_plane import desired_kubelet_configuration, render_shared
 from activities.recovery.identity import RecoveryIdentity
 from activities.runtime.stage_activity import read_stage
 from starters.view.offers import describe_plan
@@ -32,11 +32,11 @@ from wdrip.models.cluster.changes import finish_stage, stop_change
 from wdrip.models.cluster.digests import master_digest
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.backup.versions import record_of_master
-from wdrip.planning.change.rollback import plan_back
+from wdrip.planning.change.rollback import plan_rollback
 
 MIDDLE = upgrading(StageKind.ROLL_MASTERS)
 FINISH = [StageKind.WRITE_CONFIG, StageKind.FINISH_CONTROL_PLANE, StageKind.UPDATE_ADDONS]
-_BACK = plan_back(AFTER, [NEW_MASTER], [member(NEW_MASTER)], BackupIndex.of([backup(OLDER, V36)]), NOW)
+_BACK = plan_rollback(AFTER, [NEW_MASTER], [member(NEW_MASTER)], BackupIndex.of([backup(OLDER, V36)]), NOW)
 
 
 def recover(recovery: Recovery, record: ClusterRecord, at_backup: ClusterRecord, worker=OLD_WORKER):

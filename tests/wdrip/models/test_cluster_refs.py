@@ -4,13 +4,14 @@ import itertools
 
 import pytest
 
-from wdrip.models.cluster.matching import (
+from wdrip.models.cluster.reference import (
+    ClusterContext,
+    ClusterRef,
     find_mismatch,
     find_missing_field,
     is_other_cluster,
     is_other_context,
 )
-from wdrip.models.cluster.reference import ClusterContext, ClusterRef
 
 MANAGED = ClusterRef(uid="u1", provider="alibaba.prod", region="cn-hangzhou", bucket="prod")
 FIELDS = ("uid", "provider", "region", "bucket")

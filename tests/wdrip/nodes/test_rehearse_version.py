@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from activities.change.api_inventory import parse_inventory
+from activities.change.rehearsal import parse_inventory
 from activities.create.first_master import kubeadm_input
 from localcloud.images import default_cache
 from tests.e2e.api_extensions import AGGREGATED, BLOCKING_WEBHOOK, CRD

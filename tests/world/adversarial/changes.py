@@ -33,7 +33,7 @@ from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.decision import Act, Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.change.rollback import plan_back
+from wdrip.planning.change.rollback import plan_rollback
 from wdrip.planning.change.stages import list_stages
 
 FIRST_MINOR = 35
@@ -322,7 +322,7 @@ class GoesBack(Request):
         cluster = world.cluster
         machines = [host.state for host in cluster.hosts.values()]
         with suppress(InvalidInput):
-            plan = plan_back(
+            plan = plan_rollback(
                 world.loop.record, machines, cluster.seen_members(), BackupIndex(), cluster.now()
             )
             world.loop.begin(plan.stages, plan.template)

@@ -1,8 +1,7 @@
 from wdrip.errors import InvalidInput
 from wdrip.models.base.renamed import alias_parameters
-from wdrip.models.cluster.matching import *
-from wdrip.models.cluster.matching import _explain_uid_lookup
-from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.cluster.reference import *
+from wdrip.models.cluster.reference import ClusterRef, _explain_uid_lookup
 
 NAMESPACE_EACH = NAMESPACE_HINT
 incomplete = alias_parameters(asked="requested")(find_missing_field)

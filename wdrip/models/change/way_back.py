@@ -6,7 +6,7 @@ from wdrip.models.base.stored import Stored
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry
 
-HELD_FOR = timedelta(days=7)
+ROLLBACK_WINDOW = timedelta(days=7)
 """How long after the end of an upgrade the way back stays open."""
 
 

@@ -4,7 +4,7 @@ from datetime import datetime
 
 from wdrip.models.change.change import Change, ChangePhase, StageKind
 from wdrip.models.change.template import Template
-from wdrip.models.change.way_back import HELD_FOR, Release, WayBack
+from wdrip.models.change.way_back import ROLLBACK_WINDOW, Release, WayBack
 from wdrip.models.cluster.digests import untagged_specs
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act
@@ -42,7 +42,7 @@ def finish_stage(record: ClusterRecord, now: datetime) -> ClusterRecord:
     # The record stays small: only the titles are still needed.
     stages = [done.model_copy(update={"template": None, "package": None}) for done in stages]
     record = _update(record, stages=stages, origin=Template(), previous=None)
-    return settle_rollback(_update(record, phase=ChangePhase.DONE, ended=now, message=""), now)
+    return start_rollback_window(_update(record, phase=ChangePhase.DONE, ended=now, message=""), now)
 
 
 def stop_change(
@@ -77,6 +77,17 @@ def record_after_rollout(record: ClusterRecord) -> ClusterRecord:
         if stage.kind is StageKind.ROLL_MASTERS:
             break
     return record
+
+
+def list_former_records(record: ClusterRecord) -> list[ClusterRecord]:
+    """Return the record before the change, and after each template up to the current stage's."""
+    if record.change is None:
+        return []
+    records = [record.with_template(record.change.origin)]
+    for stage in record.change.stages[: record.change.index + 1]:
+        if stage.template is not None:
+            records.append(records[-1].with_template(stage.template))
+    return records
 
 
 def _begin_stage(record: ClusterRecord) -> ClusterRecord:
@@ -115,9 +126,9 @@ def track_rollback(before: ClusterRecord, after: ClusterRecord) -> ClusterRecord
     return after.model_copy(update={"way_back": way})
 
 
-def settle_rollback(record: ClusterRecord, now: datetime) -> ClusterRecord:
+def start_rollback_window(record: ClusterRecord, now: datetime) -> ClusterRecord:
     """Give the way back its end, unless it has one. Call it when a change is done."""
     way = record.way_back
     if way is None or way.until is not None:
         return record
-    return record.model_copy(update={"way_back": way.model_copy(update={"until": now + HELD_FOR})})
+    return record.model_copy(update={"way_back": way.model_copy(update={"until": now + ROLLBACK_WINDOW})})

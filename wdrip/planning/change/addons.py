@@ -5,11 +5,11 @@ from typing import Any
 
 from wdrip.models.base.version import minor
 from wdrip.models.change.change import StageKind
+from wdrip.models.cluster.changes import list_former_records
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, OptionalAddon, enabled_addons
 from wdrip.models.observation.addon import Addon, AddonPod
 from wdrip.models.package import PackageEntry
-from wdrip.planning.change.former import list_former_records, list_known_packages, list_trailing_packages
 from wdrip.planning.create.addons import DNS, PROXY, exclude_nodes
 from wdrip.planning.workloads.scheduling import selects
 
@@ -78,7 +78,7 @@ def describe_rollout(workload: Mapping[str, Any]) -> tuple[int, str] | None:
     return updated, "" if updated >= desired else f"{updated} of {desired} pods are new"
 
 
-def plan_rollout_around(
+def plan_rollout_without(
     held: Collection[str], daemon_set: Addon, generation: str, pods: Sequence[AddonPod]
 ) -> tuple[int, str, str]:
     """Return the two results of `describe_rollout` without the held Nodes, and a pod to evict now, if any.
@@ -114,3 +114,20 @@ def list_other_image_sources(record: ClusterRecord) -> list[PackageEntry]:
         ]
     own = record.software and addon_tags(record.software)
     return list({other.key: other for other in others if addon_tags(other) != own}.values())
+
+
+def list_known_packages(record: ClusterRecord) -> list[PackageEntry]:
+    """Return every package that the cluster runs, or has run during its change."""
+    records = (*list_former_records(record), record)
+    known = [package for state in records for package in (state.software, state.worker_software) if package]
+    return [*known, *list_trailing_packages(record)]
+
+
+def list_trailing_packages(record: ClusterRecord) -> list[PackageEntry]:
+    """Return the packages whose images the add-ons may still run while the worker nodes are behind.
+
+    The masters' previous package is not the worker nodes' if an upgrade follows one that stopped among them.
+    """
+    if record.worker_software is None:
+        return []
+    return [record.worker_software, *([record.way_back.old.software] if record.way_back else [])]

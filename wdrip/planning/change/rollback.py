@@ -26,7 +26,7 @@ from wdrip.planning.backup.versions import (
     runs,
     template_of,
 )
-from wdrip.planning.change.stages import list_unfinished
+from wdrip.planning.change.stages import list_pending_stages
 from wdrip.planning.etcd.quorum import voters
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import runs_on
@@ -45,7 +45,7 @@ def require_rollback(record: ClusterRecord, flag: str = "--back") -> WayBack:
     return record.way_back
 
 
-def plan_back(
+def plan_rollback(
     record: ClusterRecord,
     machines: Sequence[MachineState],
     members: Sequence[EtcdMember],
@@ -91,7 +91,7 @@ def plan_back(
         # This ends the upgrade, which may have begun to configure kubeadm for its next version.
         stages.insert(0, ChangeStage(kind=StageKind.WRITE_CONFIG, title="Configure kubeadm for the masters"))
     # A change takes the place of the last one, which must not forget its work.
-    stages += list_unfinished(record) if stages else []
+    stages += list_pending_stages(record) if stages else []
     return plan.model_copy(update={"stages": stages, "restores": backup.date, "notes": notes})
 
 
@@ -111,7 +111,7 @@ def plan_finalize(record: ClusterRecord, machines: Sequence[MachineState]) -> Ch
     )
 
 
-def plan_turn_forward(plane: ControlPlane) -> Act | None:
+def plan_roll_forward(plane: ControlPlane) -> Act | None:
     """Give new masters the new package again, if the last old one was lost while the record named the old.
 
     etcd has then raised the format of its data, and no old master could ever join.
@@ -165,7 +165,7 @@ def _replace_masters(record: ClusterRecord, way: WayBack, *, has_old_voter: bool
     workers = (record.worker_software or record.software) if has_old_voter else way.new.software
     return {
         "template": template_of(record, way, way.old).model_copy(update={"worker_software": workers}),
-        "stages": [*stages, *list_unfinished(record)],
+        "stages": [*stages, *list_pending_stages(record)],
         "notes": ["machines are replaced one after the other, and no write is lost"],
     }
 

@@ -18,8 +18,8 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, enabled_addons
 from wdrip.models.package import PackageEntry
-from wdrip.planning.change.agreements import plan_phases
 from wdrip.planning.change.differences import VERSIONS, with_differences, with_fields, with_value
+from wdrip.planning.change.phases import plan_phases
 
 _BACK_UP = ChangeStage(kind=StageKind.BACK_UP, title="Take a backup")
 _STRATEGY_POOLS = ChangeStage(
@@ -42,7 +42,7 @@ def list_stages(
     The record has the differences that need no stage, and names its package if there is a chain.
     upgrades_workers: the worker nodes get the masters' package, even without a chain.
     """
-    effects, pending = {difference.effect for difference in differences}, _list_pending(record)
+    effects, pending = {difference.effect for difference in differences}, _find_pending_kinds(record)
     config, stages = record.config, list[ChangeStage]()
     for effect, kind, title in (
         (Effect.STACK, StageKind.UPDATE_STACK, "Update the stack"),
@@ -79,7 +79,7 @@ def list_stages(
     return stages
 
 
-def list_unfinished(record: ClusterRecord) -> list[ChangeStage]:
+def list_pending_stages(record: ClusterRecord) -> list[ChangeStage]:
     """Return the stages that the last change has not done, and that are due whichever version runs."""
     remaining = record.change.remaining if record.change else []
     due = [_STRATEGY_POOLS, *[REWRITE_SECRETS] * record.config.kubernetes.encrypt_secrets]
@@ -98,7 +98,7 @@ def has_pending_worker_upgrade(record: ClusterRecord) -> bool:
     )
 
 
-def _list_pending(record: ClusterRecord) -> set[StageKind]:
+def _find_pending_kinds(record: ClusterRecord) -> set[StageKind]:
     """Return the stages of a stopped change that no difference would bring about again."""
     change = record.change
     remaining = change.remaining if change and change.phase is ChangePhase.STOPPED else []
@@ -106,7 +106,7 @@ def _list_pending(record: ClusterRecord) -> set[StageKind]:
     pending = takewhile(
         lambda stage: stage.kind in (FINISH_CONTROL_PLANE.kind, UPDATE_ADDONS.kind), remaining
     )
-    return {stage.kind for stage in (*pending, *list_unfinished(record)) if stage.template is None}
+    return {stage.kind for stage in (*pending, *list_pending_stages(record)) if stage.template is None}
 
 
 def _list_chain(

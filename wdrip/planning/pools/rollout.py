@@ -148,7 +148,7 @@ def _list_newest(context: PoolContext, number: int) -> list[MachineState]:
     return staying[-number:] if number > 0 else []
 
 
-def launch_replacement(context: PoolContext) -> Act | None:
+def replace_for_maintenance(context: PoolContext) -> Act | None:
     """Return the step that adds a machine for the earliest event. None unless all machines are Ready."""
     plane, pool, machines = context.plane, context.pool, context.machines
     ready = {machine.instance_id: machine for machine in machines.ready if machine.is_confirmed}

@@ -205,7 +205,9 @@ def _plan_without_excess(context: PoolContext) -> Decision:
     if machines.joining:
         return grow.wait_for_joins(machines.joining)
     return (
-        shrink.remove_unneeded(context) or rollout.launch_replacement(context) or _report_unhealthy(context)
+        shrink.remove_unneeded(context)
+        or rollout.replace_for_maintenance(context)
+        or _report_unhealthy(context)
     )
 
 

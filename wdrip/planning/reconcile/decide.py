@@ -19,7 +19,7 @@ from wdrip.models.observation.workload import ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, Gate, QuorumLost, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.memory import Memory, Obstacle
 from wdrip.models.reconcile.step_kind import Preemption, StepKind
-from wdrip.planning.change.rollback import plan_turn_forward
+from wdrip.planning.change.rollback import plan_roll_forward
 from wdrip.planning.change.sequencer import plan_stage, precedes_healing
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.maintenance_windows import Maintenance
@@ -118,7 +118,7 @@ def _choose(
     control_plane, workers = _heal(plane, gate)
     growth = plan_masters(plane, gate)
     maintenance = Maintenance(plane.config.maintenance_windows, plane.at)
-    stage = gate(guard_step(plane, plan_turn_forward(plane) or plan_stage(plane, observed.pools)))
+    stage = gate(guard_step(plane, plan_roll_forward(plane) or plan_stage(plane, observed.pools)))
     decisions = (
         *urgent,
         stage if precedes_healing(plane, stage) else Settled(),

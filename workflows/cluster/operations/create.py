@@ -17,10 +17,9 @@ with workflow.unsafe.imports_passed_through():
     from activities.store.index import Index
     from activities.tasks import MachineTask, ManifestsTask, NodeTask, SecretsTask, TransitObject
     from wdrip.failures import CREATE_CANCELLED, CREATE_FAILED
-    from wdrip.models.cluster.direct_create import describe_ignored, find_bad_manifest
-    from wdrip.models.cluster.matching import NAMESPACE_HINT, is_other_context
     from wdrip.models.cluster.record import ClusterRecord, Endpoints, InfrastructureOutputs, Phase
-    from wdrip.models.cluster.requests import Accepted, CreateRequest
+    from wdrip.models.cluster.reference import NAMESPACE_HINT, is_other_context
+    from wdrip.models.cluster.requests import Accepted, CreateRequest, describe_ignored, find_bad_manifest
     from wdrip.models.config.optional_addon import enabled_addons
 from workflows.cluster.managed import HOUSEKEEPING_DEADLINE, ManagedCluster
 from workflows.cluster.operations.base import LongOperation

@@ -10,7 +10,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.tasks import RecoverTask, RecoveryResult
     from wdrip import names
     from wdrip.failures import BACKUP_REFUSED, QUORUM_BACK, RECOVER_FAILED
-    from wdrip.models.cluster.changes import settle_rollback
+    from wdrip.models.cluster.changes import start_rollback_window
     from wdrip.models.cluster.record import Phase
     from wdrip.models.observation.addon import addons_unknown, recovery_unfinished
     from wdrip.models.recovery.plan import RECOVERED_FROM, Offer, OfferResponse, RecoverRequest, Stage
@@ -150,7 +150,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         if not plan.in_place:
             # No rollback is possible: the previous cluster's machines and data are gone.
             self.state.record = cluster.record.model_copy(update={"way_back": None})
-        self.state.record = settle_rollback(cluster.record, workflow.now())
+        self.state.record = start_rollback_window(cluster.record, workflow.now())
         if plan.settings and plan.settings.follow_up:
             summary = f"bring the data of backup {plan.backup.date} up to date"
             start_change(cluster, summary, plan.settings.follow_up, self._offer.approved_by)

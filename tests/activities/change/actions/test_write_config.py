@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from activities.change.actions import write_config as module
-from activities.change.actions.write_config import (
+from activities.change.actions import control_plane as module
+from activities.change.actions.control_plane import (
     desired_cluster_configuration,
     desired_kubelet_configuration,
     render_shared,
@@ -141,7 +141,7 @@ def test_new_token_issuer_is_accepted_before_it_signs_and_the_old_one_afterwards
 @pytest.fixture
 def write(cluster, monkeypatch):
     """Runs the action. test_real_api.py covers the bindings."""
-    monkeypatch.setattr(module, "add_missing_bindings", lambda *_: None)
+    monkeypatch.setattr(module, "_add_missing_bindings", lambda *_: None)
     ensure_key(cluster.cloud.provider(""), cluster.cloud.bucket(""))
     maps, (masters, kubelets) = cluster.cloud.api.system["configmaps"], render_shared(cluster.record)
     maps["kubeadm-config"]["data"] = {"ClusterConfiguration": dump_yaml(masters)}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.change.plan import plan_rollback
+from activities.change.plan import plan_rollback_or_finalize
 from tests.activities.change.preflight.preflight_cluster import (
     PreflightCluster,
     assert_finds,
@@ -39,7 +39,7 @@ def back(cluster, recovery):
     cluster.cloud.machines.tag_instances(["i-m0"], {names.TAG_SPEC: master_digest(record)})
     cluster.cloud.machines.tag_instances(["i-w0"], {names.TAG_SPEC: worker_digest(record)})
     return lambda **fields: recovery.run(
-        plan_rollback, cluster.cloud, record, ChangeRequest(back=True, **fields)
+        plan_rollback_or_finalize, cluster.cloud, record, ChangeRequest(back=True, **fields)
     )
 
 

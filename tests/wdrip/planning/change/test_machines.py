@@ -26,7 +26,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.change.machines import with_machines
 from wdrip.planning.change.preflight.scope import Scope
-from wdrip.planning.change.rollback import plan_back
+from wdrip.planning.change.rollback import plan_rollback
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.masters.rollout import masters_rollout
 from wdrip.planning.pools.outdated import find_rollout
@@ -110,6 +110,6 @@ def test_a_resumed_upgrade_keeps_the_machines_that_are_up_to_date():
 def test_a_rollback_keeps_the_machines_that_were_not_upgraded():
     record = upgrading(StageKind.ROLL_POOLS, PATCH)
     machines = launch([record], [BEFORE, record])
-    plan = plan_back(record, machines, [member(machines[0])], BackupIndex(), NOW)
+    plan = plan_rollback(record, machines, [member(machines[0])], BackupIndex(), NOW)
     expected = dict.fromkeys(["masters", *POOLS], 1) | {"edited": 2}
     assert_all_replace(expected, Scope.of_rollback(record, plan), plan, machines)

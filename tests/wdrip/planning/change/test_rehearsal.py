@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from activities.change.api_inventory import parse_inventory
+from activities.change.rehearsal import parse_inventory
 from starters.view.change import format_report
 from tests.world.stocked import PACKAGE
 from wdrip.errors import InvalidInput, PermanentError

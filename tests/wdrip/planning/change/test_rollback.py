@@ -43,7 +43,7 @@ from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.change.machines import with_machines
-from wdrip.planning.change.rollback import plan_back, plan_finalize, plan_turn_forward
+from wdrip.planning.change.rollback import plan_finalize, plan_roll_forward, plan_rollback
 from wdrip.planning.facts.control_plane import ControlPlane
 
 LAST = "20251231-2350"
@@ -65,12 +65,12 @@ GIVEN_UP = stop_change(MIDDLE, "failed", NOW, MIDDLE.change.previous)
 
 def back(record, *machines, members=None, index=BACKUPS, now=NOW):
     masters = [member(found) for found in machines if found.role == names.ROLE_MASTER]
-    return plan_back(record, machines, masters if members is None else members, index, now)
+    return plan_rollback(record, machines, masters if members is None else members, index, now)
 
 
 def turn(record, machines, members):
     observation = ClusterObservation(at=NOW, api=Health.HEALTHY, machines=machines, members=members)
-    return plan_turn_forward(ControlPlane(observation, Memory(), record.config, record))
+    return plan_roll_forward(ControlPlane(observation, Memory(), record.config, record))
 
 
 @pytest.mark.parametrize("old", [OLD_MASTER, OLD_MASTER.model_copy(update={"spec": ""})])

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Starts one version's components on the restored backup, with the cluster's settings, and lists every object. A
-# component that fails is recorded in the API inventory, whose format activities/change/api_inventory.py describes.
+# component that fails is recorded in the API inventory, whose format activities/change/rehearsal.py describes.
 open=$SANDBOX/open
 settings=/etc/wdrip/rehearsal
 work=$SANDBOX/rehearsal/$WDRIP_SIDE

@@ -1,4 +1,4 @@
-"""`wdrip bootstrap`: from a configured account and a running worker to a Ready cluster."""
+"""`wdrip bootstrap`: prepare the account, create a cluster and write its kubeconfig."""
 
 import asyncio
 import os
@@ -33,13 +33,13 @@ if TYPE_CHECKING:
 @click.option(
     "-w", "--write", metavar="PATH", help="File for the kubeconfig; by default ~/.kube/NAME.kubeconfig."
 )
-@click.option("--merge", is_flag=True, help="Add the cluster to that file's other entries.")
+@click.option("--merge", is_flag=True, help="Keep the other entries of the kubeconfig file.")
 @context_option
 def command(config_file: Path, write: str | None, merge: bool) -> int:
-    """Bootstrap a Kubernetes cluster: everything between a configured account and kubectl.
+    """Bootstrap a Kubernetes cluster: check the account, create the cluster, write a kubeconfig.
 
     It runs the checks of `wdrip doctor`, creates the bucket and the encryption key, builds and uploads the
-    packages that the file asks for, creates the cluster, follows it, and writes a kubeconfig. Run it again
+    packages that the file asks for, creates the cluster, waits for it, and writes a kubeconfig. Run it again
     after an interruption: it skips what is done. A Temporal worker must be running.
     """
     from starters.client.cluster_file import read_cluster_file
@@ -52,7 +52,7 @@ def command(config_file: Path, write: str | None, merge: bool) -> int:
     require_valid_offline(file.config)
     config, name = load_config(), file.config.clusterid
     target = _choose_kubeconfig(name, write)
-    if _has_begun(config, file):
+    if _is_already_requested(config, file):
         code = asyncio.run(watch.watch_cluster(config, name, forever=False, documents=False))
     else:
         _prepare(config, file)
@@ -70,7 +70,7 @@ def command(config_file: Path, write: str | None, merge: bool) -> int:
 
 
 def _choose_kubeconfig(name: str, written: str | None) -> Path:
-    """Raise InvalidInput now for a path that would fail after the cluster was bought."""
+    """Return the kubeconfig's path. Raises InvalidInput if it is unusable, before anything is bought."""
     if written is None:
         return Path.home() / ".kube" / f"{name}.kubeconfig"
     path = Path(os.path.expanduser(written))  # noqa: PTH111 - Path.expanduser raises for an unknown user
@@ -82,7 +82,7 @@ def _choose_kubeconfig(name: str, written: str | None) -> Path:
     return path
 
 
-def _has_begun(config: "WdripConfig", file: "ClusterFile") -> bool:
+def _is_already_requested(config: "WdripConfig", file: "ClusterFile") -> bool:
     """True if an earlier run has requested the cluster. Early in a create, only its workflow shows that."""
     from starters.client.management import is_open, workflow_status
     from starters.client.session import cluster_ref, find_record, open_bucket
@@ -99,7 +99,7 @@ def _has_begun(config: "WdripConfig", file: "ClusterFile") -> bool:
         if record is None:
             return asyncio.run(is_running())
     except WdripError:
-        # The checks name the cause, and no create can replace an existing cluster.
+        # Doctor's checks will report the cause, and a create never replaces an existing cluster.
         return False
     cluster_ref(provider, record)
     _require_resumable(record, file)
@@ -119,7 +119,7 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
 
 
 def _prepare(config: "WdripConfig", file: "ClusterFile") -> None:
-    """Check everything, then make what a create needs."""
+    """Run doctor's checks, then create the bucket, the encryption key and the packages that are missing."""
     from starters.client.create import plan_builds
     from starters.client.doctor.checks import run_checks
     from starters.client.session import open_bucket

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     help="Also check whether this cluster can be created: a YAML file, or - for standard input.",
 )
 @click.option(
-    "--policy", is_flag=True, help="Only print the least RAM policy, as JSON. Needs no credentials."
+    "--policy", is_flag=True, help="Only print the least-privilege RAM policy, as JSON. Needs no credentials."
 )
 @output_option()
 @context_option
@@ -34,7 +34,7 @@ def command(config_file: Path | None, policy: bool, output: str) -> int:
     """Check credentials, permissions, bucket, key, quotas, packages, Temporal and its workers.
 
     It buys nothing and writes nothing. Each check is Passed, Warning, Failed with the remedy, or Unknown if
-    it could not be made. The exit code is 1 if one has failed.
+    it could not run. The exit code is 1 if any check has failed.
     """
     from starters.client.cluster_file import read_cluster_file
 
@@ -71,7 +71,7 @@ def _print_policy(cluster: "ClusterConfig | None") -> int:
 
 
 def _find_bucket_name() -> str:
-    """An administrator needs the policy before there are credentials, or even a configuration file."""
+    """Return the configured bucket, or a placeholder. Works without credentials or a configuration file."""
     from wdrip.clients.credentials.policy import BUCKET_PLACEHOLDER
     from wdrip.models.config.provider import WdripConfig
 

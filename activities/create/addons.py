@@ -35,7 +35,7 @@ from wdrip.security import pki
 from wdrip.security.redaction import redact
 
 _REQUIRED = {PROXY: "DaemonSet"}
-"""Kind by name of the add-ons that kubeadm always creates. CoreDNS exists only if the package has it."""
+"""The add-ons that kubeadm always creates, with their kinds. CoreDNS exists only if the package has it."""
 _PROXY_CONFIG = "config.conf"
 """kube-proxy's configuration in its ConfigMap."""
 _POLL_SECONDS = 0.5
@@ -59,7 +59,7 @@ class Addons(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def apply_addons(self, record: ClusterRecord) -> None:
-        """Create the objects of the optional add-ons: only once, so users' later changes are preserved."""
+        """Create the optional add-ons' objects. This runs only once, so users' later edits are preserved."""
         with cluster_api(self._clients, record) as api:
             for addon in addons_of_packages(record.addon_packages):
                 for manifest in render_addon(self._clients, record, addon):
@@ -79,7 +79,7 @@ class Addons(ActivityGroup):
             except PermanentError as error:
                 if not watch.problems:
                     raise
-                # With several problems the message is short of space, and a pod's name shows its add-on.
+                # With several problems, omit the add-on's name to save space: the pod's name contains it.
                 short = len(watch.problems) > 1
                 messages = [
                     describe_addon_problem(
@@ -92,7 +92,7 @@ class Addons(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def note_proxy_mode(self, record: ClusterRecord) -> list[str]:
-        """Return the note of `await_addons`, for a cluster whose add-ons are not awaited."""
+        """Return a note if kube-proxy's mode is not the requested one, without waiting for the add-ons."""
         with cluster_api(self._clients, record) as api:
             return _describe_proxy_fallback(api, record)
 

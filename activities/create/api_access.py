@@ -23,26 +23,26 @@ from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.config.api_endpoint import AllowedSources
 
 CONNECTIONS = 3
-"""How many connections in a row must get through. A list reaches the load balancer's nodes one by one."""
+"""How many connections in a row must succeed. The load balancer's nodes apply an allow-list one by one."""
 PAUSE_SECONDS = 1.0
-LAST_TRY = timedelta(seconds=12)
-"""No try starts this close to the deadline: one that gets no answer would outlast it, and hide the remedy."""
+_DEADLINE_MARGIN = timedelta(seconds=12)
+"""Stop retrying this long before the deadline, so that users get the remedy instead of a bare timeout."""
 
 _LISTENER = re.compile(r"ApiListener|AclIds|AclType")
-"""How ROS names the listener or its access control in a failure. It documents no code for that."""
+"""Matches ROS failures about the listener or its access control, which have no documented error code."""
 
 
 class AllowListChange(BaseModel):
     """The input of `ChangeAllowList`."""
 
     record: ClusterRecord
-    """With the list that applies now."""
+    """The record with the current allow-list."""
     sources: AllowedSources
     """The new `apiEndpoint.allowedSources`; None allows all."""
 
     @property
     def changed_record(self) -> ClusterRecord:
-        """The record with the new list."""
+        """The record with the new allow-list."""
         config = self.record.config
         endpoint = config.api_endpoint.model_copy(update={"allowed_sources": self.sources})
         return self.record.model_copy(update={"config": config.model_copy(update={"api_endpoint": endpoint})})
@@ -56,7 +56,7 @@ class ApiAccess(ActivityGroup):
 
         def find_problem() -> str:
             found = reachability.probe(address, names.API_PORT)
-            # If it is unknown, `check_api_access` decides once there is an API server.
+            # If the result is unknown, `check_api_access` decides once there is an API server.
             return "" if found in (Reachability.REACHED, Reachability.UNKNOWN) else found.value
 
         _await_access(record, f"the private endpoint {address}", find_problem)
@@ -76,7 +76,7 @@ class ApiAccess(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def set_allow_list(self, record: ClusterRecord) -> None:
-        """Give the load balancer the record's list, and wait until it has it. The backends stay."""
+        """Apply the record's allow-list to the load balancer and verify it. The backends are unchanged."""
         reject_former_owner(self._clients.bucket(record.provider), record)
         info = activity.info()
         template = stack_template(record.config, changes_allow_list=True, first_zones=record.first_zones)
@@ -87,8 +87,8 @@ class ApiAccess(ActivityGroup):
         except PermanentError as error:
             if not _LISTENER.search(str(error)):
                 raise
-            # ROS may be unable to add or remove a listener's list in place. A replacement is allowed only
-            # now that the load balancer, on which the listener depends, has passed without one.
+            # ROS may be unable to add or remove an allow-list in place, so let it replace the listener.
+            # That is safe now: the first update showed that the load balancer itself needs no replacement.
             stack = update_stack(ros, record, template, {}, f"{attempt_id}/replace", may_replace=True)
         try:
             self._verify_allow_list(record, stack.outputs["LoadBalancerId"])
@@ -96,7 +96,7 @@ class ApiAccess(ActivityGroup):
             activity.logger.warning("the allow-list of %s was not verified: %s", record.name, error)
 
     def _verify_allow_list(self, record: ClusterRecord, balancer_id: str) -> None:
-        """Raise PermanentError unless the load balancer itself reports the record's list."""
+        """Raise PermanentError unless the load balancer itself reports the record's allow-list."""
         slb, sources = self._clients.slb(record.provider), record.config.api_endpoint.allowed_sources
         wanted = None if sources is None else {str(record.config.iaas.vpccidr), *sources}
         for seconds in CONFIRM_PAUSES:
@@ -116,16 +116,16 @@ class ApiAccess(ActivityGroup):
         )
 
     def _read_sources(self, record: ClusterRecord) -> set[str]:
-        """Return the list from before the change, which the index has until the change has succeeded."""
+        """Return the previous allow-list from the stored record, which is updated only after the change."""
         key = ClusterKey(name=record.name, uid=record.uid, provider=record.provider)
         try:
             return set(read_record(self._clients, key).config.api_endpoint.allowed_sources or ())
         except WdripError:
-            # A list must be restorable while the bucket is out of reach.
+            # Restoring an allow-list must also work while the bucket is unreachable.
             return set()
 
     def _connect(self, record: ClusterRecord) -> str:
-        """Open a new session, because a list does not affect existing connections. Return the problem."""
+        """Return why a new connection fails; empty if it works. An allow-list does not affect open ones."""
         try:
             with cluster_api(self._clients, record) as api:
                 api.check_health()
@@ -142,7 +142,7 @@ def _await_access(record: ClusterRecord, target: str, find_problem: Callable[[],
 
     def gets_through() -> bool | Pending:
         problem = find_problem()
-        if problem and datetime.now(UTC) + LAST_TRY >= deadline():
+        if problem and datetime.now(UTC) + _DEADLINE_MARGIN >= deadline():
             raise PermanentError(f"the Temporal worker cannot reach {target}: {problem}; {remedy}")
         return Pending(seen=problem) if problem else True
 

@@ -1,9 +1,6 @@
-"""The checks of a cluster's configuration against the cloud. They only read.
+"""Checks a cluster's configuration against the cloud, without changing anything.
 
-`wdrip create`, the Temporal worker and `wdrip doctor` all run `CREATE_CHECKS`.
-
-`wdrip create` runs these checks first, so that a typo starts no workflow. The Temporal worker repeats them
-with its own credentials.
+`wdrip create`, the Temporal worker and `wdrip doctor` all run `CREATE_CHECKS`, each with its own credentials.
 """
 
 from collections.abc import Callable
@@ -81,11 +78,11 @@ class Check:
     run: Callable[[Candidate], Finding]
     """Raises InvalidInput if the create cannot succeed."""
     needs: str = "credentials"
-    """An earlier check of `wdrip doctor`, after whose failure this one says nothing new."""
+    """The name of an earlier check. If that one fails, `wdrip doctor` skips this one."""
     in_command: bool = True
     """True if `wdrip create` runs it before the worker does, so that a typo starts no workflow."""
     optional: bool = False
-    """True if a create continues when the cloud does not answer it, e.g. under an older RAM policy."""
+    """True if a create continues when this check cannot run, e.g. under an older RAM policy."""
 
 
 def check_name(candidate: Candidate) -> Finding:
@@ -101,8 +98,8 @@ def check_machine(candidate: Candidate) -> Finding:
 
 def check_image(candidate: Candidate) -> Finding:
     if minor(candidate.config.kubernetes.version) > minor(BUILT_MINORS[-1]):
-        # Probably mistyped, which the check of the package reports.
-        return Finding.passed("wdrip does not know what this version needs; the first machine is checked")
+        # The version is probably mistyped, which `check_package` reports.
+        return Finding.passed("wdrip does not know what this version needs; it will check the first machine")
     known, asked = require_image_runs(candidate.config), candidate.config.iaas.image
     return Finding.passed(
         known, [f"image {asked} is {candidate.image_id}"] if candidate.image_id != asked else []
@@ -128,7 +125,7 @@ def check_stack(candidate: Candidate) -> Finding:
     if candidate.clients.ros(candidate.provider.key).find_stack(names.stack_name(cluster)):
         raise InvalidInput(
             "clusterid",
-            f"a ROS stack {cluster} exists that no cluster in the index owns",
+            f"a ROS stack {cluster} exists, but belongs to no cluster in the bucket",
             "delete the stack in the ROS console, or choose another name",
         )
     return Finding.passed(f"ROS has no stack {names.stack_name(cluster)}")
@@ -189,7 +186,7 @@ def check_quota(candidate: Candidate) -> Finding:
 def check_limits(limits: AccountLimits, vcpus: int) -> Finding:
     """Raise InvalidInput unless the account may buy a machine with this many vCPUs."""
     if limits.verified is False:
-        problem = "has not passed the real-name authentication, so it gets no machine in the mainland"
+        problem = "has not passed the real-name authentication, so it cannot buy machines in mainland China"
         raise InvalidInput("account", problem, "complete it in the Alibaba Cloud console")
     if limits.max_vcpus is None or limits.used_vcpus is None:
         raise NotCheckedError("ECS does not report the quota of vCPUs")

@@ -19,7 +19,7 @@ _REMEDY = "check the stack's events in the ROS console, then create the cluster 
 
 
 class Infrastructure(ActivityGroup):
-    """Client tokens make every call safe to retry."""
+    """Creates and updates the stack. Client tokens make every call safe to retry."""
 
     @activity.defn(no_thread_cancel_exception=True)
     def create_stack(self, record: ClusterRecord) -> str:
@@ -51,7 +51,7 @@ class Infrastructure(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def set_backends(self, task: BackendsTask) -> None:
-        """Put exactly these machines behind the load balancer, and wait until they are."""
+        """Set the load balancer's backends to exactly these machines, and wait for the update."""
         record = task.record.model_copy(update={"stack_id": task.stack_id})
         attempt_id = _digest(",".join(sorted(task.instance_ids)))
         update_backends(self._clients.ros(record.provider), record, task.instance_ids, attempt_id)

@@ -20,7 +20,7 @@ from wdrip.security.encryption import decrypt_object, load_key
 MAX_STALL_SECONDS = 60.0
 """How long to retry objects whose kind, namespace or webhook is missing, while no other object succeeds."""
 _FIELD_MANAGER = "wdrip-manifests"
-"""Not wdrip's own: with that, a manifest that sets one field of an add-on would remove the others."""
+"""A separate field manager, or a manifest that sets one field of an add-on would remove wdrip's fields."""
 _RETRY_SECONDS = 1.0
 _MAX_LISTED = 5
 """How many rejected objects the notes list."""

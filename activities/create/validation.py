@@ -61,7 +61,7 @@ class Validation(ActivityGroup):
 
 
 def _require_same_provider(request: CreateRequest, provider: Provider) -> None:
-    """The client and the Temporal worker may use one provider key for different regions or buckets."""
+    """Raise InvalidInput if the client and the worker have different regions or buckets for the provider."""
     for field, requested, configured in (
         ("region", request.region, provider.region),
         ("bucketName", request.bucket, provider.bucket),
@@ -86,7 +86,7 @@ def require_size(config: ClusterConfig) -> None:
 
 
 def require_command_fits(config: ClusterConfig, kubernetes: str) -> None:
-    """The first master receives kubeadm's configuration in a Cloud Assistant command of limited size."""
+    """Raise InvalidInput if kubeadm's configuration is too large for one Cloud Assistant command."""
     longest = MachineRecord(
         instance_id="i-" + "0" * 20,
         private_ip="255.255.255.255",
@@ -94,7 +94,7 @@ def require_command_fits(config: ClusterConfig, kubernetes: str) -> None:
         role=names.ROLE_MASTER,
     )
     settings = kubeadm_input(config, f"v{kubernetes}", longest, ("255.255.255.253", "255.255.255.254"))
-    # The recovery's command is the longer of the two: a cluster that can be created must be recoverable.
+    # Test the recovery's command, which is longer than the create's: every cluster must be recoverable.
     operation = prepare_restored(init_config(settings), longest.node_name, settings.endpoint_name)
     try:
         launch(operation, LAUNCHER_SECONDS)

@@ -22,18 +22,18 @@ from wdrip.store.keys.secrets_lock import lock_secrets
 from wdrip.store.owners import remove_owners
 
 RETRY_PAUSES = (5, 15, 30, 60, 120)
-"""Seconds before each further deletion of a stack. A deleted machine's network interface is released with a
+"""Seconds between attempts to delete a stack. A deleted machine's network interface is released with a
 delay, and until then its security group and vSwitch cannot be deleted."""
 _NOT_ALLOWED = re.compile(r"Forbidden|NoPermission")
-"""In the reason of a failure that waiting does not mend."""
+"""Matches a stack failure that is caused by missing permissions, which a retry cannot fix."""
 
 
 class CloudResources(ActivityGroup):
-    """Never touches the resources of another cluster with the same name."""
+    """Deletes a cluster's cloud resources, but never those of another cluster with the same name."""
 
     @activity.defn(no_thread_cancel_exception=True)
     def delete_machines(self, record: ClusterRecord) -> None:
-        """Delete the machines that have the cluster's tags or are in its record, and wait for that."""
+        """Delete the machines with the cluster's tags or in its record, and wait until they are gone."""
         reject_former_owner(self._clients.bucket(record.provider), record)
         ecs, full_record = self._clients.ecs(record.provider), record
         # If the bucket is unreachable, delete the known machines anyway; `confirm_gone` reads it again.
@@ -47,7 +47,7 @@ class CloudResources(ActivityGroup):
         reject_former_owner(self._clients.bucket(record.provider), record)
         ros, ecs = self._clients.ros(record.provider), self._clients.ecs(record.provider)
         tags = {names.TAG_CLUSTER_UID: record.uid}
-        # They refer to the stack's VPC and security group, which cannot be deleted before them.
+        # These groups refer to the stack's VPC and security group, which cannot be deleted before them.
         delete_sandbox_groups(ecs, tags, RETRY_PAUSES)
         stack = find_own_stack(ros, record)
         if stack is None:
@@ -103,22 +103,22 @@ def delete_instances(ecs: EcsClient, what: str, find: Callable[[], list[Instance
     """Delete the instances that `find` returns, until it returns none. what: names them in messages."""
 
     def delete_remaining() -> bool | Pending:
-        remaining, refusals = find(), []
+        remaining, errors = find(), []
         for instance in remaining:
             try:
                 ecs.delete_instance(instance.instance_id)
             except PermanentError as error:
-                # One subscription or protected machine must not leave all others billed.
-                refusals.append(error)
-        if refusals:
-            raise refusals[0]
+                # Continue, so that one prepaid or protected machine does not keep all others running.
+                errors.append(error)
+        if errors:
+            raise errors[0]
         return not remaining or Pending(seen=describe_instances(remaining))
 
     wait_for(f"{what} to be gone", delete_remaining, "delete them in the ECS console")
 
 
 def delete_sandbox_groups(ecs: EcsClient, tags: Mapping[str, str], pauses: Sequence[float] = ()) -> None:
-    """Delete the sandboxes' security groups that have these tags, with a further try after each pause.
+    """Delete the sandboxes' security groups that have these tags, and retry after each of `pauses`.
 
     A group that cannot be deleted is only logged, because it costs nothing. The next sandbox uses it again,
     and `confirm_gone` reports it.
@@ -150,7 +150,7 @@ def describe_instances(instances: list[Instance]) -> str:
 
 
 class BucketObjects(ActivityGroup):
-    """Deleting an object that is already gone succeeds."""
+    """Deletes a cluster's objects in the bucket. Missing objects count as deleted."""
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_secrets(self, record: ClusterRecord) -> None:

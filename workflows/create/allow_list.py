@@ -14,13 +14,13 @@ from workflows.common.run_activity import run_activity, run_shielded
 
 UPDATE_DEADLINE = timedelta(minutes=15)
 CHECK_DEADLINE = timedelta(minutes=1)
-"""Also how long a wrong list can lock wdrip out before it is taken back."""
+"""The timeout of the access check. A wrong allow-list locks wdrip out this long before its rollback."""
 RESTORE_DEADLINE = timedelta(hours=1)
 
 
 @workflow.defn(name="ChangeAllowList")
 class ChangeAllowList:
-    """Applies a list, checks that a Temporal worker still gets through, and otherwise restores the old one.
+    """Applies an allow-list, and restores the old one if a Temporal worker can no longer connect.
 
     The caller must exclude other changes of the cluster, and store `changed_record` afterwards: every later
     update of the stack takes the list from the record.
@@ -28,7 +28,7 @@ class ChangeAllowList:
 
     @workflow.run
     async def run(self, change: AllowListChange) -> None:
-        # There is no check beforehand, so that a new list can let a worker in that is locked out now.
+        # Access is not checked first, because the new list may be meant to admit a locked-out worker.
         changed = change.changed_record
         try:
             await run_activity(ApiAccess.set_allow_list, changed, "Apply the allow-list", UPDATE_DEADLINE)
@@ -48,7 +48,7 @@ _RESTORED = "the previous allow-list applies again"
 
 
 async def _restore(record: ClusterRecord) -> str:
-    """This needs only ROS, so it also works while the API server is out of reach."""
+    """Restore the previous allow-list and describe the outcome. This needs only ROS, not the API server."""
     try:
         await run_activity(
             ApiAccess.set_allow_list, record, "Restore the previous allow-list", RESTORE_DEADLINE

@@ -56,8 +56,8 @@ CONFIRM = Removal(
 )
 
 EVERYTHING = (ENTRY, CONFIRM, SECRETS, STACK, MACHINES, SCHEDULE)
-"""In the order of creation, without the backups. The check for leftovers runs just before the index entry is
-removed, because users find leftovers through that entry."""
+"""All removals except that of the backups, in the order of creation. The check for leftovers runs just before
+the index entry is removed, because users find leftovers through that entry."""
 
 
 async def tear_down(

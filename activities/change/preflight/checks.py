@@ -28,7 +28,7 @@ from wdrip.store.keys.package_hashes import require_trusted
 
 
 def require_valid_target(clients: Clients, scope: Scope) -> None:
-    """Raise InvalidInput if a create would refuse what the change alters. The rest is not judged."""
+    """Raise InvalidInput if a create would reject a changed field. Unchanged fields are not checked."""
     record, old, new = scope.record, scope.record.config, scope.target
     candidate = _candidate(clients, scope)
     if new.iaas != old.iaas:
@@ -44,7 +44,7 @@ def require_valid_target(clients: Clients, scope: Scope) -> None:
     if not scope.packages and (new.kubernetes, new.addons) == (old.kubernetes, old.addons):
         return
     bucket = candidate.bucket
-    # New masters also need the add-on images of the versions that run.
+    # New masters also need the add-on images of the currently running versions.
     present = (record.software, record.worker_software) if scope.packages else ()
     for package in (*scope.packages, *filter(None, present)):
         if not has_package(bucket, package):
@@ -96,7 +96,7 @@ def check_new_kubelet_gates(reads: Reads) -> Iterable[Finding]:
 
 
 def check_edited_gates(reads: Reads) -> Iterator[Finding]:
-    """Check the ConfigMaps, without what the configuration has put there: the change rewrites that."""
+    """Check the feature gates that users added to ConfigMaps. The change rewrites wdrip's own gates."""
     version = reads.scope.version
     yield from arguments.check_gates(reads.kubeadm_edits(), version)
     ours = get_map(reads.record.config.kubernetes.kubelet, "featureGates")
@@ -130,14 +130,14 @@ def check_edited_flags(reads: Reads) -> Iterator[Finding]:
         known = read_manifest(reads.clients.bucket(reads.record.provider), package).arguments
         if edits and not known:
             raise PermanentError(
-                f"the package of {version} does not list its arguments, because it was uploaded long ago"
+                f"the package of {version} does not list its arguments, because an older wdrip uploaded it"
             )
         yield from arguments.check_flags(edits, version, known)
 
 
 def check_static_pods(reads: Reads) -> Iterable[Finding]:
     record, scope = reads.record, reads.scope
-    # Masters of a change that has stopped may still run with its arguments.
+    # After a stopped change, some masters may still run with that change's arguments.
     templates = [stage.template for stage in record.change.stages] if record.change else []
     configs = [record.config, scope.target, *(found.config for found in templates if found and found.config)]
     configured = [argument for config in configs for argument in objects.configured_arguments(config)]
@@ -188,21 +188,18 @@ def check_admission(reads: Reads) -> Iterator[Finding]:
 
 
 def check_webhooks(reads: Reads) -> Iterator[Finding]:
-    guards = [
-        guard for found in reads.webhook_configurations() for guard in objects.guarding_webhooks(*found)
+    fail_closed = [
+        hook for found in reads.webhook_configurations() for hook in objects.fail_closed_webhooks(*found)
     ]
-    namespaces = [item["metadata"] for item in reads.list_all(NAMESPACES)] if guards else []
+    namespaces = [item["metadata"] for item in reads.list_all(NAMESPACES)] if fail_closed else []
     labels = {namespace["name"]: get_map(namespace, "labels") for namespace in namespaces}
-    for guard in guards:
-        blocked = guard.list_blocked(labels)
-        if (
-            blocked
-            and (backends := reads.backends(guard.webhook.namespace, guard.webhook.service)) is not None
-        ):
-            yield from webhooks.check_webhook(guard, blocked, backends, reads.replaced_nodes())
+    for hook in fail_closed:
+        blocked = hook.list_blocked(labels)
+        if blocked and (backends := reads.backends(hook.webhook.namespace, hook.webhook.service)) is not None:
+            yield from webhooks.check_webhook(hook, blocked, backends, reads.replaced_nodes())
 
 
-def check_authorities(reads: Reads) -> Iterable[Finding]:
+def check_ca_bundles(reads: Reads) -> Iterable[Finding]:
     clients = [
         *(
             (f'webhook "{webhook["name"]}"', webhook["clientConfig"])
@@ -212,19 +209,19 @@ def check_authorities(reads: Reads) -> Iterable[Finding]:
         *((f"CRD {crd['metadata']['name']}", objects.conversion_client(crd)) for crd in reads.crds()),
         *((f"APIService {item['metadata']['name']}", item["spec"]) for item in reads.list_all(API_SERVICES)),
     ]
-    return webhooks.check_authorities(
-        (owner, flaw) for owner, client in clients if (flaw := objects.find_flaw(client))
+    return webhooks.check_ca_bundles(
+        (owner, flaw) for owner, client in clients if (flaw := objects.find_weak_signature(client))
     )
 
 
 def check_budgets(reads: Reads) -> Iterable[Finding]:
-    budgets, whole = [], set()
+    budgets, healthy = [], set()
     for found in reads.api().list_budgets():
         budgets.append(budget_state(found))
         status = get_map(found, "status")
         if status.get("currentHealthy", 0) >= status.get("expectedPods", 0):
-            whole.add(budgets[-1].full_name)
-    return nodes.check_budgets(reads.nodes(), (state for state, _ in reads.pods()), budgets, whole)
+            healthy.add(budgets[-1].full_name)
+    return nodes.check_budgets(reads.nodes(), (state for state, _ in reads.pods()), budgets, healthy)
 
 
 def check_pods(reads: Reads) -> Iterator[Finding]:
@@ -283,7 +280,7 @@ def check_pool_stock(reads: Reads) -> Iterator[Finding]:
 
 
 def check_quota(reads: Reads) -> Iterable[Finding]:
-    """A pool can go on with room for one machine, however large its surge is."""
+    """Check the vCPU quota. A pool needs room for only one more machine, whatever its maxSurge is."""
     limits = reads.clients.account(reads.record.provider).limits()
     if limits.max_vcpus is None or limits.used_vcpus is None:
         raise checklist.NotCheckedError("ECS does not report the quota of vCPUs")

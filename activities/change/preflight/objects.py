@@ -1,4 +1,4 @@
-"""Converts the cluster's objects into the facts that the rules take."""
+"""Converts Kubernetes objects into the inputs of the preflight rules."""
 
 import base64
 from collections.abc import Iterator, Mapping
@@ -16,7 +16,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.workload import PodState
 from wdrip.nodes.api_server import api_server_arguments
 from wdrip.planning.change.preflight.arguments import FEATURE_GATES, Argument, StaticPod
-from wdrip.planning.change.preflight.webhooks import CrdFacts, GuardingWebhook
+from wdrip.planning.change.preflight.webhooks import CrdFacts, FailClosedWebhook
 from wdrip.planning.create.arguments import API_SERVER, CONTROLLER_MANAGER, SCHEDULER
 from wdrip.planning.recovery.admission import list_webhooks
 
@@ -41,7 +41,7 @@ def configured_arguments(config: ClusterConfig, transition: Transition | None = 
 def kubeadm_arguments(cluster_configuration: Json) -> Iterator[Argument]:
     for component, section in _SECTIONS.items():
         found: Any = get_map(cluster_configuration, section, "extraArgs")
-        # A mapping before v1beta4.
+        # extraArgs is a list since kubeadm's v1beta4, and was a mapping before.
         pairs = (
             [(item["name"], item.get("value", "")) for item in found]
             if isinstance(found, list)
@@ -52,14 +52,14 @@ def kubeadm_arguments(cluster_configuration: Json) -> Iterator[Argument]:
 
 
 def gates_argument(component: str, gates: Mapping[str, object], source: str) -> Argument:
-    """Convert the `featureGates` of a configuration file."""
+    """Convert a `featureGates` mapping to the equivalent --feature-gates argument."""
     return Argument(
         component, FEATURE_GATES, ",".join(f"{gate}={value}" for gate, value in gates.items()), source
     )
 
 
 def read_document(config_map: Json | None, key: str) -> Json:
-    """Return the YAML under a key; empty if there is none. Raises ValueError if it is invalid."""
+    """Parse the YAML under a ConfigMap's key; empty if it is missing. Raises ValueError if it is invalid."""
     try:
         return next(filter(None, yaml.safe_load_all(get_map(config_map or {}, "data").get(key, ""))), {})
     except yaml.YAMLError:
@@ -77,14 +77,14 @@ def template_pod(daemon_set: Json) -> PodState:
     return pod_state({"metadata": daemon_set["metadata"], "spec": daemon_set["spec"]["template"]["spec"]})
 
 
-def guarding_webhooks(kind: str, configuration: Json) -> Iterator[GuardingWebhook]:
+def fail_closed_webhooks(kind: str, configuration: Json) -> Iterator[FailClosedWebhook]:
     for webhook, found in zip(
         list_webhooks(kind, [configuration]), get_list(configuration, "webhooks"), strict=True
     ):
         if webhook.fails_closed and webhook.service:
             conditional = bool(found.get("objectSelector") or found.get("matchConditions"))
             namespaces = parse_selector(get_map(found, "namespaceSelector"))
-            yield GuardingWebhook(webhook, get_list(found, "rules"), namespaces, conditional)
+            yield FailClosedWebhook(webhook, get_list(found, "rules"), namespaces, conditional)
 
 
 def conversion_client(crd: Json) -> Json:
@@ -101,8 +101,8 @@ def crd_facts(crd: Json) -> CrdFacts:
     )
 
 
-def find_flaw(client: Json) -> str:
-    """Say what Go would refuse in the `caBundle`; empty if nothing. An invalid one fails today too."""
+def find_weak_signature(client: Json) -> str:
+    """Describe a `caBundle` signature that Go rejects; empty if there is none or the bundle is invalid."""
     try:
         certificates = x509.load_pem_x509_certificates(base64.b64decode(client.get("caBundle") or ""))
         digests = [certificate.signature_hash_algorithm for certificate in certificates]

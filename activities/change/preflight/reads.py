@@ -1,4 +1,4 @@
-"""The reads of a preflight. Each is made once, and fails only the checks that need it."""
+"""Reads the data for the preflight checks. A failed read affects only the checks that need it."""
 
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -77,7 +77,7 @@ def _once(read: _Read) -> _Read:
 
 
 class Reads(ExitStack):
-    """Raises the clients' errors. Leaving it closes the session with the cluster."""
+    """Reads the cloud and the cluster, and caches results and errors. On exit, it closes the API session."""
 
     def __init__(self, clients: Clients, scope: Scope) -> None:
         super().__init__()
@@ -164,13 +164,13 @@ class Reads(ExitStack):
 
     @_once
     def removal_cost(self) -> RemovalCost:
-        """Return what the workloads lose with the Nodes that are replaced."""
+        """Return the data and pods that are affected when the Nodes are replaced."""
         volumes, pods = self.volumes_and_pods()
         return assess_change(self.nodes(), pods, volumes, self._estimate_growth())
 
     @_once
     def new_instance_type(self, name: str) -> str:
-        """Return the type of the next machines of a replaced pool. Raises InvalidInput if none suits."""
+        """Return the instance type of a pool's new machines. Raises InvalidInput if no type is suitable."""
         pool = next(pool for pool in self.replaced_pools() if pool.name == name)
         return list_suitable_types(self.ecs, self.scope.target, pool)[0].type_id
 
@@ -179,7 +179,7 @@ class Reads(ExitStack):
         return {kind.type_id: kind for kind in self.ecs.instance_types()}
 
     def _estimate_growth(self) -> dict[str, Amounts]:
-        """Return how much more the replacement of each Node has, as far as ECS can tell."""
+        """Return the CPU, memory and GPUs that each Node's replacement gains, if ECS knows both types."""
         growth, replaced = dict[str, Amounts](), self.replaced_nodes()
         for machine in (machine for machine in self.machines() if machine.node_name in replaced):
             # The check `capacity` reports these failures. They must not hide a local volume.
@@ -215,7 +215,7 @@ class Reads(ExitStack):
 
     @_once
     def webhook_configurations(self) -> list[tuple[str, Json]]:
-        """Return each configuration with its kind, as kubectl takes it."""
+        """Return each webhook configuration with its resource name for kubectl."""
         kinds = "mutatingwebhookconfiguration", "validatingwebhookconfiguration"
         return [(kind, found) for kind in kinds for found in self.api().list_admission_rules(f"{kind}s")]
 
@@ -237,7 +237,7 @@ class Reads(ExitStack):
 
     @_once
     def metrics(self) -> dict[str, ServerMetrics | None]:
-        """Ask each master for its own, which the load balancer cannot do. None if one does not answer."""
+        """Read each API server's metrics on its own master; None for a master that does not respond."""
 
         def read(master: MachineState) -> ServerMetrics | None:
             operation = render("read-api-metrics", {"IP": master.private_ip}, caches_success=False)

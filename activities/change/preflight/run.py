@@ -20,13 +20,13 @@ from wdrip.planning.change.preflight.scope import Scope
 
 _Rule = Callable[[Reads], Iterable[Finding]]
 
-_CHECKS_OF_ROLLBACK = (Check.WEBHOOKS, Check.BUDGETS, Check.NODES, Check.CAPACITY)
+_ROLLBACK_CHECKS = (Check.WEBHOOKS, Check.BUDGETS, Check.NODES, Check.CAPACITY)
 
 _log = getLogger(__name__)
 
 MAX_PER_CHECK = 8
 _MAX_BYTES = 600
-"""Of a problem or a remedy, which quote names that users chose."""
+"""The size limit of a problem or a remedy. Both can quote names that users chose."""
 
 
 _SEVERITIES = {
@@ -39,9 +39,9 @@ _SEVERITIES = {
 def run_preflight(
     clients: Clients, record: ClusterRecord, stages: Sequence[ChangeStage]
 ) -> list[PreflightFinding]:
-    """Return what would make these stages fail, errors first. What cannot be read is a finding, too.
+    """Return what would make these stages fail, errors first. A failed read is an Unknown finding.
 
-    Raises InvalidInput if a create would refuse the new configuration, or else the cloud's errors.
+    Raises InvalidInput if a create would reject the new configuration. That check may raise cloud errors.
     """
     scope = Scope.of(record, stages)
     checks.require_valid_target(clients, scope)
@@ -49,17 +49,17 @@ def run_preflight(
 
 
 def check_rollback(clients: Clients, record: ClusterRecord, plan: ChangePlan) -> list[PreflightFinding]:
-    """Return what the way back would wait for or lose. It may be urgent, so only lost data is an error."""
+    """Return the findings for a rollback. A rollback may be urgent, so only data loss is an error."""
     scope = Scope.of_rollback(record, plan)
     rules = [
-        (check, rule if rule is checks.check_volumes else _only_warning(rule))
+        (check, rule if rule is checks.check_volumes else _downgrade_to_warnings(rule))
         for check, rule in _select_rules(scope)
-        if check in _CHECKS_OF_ROLLBACK or rule is checks.check_new_kubelet_gates
+        if check in _ROLLBACK_CHECKS or rule is checks.check_new_kubelet_gates
     ]
     return _run_rules(clients, scope, rules)
 
 
-def _only_warning(rule: _Rule) -> _Rule:
+def _downgrade_to_warnings(rule: _Rule) -> _Rule:
     @wraps(rule)
     def warn(reads: Reads) -> Iterator[Finding]:
         return (replace(problem, status=Status.WARNING) for problem in rule(reads))
@@ -96,7 +96,7 @@ def _select_rules(scope: Scope) -> list[tuple[Check, _Rule]]:
         (Check.WEBHOOKS, checks.check_admission, machines),
         (Check.WEBHOOKS, checks.check_webhooks, machines),
         (Check.CERTIFICATES, checks.check_served_certificates, scope.is_upgrade),
-        (Check.CERTIFICATES, checks.check_authorities, scope.is_upgrade),
+        (Check.CERTIFICATES, checks.check_ca_bundles, scope.is_upgrade),
         (Check.BUDGETS, checks.check_budgets, machines),
         (Check.NODES, checks.check_volumes, machines),
         (Check.NODES, checks.check_pods, machines),
@@ -112,7 +112,7 @@ def _select_rules(scope: Scope) -> list[tuple[Check, _Rule]]:
 
 
 def _run_rule(rule: _Rule, reads: Reads) -> list[Finding]:
-    """Return the rule's problems, including those that it found before a read failed."""
+    """Return the rule's findings, including those from before a failed read."""
     found = list[Finding]()
     try:
         found.extend(rule(reads))

@@ -32,7 +32,7 @@ from wdrip.models.config.provider import WdripConfig
 _ANYWHERE = "0.0.0.0/0"
 
 _WORKER_SECONDS = 5
-"""A worker that has just started needs a moment to make its version the current one."""
+"""How long to wait for a worker. A new one needs a moment to make its version the current one."""
 
 
 @dataclass
@@ -126,7 +126,7 @@ def _run_cluster_checks(report: Report, candidate: Candidate) -> None:
 
 
 def _check_name(report: Report, candidate: Candidate) -> Finding:
-    """Unlike a create, accept the file of an existing cluster: users check it again on later days."""
+    """Check the name, but only warn if the cluster exists: users also check the files of running clusters."""
     try:
         return check_name(candidate)
     except InvalidInput as error:
@@ -139,7 +139,7 @@ def _check_name(report: Report, candidate: Candidate) -> Finding:
 
 
 def _check_zone(candidate: Candidate) -> Finding:
-    """Fail only for a zone that lacks a service. A create needs neither these calls nor their endpoints."""
+    """Check the zone's services. A failed call is Unknown, because a create works without these calls."""
     try:
         return check_zone(candidate)
     except InvalidInput:
@@ -176,7 +176,7 @@ async def check_server(config: WdripConfig) -> Finding:
 
 
 async def check_worker(config: WdripConfig) -> Finding:
-    """A worker polls only after it has checked its encryption key."""
+    """Wait briefly for a polling worker. A worker polls only after it has verified its encryption key."""
     client = await connect(config)
     clock = asyncio.get_running_loop().time
     deadline = clock() + _WORKER_SECONDS

@@ -37,12 +37,12 @@ _GROUP_TEMPLATE = {
         "Group": {"Type": "ALIYUN::ECS::SecurityGroup", "Properties": {"VpcId": f"vpc-{'0' * 20}"}}
     },
 }
-"""What ROS is asked about if there is no cluster's file. Every stack has a security group."""
+"""The template to check when no cluster configuration is given. Every stack has a security group."""
 
 _ACTION = re.compile(r"\b(?:lack|forbids) (\w+:\w+)")
 
 _NETWORK_PROBLEM = re.compile(r"VSwitch|SecurityGroup|Vpc|IpAddress|NetworkInterface", re.IGNORECASE)
-"""Errors of a dry run that concern its network, which is missing or not the cluster's own."""
+"""Matches dry-run errors that are caused by a missing or borrowed network, not by the configuration."""
 
 
 def check_credentials(provider: Provider, clients: Clients) -> Finding:
@@ -53,7 +53,7 @@ def check_credentials(provider: Provider, clients: Clients) -> Finding:
     except WdripError as error:
         # An access key works without STS, which a company's firewall may block.
         clients.ecs(provider.key).zones()
-        raise NotCheckedError(f"ECS accepts them, but their owner is unknown: {error}") from error
+        raise NotCheckedError(f"ECS accepts the credentials, but their owner is unknown: {error}") from error
     if identity.kind != "Account":
         return Finding.passed(identity.arn)
     warning = "prefer a RAM user or role with the policy that `wdrip doctor --policy` prints"
@@ -61,7 +61,7 @@ def check_credentials(provider: Provider, clients: Clients) -> Finding:
 
 
 def check_permissions(provider: Provider, clients: Clients) -> Finding:
-    """Make the read calls that manage a cluster, about resources that do not exist."""
+    """Test the read permissions that wdrip needs, by requesting resources that do not exist."""
     ecs, ros = clients.ecs(provider.key), clients.ros(provider.key)
     machine, stack = f"i-{'0' * 20}", str(UUID(int=0))
     calls: dict[str, Callable[[], object]] = {
@@ -87,7 +87,7 @@ def check_permissions(provider: Provider, clients: Clients) -> Finding:
         except InvalidInput:
             raise
         except PermanentError:
-            # The cloud complains about the made-up id only after it has allowed the call.
+            # The cloud rejects the made-up id only after it has authorized the call.
             continue
         except TemporaryError as error:
             unanswered.append(error)
@@ -96,16 +96,16 @@ def check_permissions(provider: Provider, clients: Clients) -> Finding:
         raise InvalidInput("credentials", f"may not call {', '.join(denied)}", _POLICY_REMEDY)
     if unanswered:
         raise unanswered[0]
-    return Finding.passed(f"{len(calls)} read calls are allowed; those that change something were not tried")
+    return Finding.passed(f"{len(calls)} read calls are allowed; write calls were not tested")
 
 
 def check_policy(provider: Provider, clients: Clients, cluster: ClusterConfig | None) -> Finding:
     """Compare wdrip's RAM policy with the actions that ROS says it needs.
 
-    It never fails: the credentials may have a wider policy, and wdrip is not allowed to read that.
+    This check never fails: the credentials may have a wider policy, and wdrip is not allowed to read that.
     """
     ros, template = clients.ros(provider.key), stack_template(cluster) if cluster else _GROUP_TEMPLATE
-    # With a master, so that the template has the load balancer's backends.
+    # Pass a master's id, so that the template has the load balancer's backends.
     parameters = stack_parameters(cluster.clusterid, [f"i-{'0' * 20}"]) if cluster else {}
     try:
         needed = set(ros.required_actions(template, parameters, ["CreateStack", "DeleteStack"]))
@@ -122,7 +122,7 @@ def check_policy(provider: Provider, clients: Clients, cluster: ClusterConfig | 
     needed |= {action for action, types in for_updates.items() if not types or types & UPDATED_TYPES}
     subject = "the cluster's stack" if cluster else "a security group (--config checks a whole stack)"
     if missing := list_missing_actions(least_policy(creates_vpc=not (cluster and cluster.iaas.vpc)), needed):
-        problem = f"ROS needs more for {subject} than `wdrip doctor --policy` prints"
+        problem = f"ROS needs more permissions for {subject} than `wdrip doctor --policy` prints"
         return Finding.passed(problem, [f"also grant {', '.join(missing)}"])
     return Finding.passed(
         f"`wdrip doctor --policy` has all {len(needed)} actions that ROS needs for {subject}"
@@ -130,7 +130,7 @@ def check_policy(provider: Provider, clients: Clients, cluster: ClusterConfig | 
 
 
 def check_dry_run(candidate: Candidate) -> Finding:
-    """ECS needs a vSwitch and a security group, so this borrows those of a machine in the zone."""
+    """Dry-run the first master's launch, in the vSwitch and security group of a machine in the zone."""
     config, iaas = candidate.config, candidate.config.iaas
     offers = candidate.clients.offers(candidate.provider.key)
     network = offers.find_network(iaas.zoneid, iaas.vpc.vswitches[iaas.zoneid] if iaas.vpc else None)
@@ -154,13 +154,13 @@ def check_dry_run(candidate: Candidate) -> Finding:
 def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | None) -> Finding:
     """Report the account's daily quota of Cloud Assistant, and compare this bucket's clusters with it.
 
-    It never fails, because Alibaba no longer documents that quota, and may not enforce it.
+    This check never fails, because Alibaba no longer documents that quota, and may not enforce it.
     """
     quota = clients.account(provider.key).limits().max_daily_commands
     if quota is None:
         return Finding.passed("ECS reports no daily quota of Cloud Assistant for this account")
     policies = {new.clusterid: new.backup} if new else {}
-    # The bucket has a check of its own.
+    # `check_bucket` reports an unreadable bucket.
     with suppress(WdripError):
         records, _ = list_records(clients.bucket(provider.key))
         policies |= {one.name: one.config.backup for one in records if one.region == provider.region}
@@ -182,11 +182,11 @@ def check_bucket(bucket: Bucket) -> Finding:
     try:
         settings = bucket.settings()
         bucket.reject_suspended_versioning(settings)
-        # Calls about objects take another endpoint and other permissions than the settings.
+        # Also read objects, which needs a different endpoint and permissions than reading the settings.
         next(bucket.list(names.CLUSTERS_PREFIX), None)
         bucket.get(names.PACKAGE_INDEX_KEY)
     except NotFoundError:
-        warning = "the first create makes it, and only then can its endpoint be checked"
+        warning = "`wdrip create` will create it; its endpoint cannot be checked until then"
         return Finding.passed(f"{bucket.name} does not exist, so its name is free", [warning])
     except BucketDeniedError as error:
         raise error.refusal() from error
@@ -224,5 +224,7 @@ def check_key(provider: Provider, bucket: Bucket) -> Finding:
 def check_any_package(bucket: Bucket) -> Finding:
     versions = [package.versions.kubernetes for package in read_package_index(bucket).packages]
     if not versions:
-        return Finding.passed("the bucket has none", ["`wdrip build --upload` or `wdrip bootstrap` adds one"])
+        return Finding.passed(
+            "the bucket has no packages", ["`wdrip build --upload` or `wdrip bootstrap` adds one"]
+        )
     return Finding.passed(f"the bucket has Kubernetes {abbreviate_list(sorted(set(versions)))}")

@@ -79,7 +79,7 @@ class Severity(StoredEnum):
     """What a finding means for the change."""
 
     ERROR = "Error"
-    """The change is refused, unless the user ignores this check."""
+    """The change is rejected, unless the user ignores this check."""
     WARNING = "Warning"
     UNKNOWN = "Unknown"
     """The check could not read what it needs. It has neither passed nor failed."""

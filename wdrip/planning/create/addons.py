@@ -20,7 +20,7 @@ PROXY, DNS = "kube-proxy", "coredns"
 STEADY_SECONDS = 3.0
 """How long containers must run if none was restarted. One with a bad configuration exits within a second."""
 STEADY_AFTER_RESTART_SECONDS = 10.0
-"""The same after a restart: as long as the kubelet's first back-off."""
+"""How long containers must run after a restart: as long as the kubelet's first back-off."""
 
 MAX_LISTED_ADDONS = 3
 """How many add-ons a message lists with their problems."""
@@ -65,7 +65,7 @@ def find_problems(
     ready_nodes: Collection[str],
     required: Mapping[str, str] | None = None,
 ) -> tuple[AddonProblem, ...]:
-    """Return the unhealthy add-ons. required: kind by name of those that must exist and have a pod."""
+    """Return the unhealthy add-ons. required: the name and kind of each one that must have a pod."""
     existing = list(addons)
     wanted = required or {}
     missing = [
@@ -238,7 +238,7 @@ def _find_pod_problem(addon: Addon, pod: AddonPod, ready_nodes: Collection[str])
     if container.run:
         problem = "runs but is not Ready"
     elif container.waiting.startswith(_CRASH_LOOP) and container.ended:
-        # The kubelet's own message names a different pause each time.
+        # The kubelet's own message has a different back-off time after each crash.
         problem = f"{_CRASH_LOOP} after {container.ended}"
     # While a container waits for its restart, its last output is in the previous run's log.
     has_log = bool(container.run or container.ended)

@@ -117,8 +117,8 @@ def require_arguments(config: ClusterConfig, version: str, known: Mapping[str, C
             "AlwaysPullImages prevents kube-proxy from starting: no registry has its image",
             "leave it out of the list",
         )
-    require_audit_policy(kubernetes)
-    require_oidc(kubernetes)
+    _require_audit_policy(kubernetes)
+    _require_oidc(kubernetes)
 
 
 def _require_known(
@@ -139,7 +139,7 @@ def _require_known(
         if name not in known:
             raise InvalidInput(
                 field,
-                f"{binary} {version} has no such argument, or only for compatibility",
+                f"{binary} {version} has no such argument, or has deprecated it",
                 _suggest(name, known),
             )
 
@@ -171,7 +171,7 @@ def require_kubelet_fields(config: ClusterConfig, version: str) -> None:
 
 
 def _require_values(field: str, kind: str, value: Mapping[str, object]) -> None:
-    """kubeadm rejects the whole configuration if one value has the wrong type, e.g. `cpu: 1`."""
+    """Raise InvalidInput for a value of the wrong type, such as `cpu: 1`, which kubeadm would reject."""
     wanted, expected, remedy = _VALUES.get(kind, (object, "", ""))
     for name, item in value.items():
         if not isinstance(item, wanted):
@@ -179,7 +179,7 @@ def _require_values(field: str, kind: str, value: Mapping[str, object]) -> None:
 
 
 def _require_nested_fields(path: str, value: object) -> None:
-    """kubeadm rejects the whole configuration if one name is unknown, at any depth."""
+    """Raise InvalidInput for an unknown field at any depth, which kubeadm would reject."""
     if path in kinds.NESTED_FIELDS:
         _require_duration(path, value)
         return
@@ -201,13 +201,13 @@ def _suggest(name: str, known: Collection[str]) -> str:
     return f"did you mean `{matches[0]}`?" if matches else "see the reference of that version"
 
 
-def require_audit_policy(kubernetes: Kubernetes) -> None:
+def _require_audit_policy(kubernetes: Kubernetes) -> None:
     """Raise InvalidInput for the first rule that the API server would reject."""
     for number, rule in enumerate(kubernetes.audit_policy.rules if kubernetes.audit_policy else ()):
         _require_rule(f"kubernetes.auditPolicy.rules[{number}]", rule)
 
 
-def require_oidc(kubernetes: Kubernetes) -> None:
+def _require_oidc(kubernetes: Kubernetes) -> None:
     """Raise InvalidInput for an issuer that the API server would reject, or OIDC arguments without one."""
     if kubernetes.oidc is None:
         given = [name for name in kubernetes.api_server.extra_args if name.startswith("oidc-")]
@@ -215,7 +215,7 @@ def require_oidc(kubernetes: Kubernetes) -> None:
             field = f"kubernetes.apiServer.extraArgs.{given[0]}"
             raise InvalidInput(field, "needs both an issuer and a client", "name them in kubernetes.oidc")
     elif not _ISSUER.fullmatch(kubernetes.oidc.issuer_url):
-        remedy = "write it as the provider's tokens have it in `iss`"
+        remedy = "use the value of the `iss` claim in the provider's tokens"
         raise InvalidInput("kubernetes.oidc.issuerUrl", "must not have a user, a query or a fragment", remedy)
 
 

@@ -1,6 +1,6 @@
 """Checks that the cloud offers what a configuration asks for, and that the account can buy it now.
 
-An empty answer of the cloud rejects nothing.
+If the cloud returns an empty list, the check passes.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -20,7 +20,7 @@ IDLE_COMMANDS_A_DAY = 31
 """Cloud Assistant commands of an idle cluster, without its backups (docs/sizing.md)."""
 
 _IDLE_SHARE = 2 / 3
-"""The rest of the quota is for creates, steps and unhealthy clusters."""
+"""The share of the quota that idle clusters may use. The rest is for creates, steps and healing."""
 
 
 class ZoneOffer(Protocol):
@@ -147,7 +147,7 @@ def require_image_fits(config: ClusterConfig, types: Collection[str]) -> None:
 
 
 def require_disk_fits(config: ClusterConfig, zone: str, disks: Mapping[str, bool]) -> None:
-    """Raise InvalidInput unless the type takes the disk. disks: its categories, and which are in stock."""
+    """Raise InvalidInput unless the disk type is usable. disks: the stock of each supported disk type."""
     iaas = config.iaas
     if not disks or disks.get(iaas.disk.type):
         return
@@ -183,5 +183,5 @@ def count_daily_commands(policy: BackupPolicy, now: datetime) -> int:
 
 
 def count_clusters_in_quota(quota: int, daily_commands: int) -> int:
-    """Return how many such clusters a daily quota of commands allows, with a third of it free."""
+    """Return how many clusters fit into a daily quota of commands, leaving a third of it free."""
     return int(quota * _IDLE_SHARE / daily_commands)

@@ -14,7 +14,7 @@ _MODERN_KUBERNETES, _MODERN_KERNEL = (1, 32), (4, 19)
 """From this version on, kubeadm's SystemVerification demands this kernel."""
 
 _NFTABLES_KUBERNETES, _NFTABLES_KERNEL = (1, 33), (5, 13)
-"""kube-proxy refuses mode nftables on an older kernel, by the version alone."""
+"""The minimum versions for mode nftables. kube-proxy checks only the kernel's version number."""
 
 
 @dataclass(frozen=True)
@@ -48,10 +48,10 @@ def find_known(image: str) -> KnownImage | None:
 
 
 def require_image_runs(config: ClusterConfig) -> str:
-    """Raise InvalidInput if the cluster's image is too old for its version. Return what is known of it."""
+    """Describe the cluster's image. Raises InvalidInput if its kernel is too old for its Kubernetes."""
     known = find_known(config.iaas.image)
     _require_kernel("iaas.image", known, config.kubernetes.version)
-    return known.describe() if known else "wdrip does not know this image; the first machine is checked"
+    return known.describe() if known else "wdrip does not know this image; it will check the first machine"
 
 
 def why_pool_image_fails(config: ClusterConfig, image: str) -> Finding | None:
@@ -78,7 +78,7 @@ def _require_kernel(field: str, known: KnownImage | None, version: str) -> None:
 
 
 def _uses_nftables(config: ClusterConfig) -> bool:
-    """True if the first master had no reason to fall back from the requested nftables."""
+    """True if nftables was requested, and the Kubernetes version and the masters' kernel support it."""
     first = find_known(config.iaas.image)
     can_run = first is not None and first.kernel >= _NFTABLES_KERNEL
     return (

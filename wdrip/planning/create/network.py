@@ -10,7 +10,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.existing_vpc import ExistingVpc
 
 FIRST_ZONE_ADDRESSES = 3
-"""For the load balancer, the first master, and the machine that a recovery builds beside it."""
+"""One address each for the load balancer, the first master, and a recovery's new master."""
 
 VSWITCH_PREFIX = 20
 """4,093 addresses per vSwitch, if the VPC is large enough."""
@@ -41,9 +41,9 @@ def list_problems(
     ranges: Sequence[IPv4Network] | None,
     vswitches: Mapping[str, VSwitchFacts | None],
 ) -> list[InvalidInput]:
-    """Return everything that stands against a cluster in this VPC.
+    """Return every reason why the cluster cannot use this VPC.
 
-    ranges: all of the VPC's. vswitches: by id. None stands for what the cloud does not have.
+    ranges: the VPC's CIDR blocks. vswitches: by id. None means that the VPC or the vSwitch does not exist.
     """
     if ranges is None:
         problem = f"the account has no VPC {vpc.id} in {config.iaas.region}"
@@ -69,7 +69,7 @@ def list_problems(
 def _list_overlaps(
     config: ClusterConfig, vpc: ExistingVpc, ranges: Sequence[IPv4Network]
 ) -> Iterator[InvalidInput]:
-    """Pods could not reach the VPC's other machines at such addresses."""
+    """Report pod and Service ranges that overlap the VPC's. Pods could not reach the machines there."""
     pods, services = config.network.podcidr, config.network.svccidr
     taken = [*ranges, pods, services]
     for field, cidr in (("podcidr", pods), ("svccidr", services)):

@@ -103,7 +103,7 @@ def _filter_nearest(config: ClusterConfig, packages: Sequence[PackageEntry]) -> 
 
 
 def _require_same_etcd(asked: str, package: PackageEntry) -> None:
-    """etcd data cannot be downgraded, so the user must request a different minor version explicitly."""
+    """Raise InvalidInput unless the package has the requested etcd minor: its data cannot be downgraded."""
     versions = package.versions
     if minor(asked) != minor(versions.etcd):
         raise InvalidInput(
@@ -132,7 +132,7 @@ def _describe_differences(asked: Versions, actual: Versions, package: PackageEnt
 def _no_package_error(
     field: str, problem: str, packages: Sequence[PackageEntry], build: str = "VERSION"
 ) -> InvalidInput:
-    """build: the version to suggest building."""
+    """Return an error that lists the available packages. build: the version to suggest building."""
     command = f"`wdrip build --kubernetes {build} --upload`"
     if build.rpartition(".")[0] not in ("", *BUILT_MINORS):
         command = f"`wdrip build --kubernetes VERSION --upload`, which has {', '.join(BUILT_MINORS)}"
@@ -154,13 +154,13 @@ def _is_same_version(one: str, other: str) -> bool:
 def choose_build(config: ClusterConfig, packages: Sequence[PackageEntry], policy: Policy) -> str | None:
     """Return the Kubernetes version to build; None if one of the bucket's `packages` is the right one.
 
-    Raises InvalidInput if no build can satisfy the configuration, so that none is wasted.
+    Raises InvalidInput if no build can satisfy the configuration, so that no time is wasted on one.
     """
     written = config.kubernetes.version.removeprefix("v")
     asked = parse_version(written)
     number = ".".join(map(str, asked))
     present = [package.versions.kubernetes for package in packages if package.architecture == ARCHITECTURE]
-    # Only one patch release of the oldest minor version builds everywhere, so any other will do too.
+    # Only one patch release of the oldest minor version builds everywhere, so accept any existing patch.
     is_oldest = policy == "nearest" and asked[:2] == minor(OLDEST_BUILT)
     if number in present or (is_oldest and asked[:2] in map(minor, present)):
         return None

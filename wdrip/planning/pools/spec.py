@@ -10,8 +10,8 @@ from wdrip.models.change.findings import Finding
 from wdrip.models.config.kubelet_arguments import SINCE, find_disallowed_flags
 
 MAX_BYTES = 6000
-"""For labels, taints and kubelet flags together. They are sent to the machine in one command, which Cloud
-Assistant limits to 24 KB in base64, scripts included (RunCommand)."""
+"""The size limit of all labels, taints and kubelet flags. They are sent to the machine in one command, which
+Cloud Assistant limits to 24 KB in base64, scripts included (RunCommand)."""
 
 _MAX_NAME_LENGTH = 63
 """A pool's name is the value of a Node label."""
@@ -118,7 +118,7 @@ def _check_taints(spec: NodePoolSpec) -> list[Finding]:
 
 def _check_arguments(spec: NodePoolSpec, kubernetes: str) -> list[Finding]:
     field = "spec.kubeletArguments"
-    refused = [
+    disallowed = [
         Finding(
             f"{name[:_MAX_QUOTED_LENGTH]!r} is not a flag that a pool may set",
             _SET_ELSEWHERE.get(name, "use one that docs/operations/node-pools.md lists, such as max-pods"),
@@ -131,7 +131,7 @@ def _check_arguments(spec: NodePoolSpec, kubernetes: str) -> list[Finding]:
         for name in spec.kubelet_arguments
         if minor(kubernetes) < SINCE.get(name, (1, 0))
     ]
-    return refused + unknown
+    return disallowed + unknown
 
 
 def _check_size(spec: NodePoolSpec) -> list[Finding]:

@@ -1,4 +1,4 @@
-"""The preflight while machines run two versions: on the way back, and for settings that both get."""
+"""The preflight while machines run two versions: during a rollback, and for settings that both get."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def upgraded(record, version, until=None):
 
 @pytest.fixture
 def back(cluster, recovery):
-    """Plans the way back from an upgrade that has replaced the first master and the first worker node."""
+    """Plans the rollback of an upgrade that has replaced the first master and the first worker node."""
     record = upgraded(cluster.record, "1.36.9", StageKind.ROLL_POOLS)
     cluster.cloud.machines.tag_instances(["i-m0"], {names.TAG_SPEC: master_digest(record)})
     cluster.cloud.machines.tag_instances(["i-w0"], {names.TAG_SPEC: worker_digest(record)})

@@ -1,4 +1,4 @@
-"""APIs that the new version no longer serves, and what the API servers have counted since they started."""
+"""Finds removed APIs and weak certificates in the API servers' metrics and in stored objects."""
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -13,7 +13,7 @@ from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.change.preflight.removals import REMOVED_APIS
 
 MIN_COUNTING_TIME = timedelta(days=1)
-"""A shorter time misses the clients that run once a day."""
+"""How long the metrics must reach back to include clients that run once a day."""
 
 _SAMPLE = re.compile(r"(?m)^(\w+)(?:\{(.*)\})? (\S+)$")
 _LABEL = re.compile(r'(\w+)="([^"]*)"')
@@ -25,11 +25,11 @@ _WEAK_CERTIFICATES = {
 
 @dataclass(frozen=True)
 class ServerMetrics:
-    """What one API server has counted. A restart resets it."""
+    """The metrics of one API server since its last restart."""
 
     started: datetime
     deprecated: frozenset[tuple[str, str]]
-    """Each requested API, e.g. `cronjobs in batch/v1beta1`, and the release without it."""
+    """Each requested API, e.g. `cronjobs in batch/v1beta1`, and the release that removes it."""
     counters: frozenset[str]
     """The names of the other metrics that are not zero."""
 
@@ -57,19 +57,19 @@ def check_requests(servers: Sequence[ServerMetrics], version: str, now: datetime
     for api, release in sorted({item for server in servers for item in server.deprecated}):
         if minor(release) <= minor(version):
             yield Finding(
-                f"a client has requested {api} since {since}, and Kubernetes {release} no longer serves that",
-                "find it by `k8s.io/removed-release` in the audit log, and update it unless it is part of "
-                "Kubernetes; then ignore this check, because an API server counts until it restarts",
-                # An alpha API is often a kind's only one, which the garbage collector and wdrip list.
+                f"a client has requested {api} since {since}, and Kubernetes {release} no longer serves it",
+                "search the audit log for `k8s.io/removed-release`, and update any client that is not part "
+                "of Kubernetes; then ignore this check, because only an API server restart resets the metric",
+                # The garbage collector and wdrip themselves list kinds that have only an alpha API.
                 failed_if("alpha" not in api.rpartition("/")[2]),
             )
     if now - started < MIN_COUNTING_TIME:
         text = f"the API servers have counted requests for removed APIs only since {since}"
-        yield Finding(text, "check clients that run rarely yourself", Status.WARNING)
+        yield Finding(text, "check manually which APIs your infrequent jobs use", Status.WARNING)
 
 
 def check_alpha_objects(objects: Mapping[ApiResource, Sequence[str]], version: str) -> Iterator[Finding]:
-    """objects: the names in each built-in resource that has only an alpha version, and is stored so."""
+    """Report objects stored in an alpha API. objects: their names, by alpha-only built-in resource."""
     for resource, found in objects.items():
         if not found:
             continue
@@ -80,18 +80,18 @@ def check_alpha_objects(objects: Mapping[ApiResource, Sequence[str]], version: s
             text = f"{subject}, which Kubernetes 1.{removed} can neither read nor delete"
             yield Finding(text, f"save what you need, then run {command}")
         else:
-            text = f"{subject}, and a new minor version need not read an alpha version"
+            text = f"{subject}, an alpha API that the new minor version may be unable to read"
             yield Finding(text, "see what the rehearsal reports", Status.WARNING)
 
 
 def check_served_certificates(servers: Sequence[ServerMetrics]) -> Iterator[Finding]:
-    """Find certificates that an API server was shown, and that Go always refuses since 1.24."""
+    """Find webhook and aggregated API certificates that Go 1.24 and later always reject."""
     for counter in sorted({counter for server in servers for counter in server.counters}):
         for suffix, flaw in _WEAK_CERTIFICATES.items():
             if counter.endswith(suffix):
                 peer = "an aggregated API" if "aggregator" in counter else "a webhook"
                 yield Finding(
-                    f"the certificate of {peer} {flaw} ({counter}), which the new API servers refuse",
+                    f"the certificate of {peer} {flaw} ({counter}), which the new API servers reject",
                     "find it by `invalid-cert.kubernetes.io` in the audit log and issue a new one; "
-                    "then ignore this check, because an API server counts until it restarts",
+                    "then ignore this check, because only an API server restart resets the metric",
                 )

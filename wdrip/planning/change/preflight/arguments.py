@@ -1,4 +1,4 @@
-"""Arguments that the new version rejects, and edits of static pods that a new master would lose."""
+"""Finds arguments that the new version rejects, and edits of static pods that a new master would lose."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -38,7 +38,7 @@ _KUBEADM_ARGUMENTS: Mapping[str, str] = MappingProxyType(
         SCHEDULER: _CONTROLLER,
     }
 )
-"""What kubeadm itself passes (app/phases/controlplane/manifests.go), with the value if that is fixed.
+"""The flags that kubeadm sets (app/phases/controlplane/manifests.go), with the value if that is fixed.
 A recovery adds `enable-aggregator-routing`, which only the first master needs."""
 
 
@@ -94,13 +94,13 @@ def check_gates(arguments: Iterable[Argument], version: str) -> Iterator[Finding
 
 
 def check_new_kubelet_gates(scope: Scope) -> Iterator[Finding]:
-    """Find gates that an older kubelet would get for the first time: all kubelets share one ConfigMap."""
+    """Find new feature gates that older kubelets may not know. All kubelets share one ConfigMap."""
     record = scope.record
-    tried, oldest = record.config, record.worker_software or record.software
+    known_good, oldest = record.config, record.worker_software or record.software
     if scope.is_rollback and record.way_back:
-        tried, oldest = record.way_back.old.config, record.way_back.old.software
+        known_good, oldest = record.way_back.old.config, record.way_back.old.software
     version = oldest.versions.kubernetes if oldest else record.kubernetes_version.removeprefix("v")
-    added = sorted(_list_kubelet_gates(scope.target) - _list_kubelet_gates(tried) - REMOVED_GATES.keys())
+    added = sorted(_list_kubelet_gates(scope.target) - _list_kubelet_gates(known_good) - REMOVED_GATES.keys())
     if added and minor(version) < minor(scope.version):
         yield Finding(
             f"new machines with Kubernetes {version} would get the feature gate {abbreviate_list(added)}, "
@@ -133,7 +133,7 @@ def _why_rejected(flag: str, key: str, value: str, target: int) -> str:
 
 
 def check_files(edits: Iterable[Argument]) -> Iterator[Finding]:
-    """Find files that users' own arguments in kubeadm-config name. Nothing copies them."""
+    """Warn about files named by arguments that users added to kubeadm-config. New masters lack them."""
     for argument in edits:
         if argument.value.startswith("/") and not argument.name.endswith("log-path"):
             yield Finding(
@@ -146,7 +146,7 @@ def check_files(edits: Iterable[Argument]) -> Iterator[Finding]:
 def check_static_pods(
     masters: Collection[str], pods: Iterable[StaticPod], configured: Iterable[Argument]
 ) -> Iterator[Finding]:
-    """Find what was put into /etc/kubernetes/manifests by hand. Values are not quoted: they may be secret.
+    """Find manual edits in /etc/kubernetes/manifests. Findings omit flag values, which may be secret.
 
     configured: the arguments in kubeadm-config, and in the configuration before and after the change.
     """

@@ -1,4 +1,4 @@
-"""Checks that the cluster has the health, the version skew and the quota to replace its machines."""
+"""Checks that health, version skew and quota allow a cluster's machines to be replaced."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -20,21 +20,22 @@ _HEAL_FIRST = "wait until `wdrip status` shows that it is healed"
 
 
 def check_nodes_ready(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
-    """Only an upgrade is refused: another change, such as a new instance type, may be what healing needs."""
+    """Report Nodes that are not Ready or are paused."""
     nodes = [node for node in nodes if not node.held]
     for role in (names.ROLE_MASTER, names.ROLE_WORKER):
         if down := [node.name for node in nodes if node.role == role and not node.node.ready]:
+            # Only an upgrade is rejected: healing may need another change, such as a new instance type.
             status = failed_if(bool(scope.packages) and role == names.ROLE_MASTER)
             yield Finding(f"{role} {abbreviate_list(down)} is not Ready", _HEAL_FIRST, status)
     if paused := [node.name for node in nodes if node.replaced and node.paused]:
-        text = f"Node {abbreviate_list(paused)} is paused, and the change waits until it may be replaced"
+        text = f"Node {abbreviate_list(paused)} is paused, so the change will wait before replacing it"
         yield Finding(text, f"remove its annotation {names.ANNOTATION_PAUSED}", Status.WARNING)
 
 
 def check_members(
     scope: Scope, members: Sequence[EtcdMember], masters: Sequence[MachineState], disagreement: str
 ) -> Iterator[Finding]:
-    """Compare etcd's members with the masters. A rehearsal cannot: a restore writes a new membership."""
+    """Check that etcd's members are healthy and match the masters. A rehearsal's restore discards them."""
     texts = [f"the masters disagree about the members: {disagreement}"] if disagreement else []
     for member in members:
         name = member.name or member.peer_url
@@ -55,20 +56,26 @@ def check_members(
 
 
 def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
-    """Compare each kubelet with the newest API server that it meets. A master's stands for its API server."""
+    """Check the version skew throughout an upgrade. A master's API server has its kubelet's version."""
     present, last = minor(scope.record.kubernetes_version)[1], minor(scope.version)[1]
-    # A chain may begin with a step for etcd alone.
+    # The first package may upgrade only etcd, so it does not show the next minor version.
     first = min(present + 1, last)
     behind: dict[tuple[str, str, str], list[str]] = {}
     for node in (node for node in nodes if not node.held):
-        # A virtual kubelet may report anything.
+        # A virtual kubelet may report a version that cannot be parsed.
         with suppress(ValueError):
             own = minor(node.kubelet)[1]
             if node.role == names.ROLE_MASTER and first - own > 1:
-                rule = "API servers may differ by one minor version", "finish the earlier upgrade first"
+                rule = (
+                    "API servers can be at most one minor version apart",
+                    "finish the earlier upgrade first",
+                )
                 behind.setdefault((node.kubelet, *rule), []).append(node.name)
             elif (first if node.replaced else last) - own > MAX_KUBELET_SKEW:
-                rule = f"a kubelet may be {MAX_KUBELET_SKEW} minor versions behind", "replace the Node first"
+                rule = (
+                    f"a kubelet can be at most {MAX_KUBELET_SKEW} minor versions behind",
+                    "replace the Node first",
+                )
                 behind.setdefault((node.kubelet, *rule), []).append(node.name)
     for (version, limit, remedy), found in sorted(behind.items()):
         text = (
@@ -79,12 +86,12 @@ def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
         text = f"Node {abbreviate_list(held)} is held because of its local data, and is not upgraded"
         yield Finding(text, "see `wdrip status`", Status.WARNING)
     if foreign := [node.name for node in nodes if not node.role and not node.held]:
-        text = f"Node {abbreviate_list(foreign)} is not a machine of wdrip, and is not upgraded"
+        text = f"Node {abbreviate_list(foreign)} is not managed by wdrip, and is not upgraded"
         yield Finding(text, "upgrade it yourself, and give it the new kube-proxy image", Status.WARNING)
 
 
 def count_master_vcpus(new: int, old: list[int]) -> int:
-    """Return the most vCPUs needed beyond today's: each new master starts before an old one leaves."""
+    """Return the peak number of additional vCPUs, if each new master starts before an old one is deleted."""
     extra = peak = 0
     for size in sorted(old):
         peak = max(peak, extra + new)
@@ -93,7 +100,7 @@ def count_master_vcpus(new: int, old: list[int]) -> int:
 
 
 def check_quota(needs: Mapping[str, int], used: int, quota: int) -> Iterator[Finding]:
-    """needs: vCPUs by what needs them, e.g. `the masters`."""
+    """Report what would exceed the vCPU quota. needs: additional vCPUs by consumer, e.g. `the masters`."""
     for subject, vcpus in needs.items():
         if vcpus and used + vcpus > quota:
             yield Finding(

@@ -36,14 +36,14 @@ class NodeFacts:
 
     node: NodeCapacity
     kubelet: str
-    """Its version, e.g. `v1.36.8`."""
+    """The kubelet's version, e.g. `v1.36.8`."""
     role: str = ""
-    """Of its machine; empty if that is not one of the cluster's."""
+    """The role of the Node's machine; empty if wdrip does not manage it."""
     replaced: bool = False
     spec: NodePoolSpec | None = None
-    """Of its pool."""
+    """The spec of the Node's pool, if the change applies to that pool."""
     manual_labels: frozenset[str] = field(default_factory=frozenset)
-    """The keys that were set with kubectl. A controller sets its own labels on a new Node too."""
+    """The label keys that were set with kubectl. A controller sets its own labels on a new Node too."""
     paused: bool = False
     has_consent: bool = False
     """True if a user has allowed wdrip to delete its local volumes."""
@@ -55,8 +55,8 @@ class NodeFacts:
         return self.node.name
 
     @property
-    def loses_marks(self) -> bool:
-        """True if labels and taints set by hand may be lost: they are copied only to a Node that exists."""
+    def may_lose_manual_edits(self) -> bool:
+        """True if manual labels and taints may be lost, because the drain can precede the replacement."""
         if not self.replaced or self.spec is None:
             return False
         size = max(self.spec.requested, 1)
@@ -66,11 +66,11 @@ class NodeFacts:
     @property
     def lost_labels(self) -> list[str]:
         given = self.spec.labels if self.spec else {}
-        return sorted(self.manual_labels - set(given)) if self.loses_marks else []
+        return sorted(self.manual_labels - set(given)) if self.may_lose_manual_edits else []
 
     @property
-    def afterwards(self) -> NodeCapacity:
-        """The Node that is in its place after the change."""
+    def after_change(self) -> NodeCapacity:
+        """The Node after the change: itself, or a replacement with the same zone, taints and resources."""
         if not self.replaced:
             return self.node
         name, lost = f"replacement-of-{self.name}", self.lost_labels
@@ -91,9 +91,9 @@ def check_budgets(
     nodes: Sequence[NodeFacts],
     pods: Iterable[PodState],
     budgets: Sequence[BudgetState],
-    whole: Collection[str],
+    healthy: Collection[str],
 ) -> Iterator[Finding]:
-    """Find the budgets that would block a drain. whole: those whose pods are all healthy."""
+    """Find the budgets that would block a drain. healthy: the names of budgets with only healthy pods."""
     replaced = {node.name: node for node in nodes if node.replaced}
     blocked: dict[str, list[PodState]] = {}
     for pod in pods:
@@ -114,7 +114,7 @@ def check_budgets(
         if name not in single:
             text = f"PodDisruptionBudgets {name} overlap, so pod {names} can never be evicted"
             yield Finding(text, "change their selectors so that one covers each pod", failed_if(stops))
-        elif name in whole:
+        elif name in healthy:
             text = (
                 f"PodDisruptionBudget {name} allows no eviction of {names}, though all its pods are healthy"
             )
@@ -144,7 +144,7 @@ def _advise_on_budget(name: str, *, in_pools: bool) -> str:
 
 def check_daemon_sets(nodes: Sequence[NodeFacts], templates: Iterable[PodState]) -> Iterator[Finding]:
     """Find DaemonSets that select a Node, but not its replacement. templates: a pod for each DaemonSet."""
-    pairs = [(node, node.afterwards) for node in nodes if node.replaced]
+    pairs = [(node, node.after_change) for node in nodes if node.replaced]
     for pod in templates:
         left = (node for node, new in pairs if matches_node(pod, node.node) and not matches_node(pod, new))
         if node := next(left, None):
@@ -152,15 +152,15 @@ def check_daemon_sets(nodes: Sequence[NodeFacts], templates: Iterable[PodState])
 
 
 def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
-    """Find taints that reserve a Node today, and that its replacement would lack."""
+    """Find manually added taints that a Node's replacement would lack."""
     lost: dict[str, list[str]] = {}
     for node in nodes:
         given = {taint.key for taint in node.spec.taints} if node.spec else set()
-        for taint in node.node.taints if node.loses_marks else ():
+        for taint in node.node.taints if node.may_lose_manual_edits else ():
             if taint.key not in given and not taint.key.startswith(_SYSTEM_TAINTS):
                 lost.setdefault(taint.key, []).append(node.name)
     for key, names in sorted(lost.items()):
-        text = f"Node {abbreviate_list(names, 1)} has the taint {key}, which no spec gives to its replacement"
+        text = f"Node {abbreviate_list(names, 1)} has the taint {key}, which its replacement may not get"
         yield Finding(text, "add it to spec.taints of a NodePool, if it must stay", Status.WARNING)
 
 
@@ -183,19 +183,19 @@ def assess_change(
     volumes: Sequence[VolumeState],
     growth: Mapping[str, Amounts],
 ) -> RemovalCost:
-    """Return the cost of removing every Node that is replaced, with their replacements as room.
+    """Return the effect of the change on workloads, counting the replacement Nodes as free capacity.
 
-    growth: how much more each Node's replacement has, by Node name. It is negative for a smaller machine.
+    growth: the resources that each replacement gains, by Node name. They are negative for a smaller machine.
     """
     daemons = group_by_node(pod for pod in pods if not needs_eviction(pod))
-    coming = {}
+    replacements = {}
     for node in nodes:
         if node.replaced:
             free, more = free_resources(node.node, daemons.get(node.name, ())), growth.get(node.name, {})
             room = {name: max(free.get(name, 0) + more.get(name, 0), 0) for name in {*free, *more}}
-            coming[node.name] = node.afterwards.model_copy(update={"allocatable": room})
+            replacements[node.name] = node.after_change.model_copy(update={"allocatable": room})
     workload = Workload(nodes=tuple(node.node for node in nodes), pods=tuple(pods), volumes=tuple(volumes))
-    return assess_removal(workload, coming.keys(), list(coming.values()))
+    return assess_removal(workload, replacements.keys(), list(replacements.values()))
 
 
 def check_volumes(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Finding]:
@@ -206,7 +206,7 @@ def check_volumes(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Fin
             continue
         text = f"PersistentVolume {abbreviate_list(volumes)} exists only on Node {node.name}"
         if node.has_consent:
-            remedy = "a user has consented to that, so copy what you still need first"
+            remedy = "a user has allowed the deletion, so copy what you still need first"
             yield Finding(f"{text}, and is deleted with its machine", remedy, Status.WARNING)
         else:
             remedy = f"move the data first, or allow its deletion with `{consent_command(node.name)}`"
@@ -214,7 +214,7 @@ def check_volumes(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Fin
 
 
 def check_unlocated_volumes(volumes: Sequence[VolumeState], pods: Sequence[PodState]) -> Iterator[Finding]:
-    """Warn of the `hostPath` volumes that hold no machine, because nothing says which one has their data."""
+    """Warn about `hostPath` volumes on an unknown machine, which wdrip cannot protect from deletion."""
     mounted = {f"{pod.namespace}/{claim}" for pod in pods if pod.node for claim in pod.claims}
     unlocated = [
         f"{volume.name} (claim {volume.claim})"
@@ -230,7 +230,7 @@ def check_unlocated_volumes(volumes: Sequence[VolumeState], pods: Sequence[PodSt
 
 
 def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Finding]:
-    """Report the pods that would fit on no Node. Room is an estimate, so only a lost selector is an error."""
+    """Report pods that would fit on no Node. Capacity is estimated, so only a lost selector is an error."""
     by_name, staying = {node.name: node for node in nodes}, [node.node for node in nodes if not node.replaced]
     unselected, unfit = dict[str, list[str]](), dict[str, list[str]]()
     for found in cost.stranded:
@@ -249,13 +249,13 @@ def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterat
 
 
 def check_evicted_pods(cost: RemovalCost) -> Iterator[Finding]:
-    """Warn of the pods that lose something when they are evicted."""
+    """Warn about evicted pods that have no controller, write to a hostPath, or are not safe to evict."""
     if bare := [pod.full_name for pod in cost.evicted if not pod.owner]:
         text = f"pod {abbreviate_list(bare)} has no controller, so nothing recreates it after a drain"
         yield Finding(text, "run it from a Deployment or a Job", Status.WARNING)
     if writers := [f"{pod.full_name} ({pod.host_path})" for pod in cost.host_paths]:
         text = f"pod {abbreviate_list(writers)} can write to a hostPath, which is deleted with the machine"
-        yield Finding(text, "move data that must last to a PersistentVolume", Status.WARNING)
+        yield Finding(text, "move the data that you need to keep to a PersistentVolume", Status.WARNING)
     if unsafe := [pod.full_name for pod in cost.unsafe_to_evict]:
         text = f'pod {abbreviate_list(unsafe)} is evicted although it has {SAFE_TO_EVICT}: "false"'
         yield Finding(text, "let it finish first, or protect it with a PodDisruptionBudget", Status.WARNING)

@@ -1,4 +1,4 @@
-"""Admission and conversion webhooks that would block a change while their own pods move."""
+"""Finds admission and conversion webhooks that would block a change while their pods are rescheduled."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -14,7 +14,7 @@ _PODS = "", "pods", "CREATE"
 
 
 @dataclass(frozen=True)
-class GuardingWebhook:
+class FailClosedWebhook:
     """An admission webhook that fails closed, and runs in the cluster."""
 
     webhook: Webhook
@@ -26,7 +26,7 @@ class GuardingWebhook:
     def intercepts(
         self, group: str, resource: str, operation: str, labels: Mapping[str, str] | None = None
     ) -> bool:
-        """labels: those of the object's namespace; None if it is cluster-scoped."""
+        """True if the webhook gets such a request. labels: the namespace's; None if cluster-scoped."""
         scope = "Cluster" if labels is None else "Namespaced"
         return (labels is None or selects(self.namespaces, labels)) and any(
             {group, "*"} & set(rule.get("apiGroups") or ())
@@ -37,7 +37,7 @@ class GuardingWebhook:
         )
 
     def list_blocked(self, namespaces: Mapping[str, Mapping[str, str]]) -> list[str]:
-        """Name what a rollout cannot have while the webhook is down. namespaces: labels by name."""
+        """List what the webhook blocks in a rollout while it is down. namespaces: their labels, by name."""
         system, own = namespaces.get("kube-system", {}), namespaces.get(self.webhook.namespace, {})
         needs = {
             "new Nodes": self.intercepts("", "nodes", "CREATE")
@@ -62,10 +62,10 @@ class CrdFacts:
 
 
 def check_webhook(
-    guard: GuardingWebhook, blocked: Sequence[str], backends: Collection[str], replaced: Collection[str]
+    hook: FailClosedWebhook, blocked: Sequence[str], backends: Collection[str], replaced: Collection[str]
 ) -> Iterator[Finding]:
-    """blocked: from `list_blocked`. backends: the Nodes of its ready pods."""
-    webhook, nodes = guard.webhook, set(backends)
+    """Report a webhook that is down, or that a drain would take down. backends: its ready pods' Nodes."""
+    webhook, nodes = hook.webhook, set(backends)
     if not nodes:
         state, remedy = "has no ready pod", "start its pods"
     elif len(nodes) == 1 and nodes <= set(replaced):
@@ -78,12 +78,12 @@ def check_webhook(
     yield Finding(
         f'webhook "{webhook.name}" {state}, and blocks {" and ".join(blocked)} while it is down',
         f"{remedy}, or set failurePolicy: Ignore with `kubectl edit {webhook.kind} {webhook.configuration}`",
-        failed_if(not guard.conditional),
+        failed_if(not hook.conditional),
     )
 
 
 def check_crd(crd: CrdFacts, can_convert: bool) -> Iterator[Finding]:
-    """A new API server has no cache: it must read and convert every stored object."""
+    """Report a CRD whose objects a new API server, with its empty cache, could not read or convert."""
     for version in sorted(set(crd.stored) - set(crd.versions)):
         text = f"CRD {crd.name} may have objects stored as {version}, which its spec no longer has"
         yield Finding(
@@ -98,8 +98,10 @@ def check_crd(crd: CrdFacts, can_convert: bool) -> Iterator[Finding]:
         )
 
 
-def check_authorities(weak: Iterable[tuple[str, str]]) -> Iterator[Finding]:
-    """weak: each caBundle's owner and flaw. Go does not verify a root's own signature."""
+def check_ca_bundles(weak: Iterable[tuple[str, str]]) -> Iterator[Finding]:
+    """Warn about weakly signed caBundles. This is no error, because Go ignores a root's own signature."""
     for owner, flaw in weak:
-        text = f"the caBundle of {owner} {flaw}, and the API server refuses a certificate that does too"
-        yield Finding(text, "check the certificate that it serves, or issue both again", Status.WARNING)
+        text = (
+            f"the caBundle of {owner} {flaw}, and the API server rejects serving certificates signed that way"
+        )
+        yield Finding(text, "check the serving certificate, or reissue it and the CA", Status.WARNING)

@@ -13,7 +13,7 @@ from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import query_machine
 from activities.observation.join_check import KUBEADM_CONFIG
 from activities.observation.pools import list_suitable_types
-from activities.store.memory import read_held_machines
+from activities.store.memory import read_held_machines, read_memory
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from wdrip import names
@@ -122,6 +122,7 @@ class Reads(ExitStack):
         machines = {machine.node_name: machine for machine in self.machines()}
         specs = {pool.name: pool.spec for pool in self.replaced_pools()}
         held = read_held_machines(self.clients, self.record)
+        memory = read_memory(self.clients, self.record.key).memory
 
         def convert(node: Json) -> NodeFacts:
             machine = machines.get(node["metadata"]["name"])
@@ -132,7 +133,7 @@ class Reads(ExitStack):
                 node_capacity(node, pool),
                 get_map(node, "status", "nodeInfo").get("kubeletVersion", ""),
                 role,
-                machine is not None and not is_held and self.scope.replaces(machine, specs.get(pool)),
+                machine is not None and not is_held and self.scope.replaces(machine, specs.get(pool), memory),
                 specs.get(pool),
                 frozenset(find_user_labels(node)),
                 state.paused,

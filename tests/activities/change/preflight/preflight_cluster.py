@@ -184,7 +184,12 @@ class PreflightCluster:
 
     def check(self, template, *kinds):
         stages = [
-            ChangeStage(kind=kind, title="", template=template) for kind in (StageKind.WRITE_CONFIG, *kinds)
+            ChangeStage(
+                kind=kind,
+                title="",
+                template=None if kind is StageKind.ROLL_POOLS and not template.software else template,
+            )
+            for kind in (StageKind.WRITE_CONFIG, *kinds)
         ]
         return self._run(run_preflight, self.cloud, self.record, stages)
 

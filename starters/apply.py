@@ -1,4 +1,4 @@
-"""`wdrip apply`: change a running cluster to what its configuration file says."""
+"""`wdrip apply`: change a running cluster to match its configuration file."""
 
 import asyncio
 from pathlib import Path
@@ -25,14 +25,14 @@ from wdrip.process_exit import exit_process
 )
 @change_options
 def command(name: str | None, config_file: Path | None, **flags: Any) -> int:
-    """Change a running cluster to what its configuration file says.
+    """Change a running cluster to match its configuration file.
 
-    Shows each difference and what it takes, and asks first. `wdrip get NAME -o config` prints the file of the
-    present state.
+    Shows each difference and its effect, and asks for confirmation. `wdrip get NAME -o config` prints the
+    current configuration.
     """
     options = ChangeOptions(**flags)
     if options.stop == (config_file is not None):
-        problem = "does not go with --stop" if options.stop else "is missing"
+        problem = "cannot be combined with --stop" if options.stop else "is missing"
         raise InvalidInput(
             "--config", problem, "write `wdrip apply --config FILE` or `wdrip apply NAME --stop`"
         )
@@ -43,7 +43,7 @@ def command(name: str | None, config_file: Path | None, **flags: Any) -> int:
 
     config = read_cluster_config(config_file)
     if name not in (None, config.clusterid):
-        problem = f"the file is that of {config.clusterid}, not of {name}"
+        problem = f"the file is for cluster {config.clusterid}, not for {name}"
         raise InvalidInput("clusterid", problem, f"start from `wdrip get {name} -o config`")
     options.require_usable()
     from starters.shared.change import change_cluster

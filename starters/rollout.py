@@ -94,7 +94,7 @@ def undo(build_id: str, force: bool) -> int:
 
     async def change(client: "Client") -> str:
         build = await worker_versions.undo(client, build_id, force=force)
-        return f"version {build} is current: clusters go back to it"
+        return f"version {build} is current: clusters are rolled back to it"
 
     return asyncio.run(_apply_change(change))
 

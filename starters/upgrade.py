@@ -1,4 +1,4 @@
-"""`wdrip upgrade`: upgrade a cluster's Kubernetes, or go back."""
+"""`wdrip upgrade`: upgrade a cluster's Kubernetes, or roll an upgrade back."""
 
 import asyncio
 from typing import Any
@@ -20,23 +20,23 @@ from wdrip.process_exit import exit_process
     help="The version, e.g. 1.37.3; or a minor version, for its newest package in the bucket.",
 )
 @click.option("--rehearse", is_flag=True, help="Only rehearse the upgrade's first step, and change nothing.")
-@click.option("--back", is_flag=True, help="Return to the version before the last upgrade.")
-@click.option("--finalize", is_flag=True, help="Give up the way back, and release its backup and package.")
+@click.option("--back", is_flag=True, help="Roll back to the version before the last upgrade.")
+@click.option("--finalize", is_flag=True, help="End the rollback window, and release its backup and package.")
 @change_options
 def command(
     *, name: str, version: str | None, rehearse: bool, back: bool, finalize: bool, **flags: Any
 ) -> int:
-    """Upgrade Kubernetes by replacing the machines, one minor version after the other.
+    """Upgrade Kubernetes by replacing the machines, one minor version at a time.
 
-    Checks the cluster, shows the plan, and asks first. Each minor version is rehearsed in a sandbox, on a
-    backup of the cluster. `wdrip pause` holds an upgrade. For wdrip's own versions, see `wdrip rollout`.
+    Checks the cluster, shows the plan, and asks for confirmation. Each minor version is first rehearsed on a
+    backup, in a sandbox. `wdrip pause` pauses an upgrade. To upgrade wdrip itself, see `wdrip rollout`.
     """
     options = ChangeOptions(**flags)
     if sum((version is not None, back, finalize, options.stop)) != 1:
         problem = "needs exactly one of --kubernetes, --back, --finalize and --stop"
         raise InvalidInput("upgrade", problem, f"write e.g. `wdrip upgrade {name} --kubernetes 1.37.3`")
     if rehearse and (version is None or options.no_rehearsal or options.plan or not options.wait):
-        problem = "needs --kubernetes, and does not go with --no-rehearsal, --plan or --no-wait"
+        problem = "needs --kubernetes, and cannot be combined with --no-rehearsal, --plan or --no-wait"
         raise InvalidInput(
             "--rehearse", problem, f"write `wdrip upgrade {name} --kubernetes VERSION --rehearse`"
         )

@@ -1,4 +1,4 @@
-"""Plans a change to a running cluster, or a rollback. It only reads."""
+"""The read-only activity that plans a change to a running cluster, or a rollback."""
 
 from collections.abc import Sequence
 
@@ -76,7 +76,7 @@ def _plan_forward(
 
 
 def _resolve_image(ecs: EcsClient, present: str, written: str) -> tuple[str, list[str]]:
-    """Return the id for `iaas.image`, and notes. A family's newer image must not replace every machine."""
+    """Resolve `iaas.image` to an id, with notes. A family keeps its current image, to avoid a rollout."""
     if written == present or not is_image_family(written):
         return written, []
     current, newest = ecs.image(present), ecs.image(written)
@@ -95,7 +95,7 @@ def plan_rollback_or_finalize(clients: Clients, record: ClusterRecord, request: 
     if request.finalize:
         return plan_finalize(record, machines_in_service(ecs, record))
     package = require_rollback(record).old.software
-    # A machine gets the latest upload of that name if the package itself is gone.
+    # If the package was deleted, machines install the latest upload with the same name.
     uploads = [entry for entry in read_package_index(bucket).packages if entry.name == package.name]
     if not any(bucket.head(entry.key) for entry in (package, *uploads) if entry.versions == package.versions):
         raise InvalidInput(
@@ -106,7 +106,7 @@ def plan_rollback_or_finalize(clients: Clients, record: ClusterRecord, request: 
     machines = machines_in_service(ecs, record)
     members = read_members(ecs, machines)
     if members is None or not has_quorum(members):
-        problem = f"etcd of {record.name} shows no quorum, so no machine can be replaced"
+        problem = f"etcd of {record.name} has no quorum, so no machine can be replaced"
         raise InvalidInput("--back", problem, f"see `wdrip status {record.name}` and `wdrip recover`")
     plan = plan_rollback(record, machines, members, BackupStore(bucket, record.name).index(), clock.now())
     return with_findings(plan, check_rollback(clients, record, plan), request.ignored_checks)

@@ -1,13 +1,4 @@
-"""A rehearsal: the old version, then the new one, run on the open backup with the cluster's settings.
-
-component NAME [REASON]         it started, or why it did not
-served NAME GROUP/VERSION       a resource that can be listed
-unreadable NAME STATUS BODY     the API server's answer to a list that failed
-keys PREFIX COUNT               etcd's keys below /registry/PREFIX
-crd NAME STRATEGY               a CRD and its conversion
-aggregated GROUP/VERSION
-admission NAME
-"""
+"""Rehearses an upgrade: runs the old and then the new version on a backup, with the cluster's settings."""
 
 import base64
 import gzip
@@ -58,13 +49,13 @@ from wdrip.store.dumps import describe_answer
 from wdrip.store.keys.package_hashes import require_trusted
 
 _COMMAND_FAILED = re.compile(r'^"command failed" err="(.*?)"?$')
-"""How Kubernetes' components log the error that ends them."""
+"""The format in which Kubernetes components log a fatal error."""
 
 
 class Rehearsals(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def check_rehearsal(self, request: RehearsalRequest) -> None:
-        """Raise InvalidInput unless the cluster runs, and its machines may install the package next."""
+        """Raise InvalidInput unless the cluster is running and can be upgraded directly to the package."""
         record, package = read_running_cluster(self._clients, request), request.package
         bucket, version = self._clients.bucket(record.provider), package.versions.kubernetes
         require_next_version(record.actual or record.asked, package.versions)
@@ -76,7 +67,7 @@ class Rehearsals(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def rehearse_versions(self, task: RehearsalTask) -> RehearsalReport:
-        """Run both versions, and compare them. A retry skips what the machine has done."""
+        """Run both versions, and compare them. A retry skips the scripts that have finished."""
         old, new, entry = task.backup.package, task.request.package, task.backup.entry
         ecs = connect(self._clients, task.cluster, task.machine.instance_id)
         run_both(lambda: self._install(ecs, task), lambda: self._send_settings(task))
@@ -91,7 +82,7 @@ class Rehearsals(ActivityGroup):
         run_operation(ecs, task.machine.instance_id, install)
 
     def _send_settings(self, task: RehearsalTask) -> None:
-        """Send them like secrets: arguments can hold some, and they may not fit into a command."""
+        """Send the settings in an encrypted archive: they may hold secrets, or not fit into a command."""
         secrets = read_backup_secrets(self._clients, task.cluster.provider, task.backup.entry)
         record = read_record(self._clients, task.cluster, fresh=True)
         with cluster_api(self._clients, record) as api:
@@ -114,45 +105,18 @@ def _take_inventory(
     return parse_inventory(package.versions.kubernetes, "".join(pages))
 
 
-def read_settings(api: ClusterApi, record: ClusterRecord, task: RehearsalTask) -> dict[str, str]:
-    """Return the files for the sandbox's machine, by path relative to `/`. The new version gets what the
-    upgrade would write into the ConfigMaps, users' edits included."""
-    change = Change(id="", summary="", started=record.updated, stages=[], origin=record.template)
-    old = record.model_copy(update={"change": change}).with_template(Template(software=task.backup.package))
-    new = old.with_template(Template(config=task.request.config, software=task.request.package))
-    pools = {
-        pool["metadata"]["name"]: (pool.get("spec") or {}).get("kubeletArguments") or {}
-        for pool in api.node_pools()
-    }
-    files = operations.shared_files(pools, _read_coredns(api, record, task))
-    # A ConfigMap that is missing or damaged is written from the record before a machine joins.
-    cluster, kubelet = render_shared(record)
-    cluster = parse_document(_read_data(api, KUBEADM_CONFIG).get("ClusterConfiguration", "")) or cluster
-    kubelet_config = kubelet_config_map_name(record.kubernetes_version)
-    kubelet = parse_document(_read_data(api, kubelet_config).get("kubelet", "")) or kubelet
-    sides: dict[operations.Side, ClusterRecord] = {"old": old, "new": new}
-    for side, state in sides.items():
-        desired = desired_cluster_configuration(state, cluster), desired_kubelet_configuration(state, kubelet)
-        files |= operations.version_files(side, *desired, task.machine.private_ip)
-        files |= api_server_files(state.config.kubernetes)
-    return files
-
-
-def _read_data(api: ClusterApi, name: str) -> dict[str, str]:
-    return (api.system_object("configmaps", name) or {}).get("data") or {}
-
-
-def _read_coredns(api: ClusterApi, record: ClusterRecord, task: RehearsalTask) -> dict[str, str]:
-    """Return its ConfigMap's data; nothing if the upgrade leaves it alone, as it is deleted or a user's."""
-    found = api.system_object("deployments", DNS)
-    containers = found["spec"]["template"]["spec"]["containers"] if found else []
-    known = [task.backup.package, *filter(None, [record.worker_software])]
-    is_own = with_images_of(containers, DNS, image_repository(record.config), task.request.package, known)
-    return _read_data(api, DNS) if is_own else {}
-
-
 def parse_inventory(version: str, encoded: str) -> ApiInventory:
-    """Parse an API inventory that is compressed, and in base64. Raises PermanentError if it is incomplete."""
+    """Parse the API inventory of `rehearse-version.sh`. Raises PermanentError if it is incomplete.
+
+    The inventory is gzipped, in base64, and has these lines:
+    component NAME [REASON]         a component, with a reason if it did not start
+    served NAME GROUP/VERSION       a resource that can be listed
+    unreadable NAME STATUS BODY     the API server's response to a list that failed
+    keys PREFIX COUNT               etcd's keys below /registry/PREFIX
+    crd NAME STRATEGY               a CRD and its conversion strategy
+    aggregated GROUP/VERSION
+    admission NAME
+    """
     try:
         text = gzip.decompress(base64.b64decode(encoded)).decode(errors="replace")
     except (ValueError, EOFError, gzip.BadGzipFile, zlib.error):
@@ -176,3 +140,40 @@ def parse_inventory(version: str, encoded: str) -> ApiInventory:
             case "admission":
                 inventory.admission.append(name)
     return inventory
+
+
+def read_settings(api: ClusterApi, record: ClusterRecord, task: RehearsalTask) -> dict[str, str]:
+    """Return the files for the sandbox's machine, by path relative to `/`. The new version gets what the
+    upgrade would write into the ConfigMaps, users' edits included."""
+    change = Change(id="", summary="", started=record.updated, stages=[], origin=record.template)
+    old = record.model_copy(update={"change": change}).with_template(Template(software=task.backup.package))
+    new = old.with_template(Template(config=task.request.config, software=task.request.package))
+    pools = {
+        pool["metadata"]["name"]: (pool.get("spec") or {}).get("kubeletArguments") or {}
+        for pool in api.node_pools()
+    }
+    files = operations.shared_files(pools, _read_coredns(api, record, task))
+    # Fall back to the record if a ConfigMap is missing or damaged, as the repair before a join does.
+    cluster, kubelet = render_shared(record)
+    cluster = parse_document(_read_data(api, KUBEADM_CONFIG).get("ClusterConfiguration", "")) or cluster
+    kubelet_config = kubelet_config_map_name(record.kubernetes_version)
+    kubelet = parse_document(_read_data(api, kubelet_config).get("kubelet", "")) or kubelet
+    sides: dict[operations.Side, ClusterRecord] = {"old": old, "new": new}
+    for side, state in sides.items():
+        desired = desired_cluster_configuration(state, cluster), desired_kubelet_configuration(state, kubelet)
+        files |= operations.version_files(side, *desired, task.machine.private_ip)
+        files |= api_server_files(state.config.kubernetes)
+    return files
+
+
+def _read_data(api: ClusterApi, name: str) -> dict[str, str]:
+    return (api.system_object("configmaps", name) or {}).get("data") or {}
+
+
+def _read_coredns(api: ClusterApi, record: ClusterRecord, task: RehearsalTask) -> dict[str, str]:
+    """Return the data of CoreDNS's ConfigMap; empty if CoreDNS was deleted or has a custom image."""
+    found = api.system_object("deployments", DNS)
+    containers = found["spec"]["template"]["spec"]["containers"] if found else []
+    known = [task.backup.package, *filter(None, [record.worker_software])]
+    is_own = with_images_of(containers, DNS, image_repository(record.config), task.request.package, known)
+    return _read_data(api, DNS) if is_own else {}

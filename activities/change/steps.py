@@ -26,13 +26,13 @@ ACTIONS: Mapping[StageKind, Callable[[Clients, ClusterRecord], list[str]]] = Map
         StageKind.REWRITE_SECRETS: rewrite_secrets,
     }
 )
-"""Each gets the record with its stage's template applied, and returns notes for the user."""
+"""Each action receives the record with its stage's template applied, and returns notes for the user."""
 
 
 class StageSteps(ActivityGroup):
     @step_activity("run_stage")
     def run_stage(self, task: StepCall) -> StepResult:
-        """Run the action. Its notes become the attempt's detail."""
+        """Run the current stage's action, and store its notes as the attempt's detail."""
         change = task.record.change
         if change is None or change.stage is None or change.position != task.act.target.stage:
             raise OutdatedError("the change has moved on since this step was decided")

@@ -248,8 +248,8 @@ def _build_masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
 
 def _find_version(record: ClusterRecord, outdated_spec: str | None) -> str:
     """Return a master's version of Kubernetes. During an upgrade, an outdated master's may differ."""
-    way = record.way_back
-    for release in (way.old, way.new) if way and outdated_spec is not None else ():
+    rollback = record.way_back
+    for release in (rollback.old, rollback.new) if rollback and outdated_spec is not None else ():
         if runs_package(record, outdated_spec or "", names.ROLE_MASTER, release.software):
             return Versions.of_package(release.software).kubernetes
     return (record.actual or record.asked).kubernetes

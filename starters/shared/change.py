@@ -1,4 +1,4 @@
-"""What `wdrip apply` and `wdrip upgrade` do: plan, ask, request and follow a change."""
+"""The steps that `wdrip apply` and `wdrip upgrade` share: plan, confirm, request and follow a change."""
 
 import asyncio
 import getpass
@@ -35,7 +35,7 @@ from wdrip.store.second_copies import require_second_bucket
 
 @dataclass(frozen=True)
 class _Target:
-    """A running cluster, and the way to its workflow."""
+    """A running cluster, and the Temporal client for its workflow."""
 
     client: Client
     provider: Provider
@@ -56,15 +56,15 @@ class _Target:
     def ref(self) -> ClusterRef:
         return cluster_ref(self.provider, self.record)
 
-    def address(self, request: ChangeRequest, options: ChangeOptions) -> ChangeRequest:
+    def complete_request(self, request: ChangeRequest, options: ChangeOptions) -> ChangeRequest:
         fields = {"rehearse": not options.no_rehearsal, "ignored_checks": list(options.ignored_checks)}
         return request.model_copy(update={**dict(self.ref), **fields, "requested_by": getpass.getuser()})
 
 
 async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptions) -> int:
-    """Show the plan and carry it out, as the options say. Return the exit code."""
+    """Show the plan and, unless `--plan` is set, confirm and apply it. Return the exit code."""
     target = await _Target.find(name, from_file=request.config is not None)
-    request = target.address(request, options)
+    request = target.complete_request(request, options)
     plan = await request_plan(target.client, request, target.record)
     print(format_plan(plan, options.output), flush=True)
     if plan.blocking:
@@ -85,7 +85,7 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
         log(f"watch the change with command:  [ wdrip watch --name {name} ]")
         if not options.wait:
             if plan.restores:
-                log(f"when it is done, `wdrip upgrade {name} --back` offers to return the control plane")
+                log(f"then run `wdrip upgrade {name} --back` to roll the control plane back from a backup")
             return DONE
         if (code := await _follow(target, plan, options.output)) != DONE:
             return code
@@ -102,18 +102,20 @@ async def stop_change(name: str) -> int:
     request = StopRequest(requested_by=getpass.getuser(), **dict(target.ref))
     for note in (await request_stop(target.client, request, target.record)).notes:
         log(f"note: {note}")
-    log(f"the change of {name} stops; watch it with command:  [ wdrip watch --name {name} ]")
+    log(f"the change of {name} is stopping; watch it with command:  [ wdrip watch --name {name} ]")
     return DONE
 
 
 async def rehearse_upgrade(name: str, request: ChangeRequest, options: ChangeOptions) -> int:
-    """Rehearse the first step of an upgrade, whatever its preflight checks find."""
+    """Rehearse the first step of an upgrade, even if preflight checks fail."""
     target = await _Target.find(name)
-    request = target.address(request, options)
+    request = target.complete_request(request, options)
     plan = await request_plan(target.client, request, target.record)
     package = next((stage.package for stage in plan.stages if stage.package), None)
     if package is None:
-        raise InvalidInput("--kubernetes", f"the masters of {name} run that version", "name a newer one")
+        raise InvalidInput(
+            "--kubernetes", f"the masters of {name} already run that version", "name a newer one"
+        )
     for finding in plan.findings:
         log(f"warning: preflight check {finding}")
     log(f"rehearsing Kubernetes {package.versions.kubernetes} in a sandbox; that takes some minutes")
@@ -167,6 +169,6 @@ async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
 
 async def _offer_control_plane_rollback(name: str, date: str, *, ask: bool, wait: bool, output: str) -> int:
     """Offer the recovery from the backup of that date. Unless `ask`, leave the offer for `wdrip approve`."""
-    log("the worker nodes run the old version; the control plane returns only by a recovery")
+    log("the worker nodes run the old version; the control plane can be rolled back only from a backup")
     request = RecoverRequest(date=date, requested_by=getpass.getuser())
     return await run_recovery(name, request, wait, output, ask=ask)

@@ -253,7 +253,7 @@ class ChangeOptions:
         """Raise InvalidInput if the options contradict each other."""
         if self.plan and (self.yes or self.stop):
             other = "--yes" if self.yes else "--stop"
-            raise InvalidInput("--plan", f"changes nothing, so it does not go with {other}", "leave one out")
+            raise InvalidInput("--plan", f"cannot be combined with {other}", "leave one out")
 
 
 def change_options(function: Callable[..., Any]) -> Callable[..., Any]:

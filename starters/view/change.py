@@ -27,7 +27,7 @@ _MAX_POOLS = 20
 def format_plan(plan: ChangePlan, output: str) -> str:
     """Return the plan as text, or as data if `output` is `json` or `yaml`."""
     if output not in TABLES:
-        # The configurations and packages in it are wdrip's own business.
+        # Omit the configurations and packages, which are internal.
         content = plan.model_dump(mode="json", exclude={"config", "template", "stages"})
         content["stages"] = [
             stage.model_dump(mode="json", include={"kind", "title"}) for stage in plan.stages
@@ -42,7 +42,7 @@ def format_plan(plan: ChangePlan, output: str) -> str:
         _wrap(*(f"{number}. {stage.title}" for number, stage in enumerate(plan.stages, 1))),
         _wrap(*_describe_machines(plan)),
         _wrap(
-            # The command reports those that block as its errors.
+            # Blocking findings are printed separately, as the command's errors.
             *(f"{one.severity.lower()}: {one}" for one in plan.findings if not one.blocks),
             *(f"note: {note}" for note in plan.notes),
         ),
@@ -66,7 +66,7 @@ def _describe_machines(plan: ChangePlan) -> Iterator[str]:
 
 
 def format_report(report: RehearsalReport) -> str:
-    """Return the verdict, what was done, and a section for each kind of finding."""
+    """Return a rehearsal's report as text: the result, and a section for each kind of finding."""
     verdict = "passed" if report.passed else "FAILED"
     lines = [
         f"Rehearsal of Kubernetes {report.old_version} to {report.new_version} "
@@ -76,7 +76,7 @@ def format_report(report: RehearsalReport) -> str:
     ]
     if report.recovery_seconds is not None:
         lines.append(
-            f"  way back:     recovered with {report.old_version} in {report.recovery_seconds:.0f} s"
+            f"  rollback:     recovered with {report.old_version} in {report.recovery_seconds:.0f} s"
         )
     sections = {"Failed": report.failures, "Warnings": report.warnings, "Not rehearsed": report.not_rehearsed}
     for title, findings in sections.items():

@@ -117,7 +117,7 @@ def assert_runs(cluster: LiveCluster, version: str, masters: int, workers: int) 
 
 
 def test_a_cluster_that_was_not_upgraded_has_no_rollback(cluster: LiveCluster) -> None:
-    assert "nothing to go back to" in upgrade(cluster, "--back", "--yes", fails=2).err
+    assert "nothing to roll back" in upgrade(cluster, "--back", "--yes", fails=2).err
 
 
 def test_the_rehearsal_stops_an_upgrade_for_a_removed_feature_gate(cluster: LiveCluster) -> None:
@@ -142,7 +142,7 @@ def test_the_rehearsal_stops_an_upgrade_for_a_removed_feature_gate(cluster: Live
     assert_runs(cluster, OLD, masters=1, workers=1)
 
 
-def test_back_from_the_middle_of_the_masters_loses_no_write(cluster: LiveCluster) -> None:
+def test_rollback_from_the_middle_of_the_masters_loses_no_write(cluster: LiveCluster) -> None:
     cluster.scale_masters(2)
     cluster.await_masters(2, JOINED_SECONDS)
     workers, began = instance_ids(cluster, names.ROLE_WORKER), datetime.now(UTC)
@@ -161,7 +161,9 @@ def test_back_from_the_middle_of_the_masters_loses_no_write(cluster: LiveCluster
     assert instance_ids(cluster, names.ROLE_WORKER) == workers
 
 
-def test_back_from_the_middle_of_the_pools_returns_them_first_and_then_asks(cluster: LiveCluster) -> None:
+def test_rollback_from_the_middle_of_the_pools_replaces_them_first_and_then_asks(
+    cluster: LiveCluster,
+) -> None:
     cluster.scale_masters(1)
     cluster.scale_pool(2)
     cluster.await_masters(1, JOINED_SECONDS)
@@ -200,6 +202,6 @@ def test_forward_with_a_rehearsal_loses_no_write(cluster: LiveCluster) -> None:
     assert writer.lost() == []
     assert_runs(cluster, NEW, masters=1, workers=1)
 
-    assert "is held until" in upgrade(cluster, "--back", "--plan").out
+    assert "is kept until" in upgrade(cluster, "--back", "--plan").out
     upgrade(cluster, "--finalize", "--yes")
-    assert "nothing to go back to" in upgrade(cluster, "--back", "--yes", fails=2).err
+    assert "nothing to roll back" in upgrade(cluster, "--back", "--yes", fails=2).err

@@ -53,7 +53,7 @@ def test_only_a_yes_changes_the_cluster_and_its_printed_file_then_changes_nothin
     assert capsys.readouterr().out == f"{cluster}: Nothing to change\n"
 
 
-def test_a_yes_to_a_plan_whose_premises_no_longer_hold_is_refused(
+def test_a_yes_to_a_plan_whose_digest_has_changed_is_refused(
     user: User, cluster: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def confirm_late(*_: object, **__: object) -> bool:
@@ -76,14 +76,14 @@ def test_bad_requests_get_one_line_each_and_touch_nothing(user: User, cluster: s
             "kubernetes.version",
             "--kubernetes 1.37.9 --upload",
         ),
-        (["upgrade", cluster, "--back"], "--back", "nothing to go back to"),
+        (["upgrade", cluster, "--back"], "--back", "nothing to roll back"),
         (["upgrade", cluster, "--stop"], "name", "no change"),
         (
             ["upgrade", cluster, "--kubernetes", "1.37", "--ignore-preflight", "x"],
             "--ignore-preflight",
             "skew",
         ),
-        (["apply", cluster, "-f", file(user, "other")], "clusterid", f"not of {cluster}"),
+        (["apply", cluster, "-f", file(user, "other")], "clusterid", f"not for {cluster}"),
         (["apply", "-f", file(user, "other")], "clusterid", "wdrip create"),
         (["apply", "-f", file(user, cluster, {"network.netMask": 24})], "network.netMask", "cannot change"),
     ):
@@ -96,7 +96,7 @@ def test_without_a_terminal_yes_is_needed_only_if_there_is_a_question(
     user: User, cluster: str, capsys: Output
 ) -> None:
     assert upgrade.main([cluster, "--back"]) == 2
-    assert_invalid(error_line(capsys), "--back", "nothing to go back to")
+    assert_invalid(error_line(capsys), "--back", "nothing to roll back")
     assert apply.main(["-f", file(user, cluster)]) == 0
     assert upgrade.main([cluster, "--kubernetes", "1.37.3"]) == 2
     assert_invalid(error_line(capsys), "--yes", "no terminal")

@@ -1,4 +1,4 @@
-"""The `Rehearse` workflow: a Kubernetes version runs on a new backup in a sandbox, then the way back does."""
+"""The `Rehearse` workflow: tests an upgrade, and then its rollback, on a new backup in a sandbox."""
 
 import asyncio
 from contextlib import suppress
@@ -31,7 +31,7 @@ from workflows.sandbox.resources import BUCKET_DEADLINE, SandboxResources, remov
 from workflows.sandbox.workflow import OPEN_DEADLINE
 
 _REHEARSAL_DEADLINE = timedelta(minutes=60)
-"""With the launch and OPEN_DEADLINE, it ends before ECS releases the machine."""
+"""The launch, OPEN_DEADLINE and this timeout together must end before ECS releases the machine."""
 _BUSY_DEADLINE = timedelta(minutes=45)
 """How long to wait for a backup that is already running."""
 _BUSY_PAUSE = timedelta(seconds=5)
@@ -39,7 +39,7 @@ _BUSY_PAUSE = timedelta(seconds=5)
 
 @workflow.defn(name="Rehearse")
 class Rehearse:
-    """Changes nothing in the cluster, and has one machine at a time."""
+    """Rehearses an upgrade. It changes nothing in the cluster, and uses one sandbox machine at a time."""
 
     @workflow.init
     def __init__(self, request: RehearsalRequest) -> None:
@@ -51,9 +51,9 @@ class Rehearse:
 
     @workflow.run
     async def run(self, request: RehearsalRequest) -> RehearsalReport:
-        """Return the report, passed or failed, once the machines are gone.
+        """Run the rehearsal, delete its machines, and return the report, whether it passed or failed.
 
-        Fails with ApplicationError if there is no verdict (InvalidInput: no such cluster or package, no
+        Fails with ApplicationError if it cannot finish (InvalidInput: no such cluster or package, no
         stock; PermanentError: the backup, the machine or the cloud failed).
         """
         show_operation(request.cluster, "rehearsal")
@@ -93,13 +93,13 @@ class Rehearse:
         )
         if not report.passed:
             return report
-        # The drill needs its quota. If this fails, `_finish` tries again.
+        # Free the machine's quota for the drill. If this fails, `_finish` tries again.
         with suppress(FailureError):
             await self._resources.release_machine()
         return RehearsalReport(**dict(report) | await self._try_rollback(report))
 
     async def _take_backup(self) -> BackupEntry:
-        """An earlier backup may be from the previous version, or have what the user has just deleted."""
+        """Take a new backup. An existing one may have an older version, or objects that were just deleted."""
         self._show("taking a backup")
         ends = workflow.now() + _BUSY_DEADLINE
         while True:
@@ -122,7 +122,7 @@ class Rehearse:
 
     async def _try_rollback(self, report: RehearsalReport) -> dict[str, object]:
         """Recover the backup with the old version, in a full drill. Return the report's changed fields."""
-        subject = f"the way back, a recovery with Kubernetes {report.old_version}"
+        subject = f"the rollback to Kubernetes {report.old_version} from a backup"
         self._show(f"trying {subject}")
         try:
             child = await workflow.start_child_workflow(
@@ -139,7 +139,7 @@ class Rehearse:
             why = "another full drill is running" if is_busy else describe_failure(error)
             return {"not_rehearsed": (f"{subject}: {why}", *report.not_rehearsed)}
         if not result.ok:
-            return {"failures": (f"{subject}, does not work: {result.reason}",)}
+            return {"failures": (f"{subject} does not work: {result.reason}",)}
         return {"recovery_seconds": result.restore_seconds}
 
     async def _finish(self, failure: str, summary: str = "") -> None:
@@ -149,7 +149,7 @@ class Rehearse:
             await self._resources.release_machine()
         except FailureError as error:
             note = f"its machine stays until ECS releases it: {describe_failure(error)}"
-        # A hold expires by itself.
+        # A failure is harmless: the hold on the backup expires by itself.
         with suppress(FailureError):
             await remove_leftovers(self._resources.leftovers)
         self._show(failure or "passed")

@@ -1,4 +1,4 @@
-"""Updates the add-ons: see `StageKind.UPDATE_ADDONS`. What users have changed or deleted stays so."""
+"""Updates the add-ons. Users' edits are kept, and add-ons that users have deleted are not recreated."""
 
 from functools import partial
 from time import monotonic
@@ -41,12 +41,12 @@ _REMEDY = "check its pods in kube-system"
 
 
 def update_addons(clients: Clients, record: ClusterRecord) -> list[str]:
-    """Give kube-proxy and CoreDNS the images of the masters' package, and install or remove optional ones."""
+    """Update kube-proxy and CoreDNS to the masters' package, and install or remove optional add-ons."""
     enabled, disabled = list_switched_addons(record)
     notes: list[str] = []
     with cluster_api(clients, record) as api:
         if record.software is not None and (changed := list_changed_images(record)):
-            # A machine may have joined while the images were loaded. The others download nothing.
+            # Load the images on machines that joined during LoadImages. The others download nothing.
             notes += distribute_images(clients, record, record.software)
             for name in changed:
                 notes += _update_image(clients, record, api, name, record.software)
@@ -60,7 +60,7 @@ def update_addons(clients: Clients, record: ClusterRecord) -> list[str]:
 def _update_image(
     clients: Clients, record: ClusterRecord, api: ClusterApi, name: str, package: PackageEntry
 ) -> list[str]:
-    """If the new pods fail, the add-on returns to the worker nodes' version."""
+    """Update an add-on's image. If its new pods fail, roll it back to the worker nodes' version."""
     if note := _set_image(api, record, name, package):
         return [note]
     if name == PROXY:
@@ -68,22 +68,22 @@ def _update_image(
     problem = _await_rollout(clients, record, api, _KINDS[name], name)
     if problem and record.worker_software is not None:
         try:
-            # If the upgrade is resumed, the worker nodes that it has replaced lack the old images.
+            # In a resumed upgrade, the worker nodes that are already replaced lack the old images.
             distribute_images(clients, record, record.worker_software)
         except PermanentError as error:
             raise PermanentError(f"{problem}; {name} still has its new image, because {error}") from error
         _set_image(api, record, name, record.worker_software)
         if name == PROXY and _list_held_nodes(clients, record, api):
-            # The controller would leave the new pods running, see `plan_rollout_without`.
+            # With held Nodes, wdrip must evict the pods itself: see `plan_rollout_without`.
             _await_rollout(clients, record, api, _KINDS[name], name)
-        problem = f"{name} has its previous image again: {problem}"
+        problem = f"{name} was rolled back to its previous image: {problem}"
     if problem:
         raise PermanentError(problem)
     return []
 
 
 def _set_image(api: ClusterApi, record: ClusterRecord, name: str, package: PackageEntry) -> str:
-    """Return why the add-on was left unchanged; empty if it has the package's image now."""
+    """Set the add-on's image to the package's. Return a note if it was skipped, otherwise an empty string."""
     plural = f"{_KINDS[name].lower()}s"
     found = api.system_object(plural, name)
     if found is None:
@@ -97,16 +97,14 @@ def _set_image(api: ClusterApi, record: ClusterRecord, name: str, package: Packa
         api.change_system_object(plural, found, {"spec": {"template": {"spec": {"containers": desired}}}})
         stored = api.system_object(plural, name) or found
         if stored["spec"]["template"]["spec"]["containers"] == containers:
-            raise PermanentError(
-                f"{_KINDS[name]} {name} was changed back at once by a webhook or another tool"
-            )
+            raise PermanentError(f"a webhook or another tool reverted the update of {_KINDS[name]} {name}")
     return ""
 
 
 def _delete_orphaned_pods(api: ClusterApi, name: str) -> None:
-    """Delete the add-on's pods on deleted Nodes. They hold up its rollout until Kubernetes collects them.
+    """Delete the add-on's pods on deleted Nodes, because they block its rollout.
 
-    That takes up to a minute, so a failure only costs time.
+    A failure is only logged: Kubernetes garbage-collects these pods within a minute.
     """
     try:
         pods = [addon_pod(pod) for pod in api.list_system_pods()]
@@ -120,7 +118,7 @@ def _delete_orphaned_pods(api: ClusterApi, name: str) -> None:
 
 
 def _await_rollout(clients: Clients, record: ClusterRecord, api: ClusterApi, kind: str, name: str) -> str:
-    """Wait until all pods are new and healthy, and Services work. Return the problem if that stalls."""
+    """Wait until all pods are updated and healthy, and Services work. Return the problem if that stalls."""
     held = _list_held_nodes(clients, record, api)
     watch = AddonWatch(api, partial(check_services, clients, record), {name: kind}, held)
     since: dict[int, float] = {}
@@ -154,7 +152,7 @@ def _list_held_nodes(clients: Clients, record: ClusterRecord, api: ClusterApi) -
 
 
 def _replace_next_pod(api: ClusterApi, daemon_set: Json, held: set[str]) -> tuple[int, str]:
-    """Carry out `plan_rollout_without`. Return how many pods are new, and what is missing."""
+    """Evict the DaemonSet's next outdated pod. Return the number of updated pods, and the progress."""
     generation = get_map(daemon_set, "metadata", "annotations").get(TEMPLATE_GENERATION, "")
     pods = [addon_pod(pod) for pod in api.list_system_pods()]
     updated, missing, pod = plan_rollout_without(held, daemon_set_addon(daemon_set), generation, pods)

@@ -33,7 +33,7 @@ from wdrip.planning.create.addons import DNS
 from wdrip.security import pki
 
 SIGNING_SECONDS = 120
-"""Includes the election of a controller manager, after the last old master has left."""
+"""The timeout for a test certificate. It allows for a leader election after the last old master has left."""
 
 _CHECK = "wdrip-upgrade-check"
 _REMEDY = "check the log of kube-controller-manager with `wdrip logs`"
@@ -41,16 +41,23 @@ _REMEDY = "check the log of kube-controller-manager with `wdrip logs`"
 _NO_MACHINE = MachineRecord(instance_id="", private_ip="", zone_id="", role=names.ROLE_MASTER)
 
 
-def _add_missing_bindings(api: ClusterApi, record: ClusterRecord) -> None:
-    """Create the bindings that the record's version needs. Existing ones stay as users have changed them."""
-    objects = OwnObjectsApi.sharing(api)
-    for binding in list_required_bindings(record.kubernetes_version):
-        if objects.find(binding) is None:
-            objects.add(binding)
+def write_config(clients: Clients, record: ClusterRecord) -> list[str]:
+    """Write the secrets, role bindings and ConfigMaps that the record's new machines need to join."""
+    complete_bundle(clients, record)
+    kubelet_config = kubelet_config_map_name(record.kubernetes_version)
+    with cluster_api(clients, record) as api:
+        _add_missing_bindings(api, record)
+        # kubeadm-config comes last: until it changes, machines can join as before.
+        return [
+            *_edit_config(api, kubelet_config, "kubelet", partial(desired_kubelet_configuration, record)),
+            *_edit_config(
+                api, KUBEADM_CONFIG, "ClusterConfiguration", partial(desired_cluster_configuration, record)
+            ),
+        ]
 
 
 def finish_control_plane(clients: Clients, record: ClusterRecord) -> list[str]:
-    """Also checks that the new controller manager issues a kubelet's certificate, as each new Node needs."""
+    """Create missing role bindings, and check that the new controller manager signs kubelet certificates."""
     request = pki.new_signing_request(f"system:node:{_CHECK}", ("system:nodes",))
     manifest = {
         "apiVersion": "certificates.k8s.io/v1",
@@ -80,29 +87,23 @@ def finish_control_plane(clients: Clients, record: ClusterRecord) -> list[str]:
             wait_for("the controller manager to issue a kubelet certificate", is_signed, _REMEDY)
             objects.delete(manifest)
         except WdripError as error:
-            # A rule may refuse this request and admit those of real Nodes.
+            # An admission policy may reject this test request and still admit those of real Nodes.
             if extract_refusal(error) is None:
                 raise
             return [f"the issuing of kubelet certificates was not checked: {error}"]
     return []
 
 
-def write_config(clients: Clients, record: ClusterRecord) -> list[str]:
-    """kubeadm-config comes last: until then machines can join as before."""
-    complete_bundle(clients, record)
-    kubelet_config = kubelet_config_map_name(record.kubernetes_version)
-    with cluster_api(clients, record) as api:
-        _add_missing_bindings(api, record)
-        return [
-            *_update(api, kubelet_config, "kubelet", partial(desired_kubelet_configuration, record)),
-            *_update(
-                api, KUBEADM_CONFIG, "ClusterConfiguration", partial(desired_cluster_configuration, record)
-            ),
-        ]
+def _add_missing_bindings(api: ClusterApi, record: ClusterRecord) -> None:
+    """Create the ClusterRoleBindings that the record's version needs. Existing ones are not changed."""
+    objects = OwnObjectsApi.sharing(api)
+    for binding in list_required_bindings(record.kubernetes_version):
+        if objects.find(binding) is None:
+            objects.add(binding)
 
 
 def desired_cluster_configuration(record: ClusterRecord, live: Document) -> Document:
-    """Return the ClusterConfiguration in kubeadm-config as it must be for the record's masters."""
+    """Return the live ClusterConfiguration, updated for the record's masters."""
     former = [render_shared(state)[0] for state in list_former_records(record)]
     tag = addon_tags(record.software).get(DNS) if record.software else None
     own_tags = [addon_tags(known).get(DNS, "") for known in list_known_packages(record)]
@@ -116,7 +117,7 @@ def desired_cluster_configuration(record: ClusterRecord, live: Document) -> Docu
 
 
 def desired_kubelet_configuration(record: ClusterRecord, live: Document) -> Document:
-    """Return the KubeletConfiguration in kubelet-config as it must be for the record's machines."""
+    """Return the live KubeletConfiguration, updated for the record's machines."""
     return merge_fields(
         live, render_shared(record)[1], [render_shared(state)[1] for state in list_former_records(record)]
     )
@@ -130,13 +131,13 @@ def render_shared(record: ClusterRecord) -> tuple[Document, Document]:
     )
 
 
-def _update(api: ClusterApi, name: str, key: str, change: Callable[[Document], Document]) -> list[str]:
-    """Change the document in a ConfigMap, and read it back: a mutating webhook may have undone that."""
+def _edit_config(api: ClusterApi, name: str, key: str, change: Callable[[Document], Document]) -> list[str]:
+    """Edit the document in a ConfigMap, and read it back in case a mutating webhook reverted the edit."""
     for is_written in (False, True):
         found = api.system_object("configmaps", name) or {}
         live = parse_document((found.get("data") or {}).get(key, ""))
         if live is None:
-            # The repair that precedes every join writes it from the record.
+            # Before every join, wdrip restores this ConfigMap from the record.
             return [f"ConfigMap {SYSTEM}/{name} is missing or damaged; it is repaired before a machine joins"]
         desired = change(live)
         if desired == live:
@@ -144,7 +145,7 @@ def _update(api: ClusterApi, name: str, key: str, change: Callable[[Document], D
         if not is_written:
             api.change_system_object("configmaps", found, {"data": {key: dump_yaml(desired)}})
     raise PermanentError(
-        f"ConfigMap {SYSTEM}/{name} was changed back at once; exempt it from the webhook or tool at fault"
+        f"a webhook or another tool reverted the update of ConfigMap {SYSTEM}/{name}; exempt that ConfigMap"
     )
 
 

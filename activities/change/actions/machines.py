@@ -28,13 +28,13 @@ from wdrip.nodes.registries import configure_registries, ignores_registries
 
 PARALLEL_MACHINES = 20
 TRIES = 2
-"""For a machine that does not respond. Retrying the whole stage instead would never name it."""
+"""Attempts for each unresponsive machine. A retry of the whole stage would not report which one failed."""
 
 
 def load_images(clients: Clients, record: ClusterRecord) -> list[str]:
-    """See `StageKind.LOAD_IMAGES`. Machines also get the images of optional add-ons that they lack.
+    """Load the add-on images of the stage's package, and of the optional add-ons, on every machine.
 
-    Masters load in the background: they are replaced next, and `UpdateAddons` checks every machine again.
+    It does not wait for the masters: they are replaced next, and `UpdateAddons` checks every machine again.
     """
     stage = record.change.stage if record.change else None
     return distribute_images(clients, record, stage.package if stage else None, waits_for_masters=False)
@@ -43,7 +43,7 @@ def load_images(clients: Clients, record: ClusterRecord) -> list[str]:
 def distribute_images(
     clients: Clients, record: ClusterRecord, package: PackageEntry | None, *, waits_for_masters: bool = True
 ) -> list[str]:
-    """Give every machine the images of the optional add-ons, and of this package's add-ons."""
+    """Load the images of the optional add-ons, and of this package's add-ons, on every machine."""
     found = bootstrap.find_trusted_package(clients, record, package) if package else None
     addons = bootstrap.find_trusted_addons(clients, record)
 
@@ -57,7 +57,7 @@ def distribute_images(
 
 
 def configure_machines(clients: Clients, record: ClusterRecord) -> list[str]:
-    """See `StageKind.CONFIGURE_MACHINES`."""
+    """Write the registry settings on every machine."""
     former = [
         registry for state in list_former_records(record) for registry in state.config.runtime.registries
     ]
@@ -77,10 +77,10 @@ def configure_machines(clients: Clients, record: ClusterRecord) -> list[str]:
 def run_on_machines(
     clients: Clients, record: ClusterRecord, what: str, call: Callable[[NodeTask], object]
 ) -> list[str]:
-    """Call `call` for every machine that has joined; the others get `what` when they join.
+    """Run `call` for every machine that has joined. what: what the machines receive, for messages.
 
-    Returns notes on Nodes that are not the cluster's machines, and on held machines on which it failed.
-    Raises PermanentError that names the other machines on which it failed, after it has run on all.
+    Other machines receive it when they join. Returns notes about unmanaged Nodes and failed held machines. If
+    any other machine fails, raises PermanentError after all have been tried.
     """
     ecs = clients.ecs(record.provider)
     with cluster_api(clients, record) as api:
@@ -114,12 +114,12 @@ def run_on_machines(
         raise PermanentError(f"{len(problems)} of {len(machines)} machines did not get {what}: {listed}")
     notes = [f"held machines did not get {what}: {abbreviate_list(sorted(failed))}"] if failed else []
     if others := abbreviate_list(sorted(nodes - {machine.record.node_name for machine in machines})):
-        notes.append(f"Nodes without a machine of wdrip's did not get {what}: {others}")
+        notes.append(f"Nodes that wdrip does not manage did not get {what}: {others}")
     return notes
 
 
 def update_cluster_stack(clients: Clients, record: ClusterRecord) -> list[str]:
-    """The backends stay. A new allow-list must have passed the workflow `ChangeAllowList` already."""
+    """Update the ROS stack, keeping its backends. `ChangeAllowList` must have tested a new allow-list."""
     reject_former_owner(clients.bucket(record.provider), record)
     info = activity.info()
     template = stack_template(record.config, first_zones=record.first_zones)

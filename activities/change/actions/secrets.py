@@ -1,4 +1,4 @@
-"""The cluster's keys during a change, and the encryption of existing Secrets."""
+"""Extends the cluster's secrets bundle for a change, and encrypts existing Secrets."""
 
 from dataclasses import replace
 from functools import partial
@@ -25,13 +25,13 @@ from wdrip.store.keys.secrets_lock import lock_secrets
 
 PARALLEL_NAMESPACES = 4
 MAX_REFUSALS = 3
-"""The rest of a namespace is skipped after this many: each may have waited for a webhook's timeout."""
+"""Skip the rest of a namespace after this many rejections, since each may take a webhook's timeout."""
 
 
 def complete_bundle(clients: Clients, record: ClusterRecord) -> None:
-    """Add what the record's machines need to the cluster's secrets. Nothing is ever removed or replaced.
+    """Add the key for Secrets at rest and the pinned package hashes to the secrets bundle, where needed.
 
-    That is the key for Secrets at rest, and the hashes of its packages if the cluster pins them.
+    Nothing in the bundle is ever removed or replaced.
     """
 
     def complete(bundle: SecretsBundle) -> SecretsBundle:
@@ -53,7 +53,7 @@ def complete_bundle(clients: Clients, record: ClusterRecord) -> None:
 
 
 def rewrite_secrets(clients: Clients, record: ClusterRecord) -> list[str]:
-    """Have the API servers store every Secret again, with the provider that now comes first."""
+    """Rewrite every Secret, so that the API servers store it encrypted."""
     with cluster_api(clients, record) as session:
         api = OwnObjectsApi.sharing(session)
         secrets = api.list_secret_names()
@@ -67,7 +67,7 @@ def rewrite_secrets(clients: Clients, record: ClusterRecord) -> list[str]:
 
 
 def _rewrite_namespace(api: OwnObjectsApi, namespace: str, secrets: list[str]) -> tuple[int, list[str]]:
-    """Return how many Secrets were rewritten, and why others were not."""
+    """Rewrite a namespace's Secrets. Return how many succeeded, and the errors of the others."""
     count, refusals = 0, list[str]()
     for name in secrets:
         pause(0)

@@ -94,7 +94,7 @@ def test_otherwise_the_new_package_upgrades_it_without_the_removed_feature_gate(
 
 
 @pytest.mark.parametrize(
-    "record", [MIDDLE, AFTER.with_template(BEFORE.template)], ids=["upgrading", "gone back"]
+    "record", [MIDDLE, AFTER.with_template(BEFORE.template)], ids=["upgrading", "rolled back"]
 )
 def test_backup_of_a_new_master_gets_the_new_package_and_the_workers_stay_old(recovery, record):
     plan, recovered = recover(recovery, record, MIDDLE)

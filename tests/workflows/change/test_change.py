@@ -174,7 +174,7 @@ async def test_change_whose_new_master_fails_stops_and_a_corrected_one_follows(s
     assert not outdated_masters(stage)
 
 
-async def test_allow_list_that_locks_the_worker_out_is_taken_back_and_stops_the_change(stage: Stage):
+async def test_allow_list_that_locks_the_worker_out_is_rolled_back_and_stops_the_change(stage: Stage):
     await running(stage)
     sources = ["203.0.113.0/24"]
     config = config_of(stage, more=f"apiEndpoint: {{allowedSources: {sources}}}\n")

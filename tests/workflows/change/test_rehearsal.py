@@ -1,4 +1,4 @@
-"""A rehearsal takes a backup, has one machine at a time, practises the way back, and leaves nothing."""
+"""A rehearsal takes a backup, has one machine at a time, tests the rollback, and leaves nothing."""
 
 import asyncio
 
@@ -75,7 +75,7 @@ async def test_the_rollback_fails_it_only_with_a_verdict(stage: Stage, verdict: 
 
     (finding,) = report.failures if verdict else report.not_rehearsed
     assert (report.passed, report.recovery_seconds) == (not verdict, None)
-    assert finding.startswith("the way back")
+    assert finding.startswith("the rollback")
     assert_nothing_left(stage)
 
 

@@ -1,4 +1,4 @@
-"""Going back from an upgrade, and a recovery in the middle of one."""
+"""The rollback of an upgrade, and a recovery in the middle of one."""
 
 import pytest
 
@@ -27,7 +27,7 @@ UPGRADE = {"kubernetes": NEW.versions.kubernetes, "rehearse": False}
 
 
 @pytest.mark.slow
-async def test_masters_are_healed_with_the_new_package_if_the_last_old_one_dies_on_the_rollback(stage: Stage):
+async def test_masters_are_healed_with_the_new_package_if_the_last_old_one_dies_in_a_rollback(stage: Stage):
     await running(stage, masters=3)
     world, cluster = stage.world, stage.world.cluster
     old = set(cluster.hosts)

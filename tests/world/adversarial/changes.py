@@ -1,4 +1,4 @@
-"""Changes in the adversarial world: users apply, upgrade, stop and go back, and more rules hold.
+"""Changes in the adversarial world: users apply, upgrade, stop and roll back, and more rules hold.
 
 A cluster begins with Kubernetes 1.35. Each minor version has an etcd of its own, which cannot join members
 that are all newer.

@@ -284,7 +284,7 @@ def test_chain_takes_every_machine_through_each_minor_version() -> None:
     assert len(steps(world, StepKind.REMOVE_MEMBER)) == 2
 
 
-def test_going_back_from_the_middle_replaces_only_the_new_master() -> None:
+def test_rollback_from_the_middle_replaces_only_the_new_master() -> None:
     world = ChangeWorld(3, 1)
     after_step(world, Applies(0, minors=1), StepKind.DELETE_MACHINE)
     *old, new = master_ids(world)

@@ -37,15 +37,15 @@ class ChangeRequest(ClusterRef):
     kubernetes: Annotated[str, Field(max_length=MAX_VERSION_LENGTH)] = ""
     """The desired version of Kubernetes. etcd and the container runtime follow its package."""
     back: bool = False
-    """Return to the version before the last upgrade."""
+    """Roll back to the version before the last upgrade."""
     finalize: bool = False
-    """Give up the way back: its backup and its package are no longer held."""
+    """End the rollback window: the old version's backup and package are no longer kept."""
     rehearse: bool = True
     """Rehearse each new minor version of Kubernetes or etcd first."""
     ignored_checks: list[Text] = Field(default_factory=list, max_length=32)
-    """Preflight checks whose findings only warn."""
+    """Preflight checks whose errors are treated as warnings."""
     premises: Text = ""
-    """For `apply`: that of the approved plan. If it is empty, the plan is carried out whatever it is."""
+    """For `apply`: the digest of the approved plan. If it is empty, any plan is applied."""
     requested_by: Text = ""
 
 
@@ -57,7 +57,7 @@ class PlanTask(BaseModel):
 
 
 class Effect(StoredEnum):
-    """What it takes to change a field."""
+    """What wdrip must do to change a field."""
 
     NOTHING = "Nothing"
     SETTING = "Setting"
@@ -75,7 +75,7 @@ class Effect(StoredEnum):
 
 
 class Difference(BaseModel):
-    """A field whose desired value is not the present one."""
+    """A field whose desired value differs from its current one."""
 
     field: Text
     """Its path in the configuration file, e.g. `iaas.disk.size`."""
@@ -107,16 +107,16 @@ class ChangePlan(BaseModel):
     """Written to the record as soon as the plan is accepted."""
     stages: list[ChangeStage] = []
     finalize: bool = False
-    """True if the way back is given up."""
+    """True if the plan ends the rollback window."""
     restores: str = ""
-    """The date of the backup with which the control plane goes back. That needs an approval of its own."""
+    """The date of the backup from which the control plane is rolled back, after a separate approval."""
     masters: list[str] = []
     """The instance ids of the masters that are replaced, in order."""
     pools: list[PlannedPool] = []
     findings: list[PreflightFinding] = []
     notes: list[Text] = []
     premises: str = ""
-    """A digest of the cluster's state and of what the plan does. Findings are checked again instead."""
+    """The plan digest, of the cluster's state and the plan. It omits the findings, which `apply` rechecks."""
 
     @property
     def is_empty(self) -> bool:
@@ -124,7 +124,7 @@ class ChangePlan(BaseModel):
 
     @property
     def blocking(self) -> list[InvalidInput]:
-        """An error for each finding that stands against the change."""
+        """An error for each finding that blocks the change."""
         return [
             InvalidInput(f"preflight check {finding.check}", finding.problem, finding.remedy)
             for finding in self.findings
@@ -132,7 +132,7 @@ class ChangePlan(BaseModel):
         ]
 
     def find_refusal(self, request: ChangeRequest) -> InvalidInput | None:
-        """Return why the update `apply` must not carry out this plan, which was made for it just now."""
+        """Return why `apply` must reject the request, given this new plan; None if it may proceed."""
         if self.blocking:
             return self.blocking[0]
         if request.premises not in ("", self.premises):

@@ -1,4 +1,4 @@
-"""A rehearsal: a Kubernetes version is started on a cluster's backup, before the cluster gets it."""
+"""Rehearsals, which test a Kubernetes version on a cluster's backup before the cluster is upgraded."""
 
 from dataclasses import dataclass, field
 from typing import Annotated
@@ -11,7 +11,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry
 
 MAX_FINDINGS = 20
-"""In each of a report's lists."""
+"""The maximum length of each list in a report."""
 
 
 def _limit_findings(findings: tuple[str, ...]) -> tuple[str, ...]:
@@ -26,8 +26,7 @@ Findings = Annotated[tuple[Text, ...], AfterValidator(_limit_findings)]
 class RehearsalRequest(BackupRequest):
     """Input of the `Rehearse` workflow."""
 
-    # Unknown fields are retained for the workflow to reject: with a misspelled `config` it would rehearse
-    # something else.
+    # Keep unknown fields, so that the workflow can reject a misspelled `config` instead of ignoring it.
     model_config = ConfigDict(extra="allow")
 
     package: PackageEntry
@@ -42,7 +41,7 @@ class RehearsalReport(BaseModel):
     model_config = ConfigDict(frozen=True)
 
     date: str
-    """Of the backup."""
+    """The date of the backup that was used."""
     old_version: str
     new_version: str
     finished_at: AwareDatetime
@@ -53,11 +52,11 @@ class RehearsalReport(BaseModel):
     failures: Findings = ()
     """What would break in the upgrade."""
     warnings: Findings = ()
-    """What does not stop the upgrade, such as API versions that clients can no longer use."""
+    """Problems that do not block the upgrade, such as API versions that clients can no longer use."""
     not_rehearsed: Findings = ()
-    """What a sandbox cannot tell, such as everything that needs a webhook."""
+    """What a sandbox cannot test, such as everything that needs a webhook."""
     recovery_seconds: float | None = None
-    """How long the way back took: a recovery of the backup with the old version. None if there was none."""
+    """How long the test rollback took to recover the backup with the old version; None if it did not."""
 
     @property
     def passed(self) -> bool:
@@ -71,7 +70,7 @@ class RehearsalReport(BaseModel):
 
     @property
     def summary(self) -> str:
-        """The verdict in one line."""
+        """The result in one line."""
         subject = f"the rehearsal of Kubernetes {self.new_version}"
         if self.failures:
             return f"{subject} failed: {self.failure}"
@@ -83,11 +82,11 @@ class RehearsalReport(BaseModel):
 
 @dataclass
 class ApiInventory:
-    """Resources are named as kubectl writes them, e.g. `secrets` or `deployments.apps`."""
+    """What one Kubernetes version serves from a backup. Resources have names such as `deployments.apps`."""
 
     version: str
     components: dict[str, str] = field(default_factory=dict)
-    """Why each did not start; empty if it did. A pool's kubelet is `kubelet/POOL`."""
+    """Each component's startup error; empty if it started. A pool's kubelet is `kubelet/POOL`."""
     served: dict[str, set[str]] = field(default_factory=dict)
     """The API versions of each resource that can be listed. Empty if the API server did not start."""
     unreadable: dict[str, str] = field(default_factory=dict)

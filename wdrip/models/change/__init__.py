@@ -1,1 +1,1 @@
-"""Changes to a running cluster: their stages, and what machines are made from."""
+"""Changes to a running cluster: their stages, the machine templates and the rollback."""

@@ -18,7 +18,7 @@ class StageKind(StoredEnum):
     """Start `package` on the newest backup, in a sandbox."""
     BACK_UP = "BackUp"
     LOAD_IMAGES = "LoadImages"
-    """Give every machine the add-on images of `package`."""
+    """Load the add-on images of `package` on every machine."""
     UPDATE_STACK = "UpdateStack"
     """Add zones, and set the allow-list."""
     CONFIGURE_MACHINES = "ConfigureMachines"
@@ -28,7 +28,7 @@ class StageKind(StoredEnum):
     ROLL_MASTERS = "RollMasters"
     """Replace the outdated masters."""
     FINISH_CONTROL_PLANE = "FinishControlPlane"
-    """Do what `kubeadm upgrade` does once for a cluster."""
+    """Do the cluster-wide steps of `kubeadm upgrade apply`."""
     UPDATE_ADDONS = "UpdateAddons"
     REWRITE_SECRETS = "RewriteSecrets"
     ROLL_POOLS = "RollPools"
@@ -46,8 +46,8 @@ class ChangeStage(Stored):
     title: Text
     """For users, e.g. `Replace the masters with Kubernetes 1.37.3`."""
     template: Template | None = None
-    """Written to the cluster's record: when the stage begins if it replaces machines, otherwise when its
-    action has succeeded. Healing thus never launches a machine that the cluster is not prepared for."""
+    """Written to the cluster's record when the stage's action has succeeded, or at the start of a stage that
+    replaces machines. So healing never launches a machine that the cluster is not prepared for."""
     package: PackageEntry | None = None
     """The package to rehearse with, or to load images from."""
     finished: datetime | None = Field(default=None, exclude_if=lambda finished: finished is None)
@@ -58,7 +58,7 @@ class ChangePhase(StoredEnum):
 
     RUNNING = "Running"
     STOPPING = "Stopping"
-    """The record has returned to an earlier template, which the cluster's ConfigMaps do not have yet."""
+    """The record is rolled back to an earlier template, and the cluster's ConfigMaps must still follow."""
     STOPPED = "Stopped"
     DONE = "Done"
 
@@ -67,7 +67,7 @@ _UNDO = ChangeStage(kind=StageKind.WRITE_CONFIG, title="Write the configuration 
 
 
 class Change(Stored):
-    """A change and how far it has come."""
+    """A change and its progress."""
 
     id: str
     summary: Text
@@ -80,17 +80,17 @@ class Change(Stored):
     """The stage that runs, or at which the change stopped."""
     phase: ChangePhase = ChangePhase.RUNNING
     message: Text = ""
-    """Why it stopped, or is about to because a user asked for that."""
+    """Why the change stopped. If it is still running, a stop has been requested for this reason."""
     origin: Template = Template()
     """The record's template before the change."""
     previous: Template | None = None
-    """What the outdated machines are made from, until the stage that replaces them is done."""
+    """The outdated machines' template, which a stop rolls back to. Cleared once they are replaced."""
     ignores_nodes: bool = Field(default=False, exclude_if=lambda ignores: not ignores)
     """True after `--ignore-preflight nodes`: outdated machines are replaced even with local volumes."""
 
     @property
     def is_active(self) -> bool:
-        """True if wdrip has work left to do for it."""
+        """True if the change is running or stopping."""
         return self.phase in (ChangePhase.RUNNING, ChangePhase.STOPPING)
 
     @property
@@ -110,7 +110,7 @@ class Change(Stored):
         return (self.stages[self.index - 1].finished if self.index else None) or self.started
 
     def describe(self) -> str:
-        """Return what it is and how far it has come, e.g. `Kubernetes 1.36.8 to 1.37.3, stage 5 of 8`."""
+        """Return the summary and the progress, e.g. `Kubernetes 1.36.8 to 1.37.3, stage 5 of 8`."""
         if self.phase is ChangePhase.RUNNING:
             stops = f", about to stop: {self.message}" if self.message else ""
             return f"{self.summary}, stage {self.index + 1} of {len(self.stages)}{stops}"
@@ -124,10 +124,10 @@ class Change(Stored):
 
 # The stages that both a change and the follow-up of a recovery can need.
 FINISH_CONTROL_PLANE = ChangeStage(
-    kind=StageKind.FINISH_CONTROL_PLANE, title="Do what `kubeadm upgrade` does once"
+    kind=StageKind.FINISH_CONTROL_PLANE, title="Finish the control plane's upgrade"
 )
 UPDATE_ADDONS = ChangeStage(kind=StageKind.UPDATE_ADDONS, title="Update the add-ons")
-REWRITE_SECRETS = ChangeStage(kind=StageKind.REWRITE_SECRETS, title="Write every Secret again, encrypted")
+REWRITE_SECRETS = ChangeStage(kind=StageKind.REWRITE_SECRETS, title="Encrypt the existing Secrets")
 
 
 @dataclass(frozen=True)
@@ -135,12 +135,12 @@ class RolloutStatus:
     """The state of a stage that replaces the masters, or the worker nodes."""
 
     outdated: tuple[str, ...]
-    """The instance ids of the outdated machines that are left. Of masters, only the voters."""
+    """The instance ids of the remaining outdated machines. Masters count only if they vote in etcd."""
     total: int
     """How many machines are desired."""
     done: bool
-    """True if none is outdated or surplus, and all are healthy."""
+    """True if no machine is outdated or surplus, and all are healthy."""
     failure: str = ""
     """Why the rollout cannot go on. Set only once its failed machines are removed."""
     held: str = ""
-    """Why an outdated machine stays until a user consents, once its pool has nothing else to replace."""
+    """Why an outdated machine needs a user's consent. Set once its pool has nothing else to replace."""

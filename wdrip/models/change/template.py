@@ -1,4 +1,4 @@
-"""What a cluster's new machines are made from."""
+"""The template of a cluster's new machines: configuration and packages."""
 
 from pydantic import Field
 
@@ -8,7 +8,7 @@ from wdrip.models.package import PackageEntry
 
 
 class Transition(Stored):
-    """What masters accept beyond their configuration, so that old and new ones understand each other."""
+    """What masters accept in addition to their configuration, so that old and new ones stay compatible."""
 
     reads_encrypted: bool = False
     """The API server can decrypt Secrets, even if it does not encrypt them."""
@@ -22,7 +22,7 @@ class Template(Stored):
     config: ClusterConfig | None = None
     software: PackageEntry | None = None
     worker_software: PackageEntry | None = None
-    """Equal to the masters' package once the worker nodes follow them."""
+    """The worker nodes' package. It equals the masters' package unless they lag behind."""
     addon_packages: list[str] | None = None
     transition: Transition | None = None
 

@@ -1,4 +1,4 @@
-"""What a cluster remembers of its last upgrade, so that it can return to the version before."""
+"""What a cluster stores about its last upgrade, so that it can be rolled back."""
 
 from datetime import datetime, timedelta
 
@@ -7,7 +7,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry
 
 ROLLBACK_WINDOW = timedelta(days=7)
-"""How long after the end of an upgrade the way back stays open."""
+"""How long a rollback stays possible after an upgrade has ended."""
 
 
 class Release(Stored):
@@ -18,12 +18,12 @@ class Release(Stored):
 
 
 class WayBack(Stored):
-    """The last change of the masters' package. Retention spares the latest backups of `old`."""
+    """The releases before and after the last upgrade. The latest backups of `old` are kept for a rollback."""
 
     old: Release
     new: Release
     until: datetime | None = None
-    """None until the upgrade has ended."""
+    """The end of the rollback window; None until the upgrade has ended."""
 
     def is_open(self, now: datetime) -> bool:
         return self.until is None or now < self.until

@@ -12,7 +12,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 
 
 def begin_change(record: ClusterRecord, change: Change, template: Template | None = None) -> ClusterRecord:
-    """Begin the change in place of the last one. template: written before the first stage."""
+    """Begin a change, replacing the last one in the record. template: applied before the first stage."""
     change = change.model_copy(update={"origin": record.template})
     first_zones = record.first_zones or list(record.config.iaas.all_zones)
     record = record.model_copy(
@@ -39,7 +39,7 @@ def finish_stage(record: ClusterRecord, now: datetime) -> ClusterRecord:
     record = _update(record, index=change.index + 1, stages=stages)
     if change.index + 1 < len(stages):
         return _begin_stage(record)
-    # The record stays small: only the titles are still needed.
+    # Drop the templates and packages to keep the record small. Only the titles are still needed.
     stages = [done.model_copy(update={"template": None, "package": None}) for done in stages]
     record = _update(record, stages=stages, origin=Template(), previous=None)
     return start_rollback_window(_update(record, phase=ChangePhase.DONE, ended=now, message=""), now)
@@ -48,7 +48,7 @@ def finish_stage(record: ClusterRecord, now: datetime) -> ClusterRecord:
 def stop_change(
     record: ClusterRecord, why: str, now: datetime, template: Template | None = None
 ) -> ClusterRecord:
-    """Stop the change, and return to the template if there is one."""
+    """Stop the change, and roll the record back to `template` if one is given."""
     # A WriteConfig that has failed may have written some of its objects.
     undo = template is not None or record.stage_kind is StageKind.WRITE_CONFIG
     phase = ChangePhase.STOPPING if undo else ChangePhase.STOPPED
@@ -56,7 +56,7 @@ def stop_change(
 
 
 def apply_step(record: ClusterRecord, step: Act, now: datetime) -> ClusterRecord:
-    """Return the record after a step of a change has succeeded; the same one if the change has moved on."""
+    """Return the record after a step of a change has succeeded; unchanged if the step is stale."""
     if record.change is None or step.target.stage not in ("", record.change.position):
         return record
     if step.step is StepKind.STOP_CHANGE:
@@ -65,13 +65,13 @@ def apply_step(record: ClusterRecord, step: Act, now: datetime) -> ClusterRecord
 
 
 def record_for_action(record: ClusterRecord) -> ClusterRecord:
-    """Return the record that the running stage's action prepares the cluster for."""
+    """Return the record with the running stage's template applied, as the stage's action needs it."""
     stage = record.change.stage if record.change else None
     return record.with_template(stage.template if stage else None)
 
 
 def record_after_rollout(record: ClusterRecord) -> ClusterRecord:
-    """Return the record from which the change's next masters will be made."""
+    """Return the record as it will be during the change's next rollout of the masters."""
     for stage in record.change.remaining if record.change else ():
         record = record.with_template(stage.template)
         if stage.kind is StageKind.ROLL_MASTERS:
@@ -80,7 +80,10 @@ def record_after_rollout(record: ClusterRecord) -> ClusterRecord:
 
 
 def list_former_records(record: ClusterRecord) -> list[ClusterRecord]:
-    """Return the record before the change, and after each template up to the current stage's."""
+    """Return each state of the record from before the change up to and including the current stage.
+
+    Callers use them to distinguish the values that wdrip wrote from users' edits.
+    """
     if record.change is None:
         return []
     records = [record.with_template(record.change.origin)]
@@ -110,25 +113,37 @@ def _update(record: ClusterRecord, **fields: object) -> ClusterRecord:
 
 
 def track_rollback(before: ClusterRecord, after: ClusterRecord) -> ClusterRecord:
-    """Return `after`, with a way back to `before` if the masters get another package.
+    """Return `after`, with `before` stored as the rollback target if the masters' package has changed.
 
-    Going back preserves it: machines and backups of both packages still exist. While the worker nodes return,
-    which may take days, it does not end.
+    A rollback keeps the stored releases, because machines and backups of both still exist. The rollback
+    window stays open while worker nodes are rolled back, which can take days.
     """
-    old, new, way = before.software, after.software, before.way_back
-    if way and old == new and before.worker_software is None and after.worker_software == way.old.software:
-        return after.model_copy(update={"way_back": way.model_copy(update={"until": None})})
-    if old is None or new is None or old.versions == new.versions or (way and way.old.software == new):
+    old, new, rollback = before.software, after.software, before.way_back
+    if (
+        rollback
+        and old == new
+        and before.worker_software is None
+        and after.worker_software == rollback.old.software
+    ):
+        return after.model_copy(update={"way_back": rollback.model_copy(update={"until": None})})
+    if (
+        old is None
+        or new is None
+        or old.versions == new.versions
+        or (rollback and rollback.old.software == new)
+    ):
         return after
-    way = WayBack(
+    rollback = WayBack(
         old=Release(software=old, config=before.config), new=Release(software=new, config=after.config)
     )
-    return after.model_copy(update={"way_back": way})
+    return after.model_copy(update={"way_back": rollback})
 
 
 def start_rollback_window(record: ClusterRecord, now: datetime) -> ClusterRecord:
-    """Give the way back its end, unless it has one. Call it when a change is done."""
-    way = record.way_back
-    if way is None or way.until is not None:
+    """Start the rollback window when a change is done. A window that has already started is not reset."""
+    rollback = record.way_back
+    if rollback is None or rollback.until is not None:
         return record
-    return record.model_copy(update={"way_back": way.model_copy(update={"until": now + ROLLBACK_WINDOW})})
+    return record.model_copy(
+        update={"way_back": rollback.model_copy(update={"until": now + ROLLBACK_WINDOW})}
+    )

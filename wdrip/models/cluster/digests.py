@@ -1,9 +1,9 @@
-"""Digests of what machines are made from. A machine whose tag `names.TAG_SPEC` differs is outdated.
+"""Digests of the machines' specs. A machine is outdated if its tag `names.TAG_SPEC` has another digest.
 
-Only what users write counts, and never a default, so a new version of wdrip outdates no machine.
+Default values are left out, so that a new version of wdrip makes no machine outdated.
 
-A master's digest is `SOFTWARE-IMAGE-DISK-MACHINE`. A worker node's tag is `SOFTWARE-IMAGE-DISK-MACHINE.POOL`:
-the cluster's part, and the digest of its pool's own fields. SOFTWARE begins with that of the versions.
+A master's tag is `SOFTWARE-IMAGE-DISK-MACHINE`, and SOFTWARE begins with the digest of the versions. A worker
+node's tag has the same cluster-wide part, followed by `.POOL`, the digest of its pool's own fields.
 """
 
 import hashlib
@@ -35,7 +35,7 @@ _MASTER_FIELDS = {
 
 @dataclass(frozen=True)
 class DesiredSpecs:
-    """What the cluster's record says that machines should be made from."""
+    """The digests that up-to-date machines have, according to the cluster's record."""
 
     masters: str
     workers: str
@@ -50,7 +50,7 @@ class DesiredSpecs:
         return (tag or self.untagged.masters) != self.masters
 
     def is_behind_cluster(self, tag: str, pool: NodePoolSpec) -> bool:
-        """True if a worker node differs in what it gets from the cluster's configuration and package."""
+        """True if a worker node is outdated in what it inherits from the cluster, such as the package."""
         made = tag.partition(".")[0] or self.untagged.workers
         inherited = (True, not pool.infra.image_id, pool.infra.disk is None, True)
         parts = zip(inherited, made.split("-"), self.workers.split("-"), strict=False)
@@ -83,7 +83,7 @@ def worker_digest(record: ClusterRecord) -> str:
 
 
 def pool_digest(pool: NodePoolSpec) -> str:
-    """Return the digest of the pool's fields that only a new machine can get."""
+    """Return the digest of the pool's fields that cannot change on a running machine."""
     infra = pool.infra
     fields = {
         "cpu": infra.cpu,
@@ -102,12 +102,12 @@ def worker_tag(record: ClusterRecord, pool: NodePoolSpec) -> str:
 
 
 def untagged_specs(record: ClusterRecord) -> UntaggedSpecs:
-    """Return what machines without a tag are made from. Store it before the record first changes."""
+    """Return the digests assumed for untagged machines. Store them before the record first changes."""
     return record.untagged or UntaggedSpecs(masters=master_digest(record), workers=worker_digest(record))
 
 
 def tag_with_new_disk(record: ClusterRecord, tag: str, *, master: bool) -> str:
-    """Return a machine's tag once it has a new system disk: that gets today's software, and the rest stays.
+    """Return a machine's tag after its system disk is replaced, which updates only the SOFTWARE part.
 
     Empty if the machine has no tag and needs none.
     """
@@ -119,7 +119,7 @@ def tag_with_new_disk(record: ClusterRecord, tag: str, *, master: bool) -> str:
 
 
 def runs_package(record: ClusterRecord, tag: str, role: str, package: PackageEntry) -> bool:
-    """True if the machine has the package's versions. For a worker node, etcd's does not count."""
+    """True if the machine has the package's versions. For a worker node, etcd is ignored."""
     other = record.with_template(Template(software=package, worker_software=package))
     untagged = untagged_specs(record)
     if role == names.ROLE_MASTER:
@@ -128,8 +128,7 @@ def runs_package(record: ClusterRecord, tag: str, role: str, package: PackageEnt
 
 
 def made_from(record: ClusterRecord, tag: str) -> ClusterRecord:
-    """Return the record as it was when the master with this tag got its software; the present one if the
-    last change does not say."""
+    """Return the record as it was when the master with this tag was installed; the current one if unknown."""
     software = (tag or untagged_specs(record).masters).partition("-")[0]
     change = record.change
     templates = [change.origin, *(stage.template for stage in change.stages)] if change else []
@@ -138,7 +137,7 @@ def made_from(record: ClusterRecord, tag: str) -> ClusterRecord:
 
 
 def _versions(record: ClusterRecord, package: PackageEntry | None) -> Versions:
-    """An early record names no package."""
+    """Return the package's versions, or the record's if it is too old to name a package."""
     return Versions.of_package(package) if package else record.actual or record.asked
 
 

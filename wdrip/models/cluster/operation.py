@@ -7,7 +7,7 @@ from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.reconcile.memory import Outcome
 
 MAX_OPERATIONS = 100
-"""The workflow's state carries this many at continue-as-new, about 100 KB."""
+"""The number of operations that the workflow keeps across continue-as-new: about 100 KB."""
 
 
 class Operation(BaseModel):
@@ -41,5 +41,5 @@ class OperationReport(BaseModel):
     model_config = ConfigDict(extra="ignore", frozen=True)
 
     uid: str
-    """Of the cluster; a workflow that manages another one of that name ignores the report."""
+    """The cluster's uid. A workflow that manages another cluster of the same name ignores the report."""
     operation: Operation

@@ -8,7 +8,7 @@ from wdrip.models.cluster.reference import ClusterRef
 
 DEFAULT_PAUSE = timedelta(hours=2)
 MAX_PAUSE = timedelta(days=7)
-"""A forgotten pause must end: certificates are renewed a month before they expire."""
+"""Limits a forgotten pause, which would otherwise block the renewal of certificates in their last month."""
 MAX_REASON_LENGTH = 200
 
 
@@ -18,7 +18,7 @@ class PauseRequest(ClusterRef):
     seconds: int = int(DEFAULT_PAUSE.total_seconds())
     """How long the pause lasts from now, at most seven days."""
     reason: Text = ""
-    """Shown wherever the pause is. If empty, the reason of the current pause stays."""
+    """Displayed with the pause. If it is empty, the current pause keeps its reason."""
     requested_by: Text = ""
 
 
@@ -29,7 +29,7 @@ class ResumeRequest(ClusterRef):
 
 
 def check_pause(seconds: int, reason: str, fields: tuple[str, str]) -> InvalidInput | None:
-    """Return what is wrong with a pause's length or reason. fields: the caller's names for the two."""
+    """Return the error for an invalid duration or reason, if any. fields: their names in the error."""
     if not 0 < seconds <= MAX_PAUSE.total_seconds():
         problem = f"a pause lasts between a second and {MAX_PAUSE.days} days"
         return InvalidInput(fields[0], problem, "to make it last longer, pause again before it ends")

@@ -126,13 +126,13 @@ class ClusterRecord(Stored):
     package: str = ""
     """Name of the software package that the machines run."""
     software: PackageEntry | None = None
-    """That package when the cluster was created, if recorded. Another can be uploaded under its name."""
+    """The masters' exact package, since another can be uploaded under its name. None in old records."""
     addon_packages: list[str] = Field(default_factory=list)
     """Package names of the optional add-ons. Every machine gets their images."""
     stack_id: str = ""
     vpc_id: str = ""
     security_group_id: str = Field(default="", exclude_if=lambda group: not group)
-    """Set only in an existing VPC, where it tells the cluster's machines from the others."""
+    """Set only in an existing VPC, where it distinguishes the cluster's machines from others."""
     endpoints: Endpoints = Field(default_factory=Endpoints)
     machines: list[MachineRecord] = Field(default_factory=list)
     created: datetime
@@ -147,10 +147,11 @@ class ClusterRecord(Stored):
     """The package of new worker nodes while they are behind the masters."""
     transition: Transition | None = Field(default=None, exclude_if=lambda transition: transition is None)
     untagged: UntaggedSpecs | None = Field(default=None, exclude_if=lambda specs: specs is None)
-    """None until the first change: machines without a digest are then up to date."""
+    """The digests assumed for untagged machines. None until the first change: they are up to date."""
     first_zones: list[str] = Field(default_factory=list, exclude_if=lambda zones: not zones)
     """The zones with which the stack was created. Empty until the first change."""
-    way_back: WayBack | None = Field(default=None, exclude_if=lambda way: way is None)
+    way_back: WayBack | None = Field(default=None, exclude_if=lambda rollback: rollback is None)
+    """What a rollback of the last upgrade needs."""
 
     @property
     def stage_kind(self) -> StageKind | None:
@@ -165,7 +166,7 @@ class ClusterRecord(Stored):
 
     @property
     def template(self) -> Template:
-        """What new machines are made from now."""
+        """The current template for new machines."""
         return Template(
             config=self.config,
             software=self.software,
@@ -175,10 +176,10 @@ class ClusterRecord(Stored):
         )
 
     def with_template(self, template: Template | None) -> "ClusterRecord":
-        """Return the record with the template's fields, and those that follow from them."""
+        """Return the record with the template applied and the derived fields updated. Settings are kept."""
         if template is None:
             return self
-        new: dict[str, object] = {"asked": self._find_asked(template)}
+        new: dict[str, object] = {"asked": self._requested_versions(template)}
         if config := template.config:
             settings = {name: getattr(self.config, name) for name in SETTING_FIELDS}
             new["config"] = config.model_copy(update=settings)
@@ -192,8 +193,8 @@ class ClusterRecord(Stored):
         new["worker_software"] = None if workers == (software or self.software) else workers
         return self.model_copy(update=new)
 
-    def _find_asked(self, template: Template) -> Versions:
-        """A version that comes with another package counts as requested, unless the file names a new one."""
+    def _requested_versions(self, template: Template) -> Versions:
+        """Return the requested versions: those that the template's file changes, else its new package's."""
         packaged = Versions.of_package(template.software) if template.software else None
         written = Versions.of_config(template.config) if template.config else None
         asked = self.asked

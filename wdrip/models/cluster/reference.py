@@ -1,4 +1,4 @@
-"""References to clusters.
+"""References to clusters, and checks that a request refers to the intended one.
 
 A name is not enough: every bucket can have a cluster of that name, and a cluster that is deleted and created
 again is a different one.
@@ -10,7 +10,9 @@ from pydantic import BaseModel, ConfigDict
 
 from wdrip.errors import InvalidInput
 
-NAMESPACE_HINT = "clusters of one name in two contexts need a Temporal namespace each (`temporal.namespace`)"
+NAMESPACE_HINT = (
+    "same-named clusters in two contexts need separate Temporal namespaces (`temporal.namespace`)"
+)
 
 
 class ClusterContext(BaseModel):
@@ -45,7 +47,7 @@ class ClusterRef(ClusterContext):
 
 @dataclass(frozen=True)
 class ListedCluster:
-    """The search attributes and the memo of a cluster's workflow. A text is empty if it is not set."""
+    """The search attributes and the memo of a cluster's workflow. Unset values are empty."""
 
     name: str
     uid: str = ""
@@ -82,7 +84,7 @@ def find_mismatch(name: str, requested: ClusterRef, managed: ClusterRef) -> Inva
 
 
 def is_other_context(one: ClusterContext, other: ClusterContext) -> bool:
-    """True if a field that both have differs."""
+    """True if the contexts differ in a field that is set in both."""
     return bool(_find_different_field(one, other))
 
 

@@ -13,6 +13,9 @@ from wdrip.models.cluster.record import Notes
 from wdrip.models.cluster.reference import ClusterContext, ClusterRef
 from wdrip.models.config.cluster import ClusterConfig
 
+MAX_MANIFESTS_BYTES = 400_000
+"""The size limit of `CreateRequest.manifests` as JSON. Temporal warns about payloads above 512 KiB."""
+
 
 def _dump_without_defaults(config: ClusterConfig) -> dict[str, object]:
     """Return only what the user wrote: an older worker rejects options that it does not know."""
@@ -87,12 +90,8 @@ class Accepted(BaseModel):
     notes: Notes = Field(default_factory=list)
 
 
-MAX_MANIFESTS_BYTES = 400_000
-"""Of `CreateRequest.manifests` as JSON. Temporal warns of payloads above 512 KiB."""
-
-
 def find_bad_manifest(request: CreateRequest) -> InvalidInput | None:
-    """Return why the request's own manifests are rejected; None if they are accepted."""
+    """Return why the request's inline manifests are rejected; None if they are accepted."""
     if request.manifests and request.manifests_reference:
         return InvalidInput("manifests", "cannot be combined with manifests_reference", "leave one out")
     if (size := len(json.dumps(request.manifests))) > MAX_MANIFESTS_BYTES:

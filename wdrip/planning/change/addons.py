@@ -16,10 +16,27 @@ from wdrip.planning.workloads.scheduling import selects
 TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 """The annotation in which the API server counts the changes of a DaemonSet's pod template."""
 _POD_GENERATION = "pod-template-generation"
-"""The label in which a DaemonSet's pod has that count."""
+"""The label with the generation of the template from which a DaemonSet's pod was created."""
 
 _DNS_PREFIX_SINCE = (1, 8)
 """Earlier tags of CoreDNS have no `v`."""
+
+
+def list_known_packages(record: ClusterRecord) -> list[PackageEntry]:
+    """Return every package that the cluster runs, or has run during its change."""
+    records = (*list_former_records(record), record)
+    known = [package for state in records for package in (state.software, state.worker_software) if package]
+    return [*known, *list_trailing_packages(record)]
+
+
+def list_trailing_packages(record: ClusterRecord) -> list[PackageEntry]:
+    """Return the older packages whose add-on images may be in use until the worker nodes are upgraded.
+
+    These are the worker nodes' package and the masters' previous one. They differ after a stopped upgrade.
+    """
+    if record.worker_software is None:
+        return []
+    return [record.worker_software, *([record.way_back.old.software] if record.way_back else [])]
 
 
 def list_switched_addons(record: ClusterRecord) -> tuple[list[OptionalAddon], list[OptionalAddon]]:
@@ -33,7 +50,7 @@ def list_switched_addons(record: ClusterRecord) -> tuple[list[OptionalAddon], li
 
 
 def list_changed_images(record: ClusterRecord) -> list[str]:
-    """Return those of kube-proxy and CoreDNS whose version differs among the packages of the change."""
+    """Return which of kube-proxy and CoreDNS get another image tag in this change."""
     tags = [addon_tags(package) for package in list_known_packages(record)]
     return [name for name in (PROXY, DNS) if len({tag.get(name) for tag in tags}) > 1]
 
@@ -45,9 +62,10 @@ def with_images_of(
     package: PackageEntry,
     known: Iterable[PackageEntry],
 ) -> list[Mapping[str, Any]] | None:
-    """Return the containers with the package's image `name` in place of that of a known package.
+    """Return the containers with the image `name` updated to the tag in `package`.
 
-    None if no container runs such an image: a user has chosen another, perhaps from the same repository.
+    Only images of `known` packages are updated. Returns None if there is none, because a user has set a
+    custom image or tag.
     """
     tag = addon_tags(package).get(name)
     own = {f"{repository}/{name}:{addon_tags(other).get(name)}" for other in (package, *known)}
@@ -60,9 +78,9 @@ def with_images_of(
 
 
 def describe_rollout(workload: Mapping[str, Any]) -> tuple[int, str] | None:
-    """Return how many pods of a DaemonSet or Deployment are new, and what is missing (empty when done).
+    """Return the number of a DaemonSet's or Deployment's updated pods, and its progress (empty when done).
 
-    None if its controller will start no pod: a user has paused it, scaled it to zero or chosen `OnDelete`.
+    Returns None if no rollout will happen: a user has paused it, scaled it to zero or chosen `OnDelete`.
     """
     spec, status = workload["spec"], workload.get("status") or {}
     if spec.get("paused") or spec.get("updateStrategy", {}).get("type") == "OnDelete":
@@ -75,23 +93,23 @@ def describe_rollout(workload: Mapping[str, Any]) -> tuple[int, str] | None:
         desired, updated = max(spec["replicas"], status.get("replicas", 0)), status.get("updatedReplicas", 0)
     if desired == 0:
         return None
-    return updated, "" if updated >= desired else f"{updated} of {desired} pods are new"
+    return updated, "" if updated >= desired else f"{updated} of {desired} pods are updated"
 
 
 def plan_rollout_without(
     held: Collection[str], daemon_set: Addon, generation: str, pods: Sequence[AddonPod]
 ) -> tuple[int, str, str]:
-    """Return the two results of `describe_rollout` without the held Nodes, and a pod to evict now, if any.
+    """Return a DaemonSet's updated pods and progress, ignoring held Nodes, and the next pod to evict, if any.
 
-    The pod of a held Node never becomes Ready, so it uses up `maxUnavailable`, and the DaemonSet's controller
-    replaces no other pod. wdrip then replaces them one at a time. generation: see TEMPLATE_GENERATION.
+    The pod on a held Node never becomes Ready and uses up `maxUnavailable`, so the controller replaces no
+    other pod. wdrip evicts them one at a time instead. generation: see TEMPLATE_GENERATION.
     """
     (daemon_set,), pods = exclude_nodes([daemon_set], pods, held)
     own = [pod for pod in pods if selects(daemon_set.selector, pod.labels) and not pod.deleting]
     old = sorted(pod.name for pod in own if pod.labels.get(_POD_GENERATION) != generation)
     updated, wanted = len(own) - len(old), daemon_set.wanted
     all_ready = sum(pod.ready for pod in own) >= wanted
-    missing = f"{updated} of {wanted} pods are new" if updated < wanted else ""
+    missing = f"{updated} of {wanted} pods are updated" if updated < wanted else ""
     return updated, missing, old[0] if old and all_ready else ""
 
 
@@ -104,30 +122,12 @@ def addon_tags(package: PackageEntry) -> dict[str, str]:
 
 
 def list_other_image_sources(record: ClusterRecord) -> list[PackageEntry]:
-    """Return the packages besides the masters' whose images the add-ons may run on a new machine."""
+    """Return the packages, other than the masters', whose add-on images a new machine also needs."""
     others = list_trailing_packages(record)
     if not others and record.change is not None and record.change.is_active:
-        # The masters do not run that version yet, but the other machines have its images already.
+        # The other machines already have the next version's images, although no master runs it yet.
         begun = record.change.stages[: record.change.index + 1]
-        others = [stage.package for stage in begun if stage.kind is StageKind.LOAD_IMAGES and stage.package][
-            -1:
-        ]
+        loaded = [stage.package for stage in begun if stage.kind is StageKind.LOAD_IMAGES and stage.package]
+        others = loaded[-1:]
     own = record.software and addon_tags(record.software)
     return list({other.key: other for other in others if addon_tags(other) != own}.values())
-
-
-def list_known_packages(record: ClusterRecord) -> list[PackageEntry]:
-    """Return every package that the cluster runs, or has run during its change."""
-    records = (*list_former_records(record), record)
-    known = [package for state in records for package in (state.software, state.worker_software) if package]
-    return [*known, *list_trailing_packages(record)]
-
-
-def list_trailing_packages(record: ClusterRecord) -> list[PackageEntry]:
-    """Return the packages whose images the add-ons may still run while the worker nodes are behind.
-
-    The masters' previous package is not the worker nodes' if an upgrade follows one that stopped among them.
-    """
-    if record.worker_software is None:
-        return []
-    return [record.worker_software, *([record.way_back.old.software] if record.way_back else [])]

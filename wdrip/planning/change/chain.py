@@ -1,4 +1,4 @@
-"""Chooses the packages that an upgrade passes through: one minor version after the other, also of etcd."""
+"""Chooses the packages of an upgrade, so that neither Kubernetes nor etcd skips a minor version."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -13,10 +13,10 @@ from wdrip.models.package import ARCHITECTURE, PackageEntry
 from wdrip.planning.create.versions import BUILT_MINORS, KNOWN_RELEASES, Policy
 
 OLDEST_START = "1.33"
-"""From this kubeadm on, a new master's kubelet talks only to its own API server while it joins."""
+"""The oldest version that can be upgraded. Since then, a joining master's kubelet uses its own API server."""
 
 _ETCD_BEFORE_NEXT_MINOR = {(3, 5): "3.5.26", (3, 6): "3.6.11"}
-"""The oldest release of each minor version that may run beside the next. Source: etcd's upgrade guides."""
+"""The oldest patch that can share a cluster with the next minor version. Source: etcd's upgrade guides."""
 
 _OLDEST_BUILT_ETCD = (3, 6)
 _MINOR = r"v?\d+\.\d+"
@@ -36,15 +36,15 @@ def resolve_version(written: str, record: ClusterRecord, packages: Sequence[Pack
     """Return the version that `--kubernetes` means. A minor version stands for its newest package."""
     require_version(written)
     known = [package.versions.kubernetes for package in _usable(packages)]
-    known.append(_plain(record.kubernetes_version))
-    fitting = [version for version in known if minor(version) == minor(written)]
-    return max(fitting, key=parse_version) if fitting and re.fullmatch(_MINOR, written) else _plain(written)
+    known.append(_bare(record.kubernetes_version))
+    matching = [version for version in known if minor(version) == minor(written)]
+    return max(matching, key=parse_version) if matching and re.fullmatch(_MINOR, written) else _bare(written)
 
 
 def plan_chain(
     record: ClusterRecord, desired: ClusterConfig, packages: Sequence[PackageEntry], policy: Policy
 ) -> list[PackageEntry]:
-    """Return the packages that the masters run in turn; none if the versions stay.
+    """Return the packages that the masters are upgraded to, in order; empty if no version changes.
 
     etcd and the runtime follow the package, unless the user has changed their fields.
     Raises InvalidInput for a downgrade, and if a version is unknown or a package is missing.
@@ -54,7 +54,7 @@ def plan_chain(
     changed = {
         name: value
         for name, value in written
-        if _plain(value) not in (_plain(getattr(asked, name)), _plain(getattr(running, name)))
+        if _bare(value) not in (_bare(getattr(asked, name)), _bare(getattr(running, name)))
     }
     if not changed:
         return []
@@ -63,34 +63,34 @@ def plan_chain(
     _require_upgrade(record, running, changed)
     wanted = changed.pop("kubernetes", running.kubernetes).removeprefix("v")
     usable = _usable(packages)
-    stops = _choose_stops(running, wanted, usable)
+    targets = _choose_targets(running, wanted, usable)
     is_new = parse_version(wanted) != parse_version(running.kubernetes)
-    _require_companions(stops[-1], changed, exact=policy == "exact" or not is_new)
+    _require_bundled_versions(targets[-1], changed, exact=policy == "exact" or not is_new)
     if not is_new and not changed:
         return []
     chain = list[PackageEntry]()
-    for stop in stops:
-        chain += [*_bridge_etcd(record.name, running, stop, usable), stop]
-        running = Versions.of_package(stop)
+    for target in targets:
+        chain += [*_bridge_etcd(record.name, running, target, usable), target]
+        running = Versions.of_package(target)
     return chain
 
 
 def list_version_differences(running: Versions, target: PackageEntry) -> list[Difference]:
-    """Return how the last package of a chain differs from what runs."""
+    """Return the differences between the running versions and those of the target package."""
     return [
         Difference(field=f"{name}.version", present=present, desired=desired, effect=Effect.UPGRADE)
         for name, version in Versions.of_package(target)
-        if (desired := _plain(version)) != (present := _plain(getattr(running, name)))
+        if (desired := _bare(version)) != (present := _bare(getattr(running, name)))
     ]
 
 
-def _plain(version: str) -> str:
+def _bare(version: str) -> str:
     """Return `2.4.3` for `containerd v2.4.3`."""
     return version.removeprefix("containerd ").removeprefix("v")
 
 
 def _usable(packages: Sequence[PackageEntry]) -> list[PackageEntry]:
-    """Newest first; never in the index's order."""
+    """Return the packages of the supported architecture, newest first."""
     return sorted(
         (package for package in packages if package.architecture == ARCHITECTURE),
         key=lambda package: (
@@ -104,25 +104,25 @@ def _usable(packages: Sequence[PackageEntry]) -> list[PackageEntry]:
 
 def _require_upgrade(record: ClusterRecord, running: Versions, changed: dict[str, str]) -> None:
     for name, version in changed.items():
-        new, old = _plain(version), _plain(getattr(running, name))
+        new, old = _bare(version), _bare(getattr(running, name))
         if parse_version(new) < parse_version(old):
-            remedy = f"write {old}, or undo the last upgrade with `wdrip upgrade {record.name} --back`"
+            remedy = f"write {old}, or roll back the last upgrade with `wdrip upgrade {record.name} --back`"
             raise InvalidInput(f"{name}.version", f"{new} is a downgrade from {old}", remedy)
     if minor(running.kubernetes) < minor(OLDEST_START):
-        problem = f"upgrades start from {OLDEST_START}, and {record.name} runs {_plain(running.kubernetes)}"
-        raise InvalidInput(_FIELD, problem, _describe_move(record.name))
+        problem = f"upgrades start from {OLDEST_START}, and {record.name} runs {_bare(running.kubernetes)}"
+        raise InvalidInput(_FIELD, problem, _suggest_migration(record.name))
     wanted = changed.get("kubernetes", running.kubernetes)
     if minor(wanted) > minor(BUILT_MINORS[-1]):
-        problem = f"this version of wdrip does not know Kubernetes {_plain(wanted)}"
+        problem = f"this version of wdrip does not know Kubernetes {_bare(wanted)}"
         raise InvalidInput(_FIELD, problem, f"choose a release of {BUILT_MINORS[-1]} or earlier")
 
 
-def _describe_move(name: str) -> str:
+def _suggest_migration(name: str) -> str:
     return f"create a new cluster, and move the objects with `wdrip restore NEW -f {name} --all-namespaces`"
 
 
-def _choose_stops(running: Versions, wanted: str, packages: Sequence[PackageEntry]) -> list[PackageEntry]:
-    """Return the newest package of each minor version on the way, and then that of `wanted`."""
+def _choose_targets(running: Versions, wanted: str, packages: Sequence[PackageEntry]) -> list[PackageEntry]:
+    """Return the newest package of each intermediate minor version, followed by the package of `wanted`."""
     (major, first), last = minor(running.kubernetes), minor(wanted)[1]
     needed = [*(f"{major}.{number}" for number in range(first + 1, last)), wanted]
     found = {
@@ -132,7 +132,7 @@ def _choose_stops(running: Versions, wanted: str, packages: Sequence[PackageEntr
     if missing := [version for version, package in found.items() if package is None]:
         problem = f"the bucket has no package of Kubernetes {' and '.join(missing)}"
         if missing != [wanted]:
-            problem += f", and the way to {wanted} leads through every minor version"
+            problem += f", and the upgrade to {wanted} cannot skip a minor version"
         elif others := [p.versions.kubernetes for p in packages if _provides(p, f"{major}.{last}")]:
             problem += f", only of {', '.join(others)}"
         known = dict(zip(BUILT_MINORS, KNOWN_RELEASES, strict=True))
@@ -150,22 +150,25 @@ def _build_command(version: str) -> str:
     return f"`wdrip build --kubernetes {'.'.join(map(str, parse_version(version)))} --upload`"
 
 
-def _require_companions(package: PackageEntry, changed: dict[str, str], *, exact: bool) -> None:
-    """exact: otherwise the rule of a create applies, in which only etcd's minor version counts."""
+def _require_bundled_versions(package: PackageEntry, changed: dict[str, str], *, exact: bool) -> None:
+    """Raise InvalidInput if the package lacks the requested version of etcd or of the runtime.
+
+    Unless `exact`, only etcd's minor version must match, as in a create.
+    """
     for name, version in changed.items():
-        wanted, has = _plain(version), _plain(getattr(Versions.of_package(package), name))
+        wanted, has = _bare(version), _bare(getattr(Versions.of_package(package), name))
         if wanted != has and (exact or (name == "etcd" and minor(wanted) != minor(has))):
             problem = f"{wanted} was requested, and the package of {package.versions.kubernetes} has {has}"
             raise InvalidInput(f"{name}.version", problem, f"write {has}, or leave the field as it was")
 
 
 def _bridge_etcd(
-    cluster: str, running: Versions, stop: PackageEntry, packages: Sequence[PackageEntry]
+    cluster: str, running: Versions, target: PackageEntry, packages: Sequence[PackageEntry]
 ) -> Iterator[PackageEntry]:
-    """Yield packages of the running Kubernetes minor version that raise etcd until `stop` may join it."""
-    goal = stop.versions.etcd
+    """Yield intermediate packages that upgrade etcd until a member with the etcd of `target` can join."""
+    goal = target.versions.etcd
     if minor(goal) < minor(running.etcd):
-        problem = f"package {stop.name} has etcd {goal}, which cannot read the data of {_plain(running.etcd)}"
+        problem = f"package {target.name} has etcd {goal}, which cannot read data from {_bare(running.etcd)}"
         raise InvalidInput("etcd.version", problem, "upload a package with a newer etcd")
     while not _may_join(running.etcd, goal):
         candidates = [
@@ -174,13 +177,13 @@ def _bridge_etcd(
             if minor(has := package.versions.kubernetes) == minor(running.kubernetes)
             and parse_version(running.kubernetes)
             <= parse_version(has)
-            <= parse_version(stop.versions.kubernetes)
+            <= parse_version(target.versions.kubernetes)
             and parse_version(running.etcd) < parse_version(package.versions.etcd) < parse_version(goal)
             and _may_join(running.etcd, package.versions.etcd)
         ]
         if not candidates:
             raise _missing_etcd_error(cluster, running, goal)
-        # The newest etcd, with the least change of Kubernetes.
+        # Prefer the newest etcd, and then the oldest Kubernetes patch.
         bridge = max(reversed(candidates), key=lambda package: parse_version(package.versions.etcd))
         yield bridge
         running = Versions.of_package(bridge)
@@ -196,11 +199,11 @@ def _missing_etcd_error(cluster: str, running: Versions, goal: str) -> InvalidIn
     major, number = minor(running.etcd)
     following = _ETCD_BEFORE_NEXT_MINOR.get((major, number + 1), f"{major}.{number + 1}.0")
     needed = following if _may_join(running.etcd, following) else _ETCD_BEFORE_NEXT_MINOR[major, number]
-    kubernetes = _plain(running.kubernetes)
+    kubernetes = _bare(running.kubernetes)
     is_built = minor(needed) >= _OLDEST_BUILT_ETCD and minor(kubernetes) in map(minor, BUILT_MINORS)
     return InvalidInput(
         "etcd.version",
-        f"etcd {_plain(running.etcd)} reaches {goal} only through {needed} or a later patch, and no package "
-        f"of Kubernetes {kubernetes} has one",
-        f"run {_build_command(kubernetes)}" if is_built else _describe_move(cluster),
+        f"etcd {_bare(running.etcd)} must be upgraded to {needed} or a later patch before {goal}, and no "
+        f"package of Kubernetes {kubernetes} has such an etcd",
+        f"run {_build_command(kubernetes)}" if is_built else _suggest_migration(cluster),
     )

@@ -1,4 +1,4 @@
-"""Compares a cluster's configuration with a desired one, and refuses what cannot change."""
+"""Compares a cluster's configuration with a desired one, and rejects changes of immutable fields."""
 
 import hashlib
 import json
@@ -49,12 +49,12 @@ EFFECTS: Mapping[str, Effect] = MappingProxyType(
         "kubernetes.kubelet": Effect.MACHINES,
     }
 )
-"""By path in the configuration file. A path stands for all fields below it."""
+"""The effect of changing each field, by its path in the file. A path includes all fields below it."""
 
 VERSIONS = ("kubernetes.version", "etcd.version", "runtime.name", "runtime.version")
-"""These only choose a package. A change is a difference between packages: see `chain.py`."""
+"""The fields that select a package. `chain.py` compares the packages instead of these values."""
 
-_ONE_VALUE = "it has only one value"
+_ONE_VALUE = "only one value is supported"
 
 FIXED: Mapping[str, str] = MappingProxyType(
     {
@@ -67,25 +67,25 @@ FIXED: Mapping[str, str] = MappingProxyType(
         "iaas.zoneid": "the load balancer is in that zone",
         "iaas.vpccidr": "the machines have their addresses from that range",
         "iaas.deploymentSet": "the deployment set is created and deleted with the cluster",
-        "registry": "the add-ons and the images on every machine are named after it",
+        "registry": "it is part of the image names in the add-ons and on every machine",
         "network.mode": "kube-proxy would leave the rules of the old mode on every machine",
         "network.plugin": "pods on two networks could not reach each other",
         "network.podcidr": "every Node has its pod addresses from that range",
         "network.netMask": "every Node has a pod range of that size",
         "network.svccidr": "every Service has its address from that range",
-        "network.domain": "running pods, certificates and tokens have that name",
-        "apiEndpoint.public": "kubeconfigs and certificates have the load balancer's addresses",
+        "network.domain": "running pods, certificates and tokens contain that domain",
+        "apiEndpoint.public": "kubeconfigs and certificates contain the load balancer's addresses",
     }
 )
 """The fields that cannot change, each with the reason."""
 
 
 def complete_config(present: ClusterConfig, written: ClusterConfig) -> ClusterConfig:
-    """Return the configuration that a user's file means for this cluster."""
+    """Return the desired configuration: the user's file, completed with values that the cluster must keep."""
     # A zone's position decides its address range, so new zones come last wherever they were written.
     zones = sorted(written.iaas.all_zones[1:], key=[*present.iaas.all_zones, *written.iaas.zones].index)
     desired = with_value(written, "iaas.zones", zones)
-    # Commands set these two, and the file that created the cluster must not undo that by silence.
+    # Commands also set these two fields. Applying an older file that omits them must not reset them.
     if "deletion_protection" not in written.model_fields_set:
         desired = with_value(desired, "deletionProtection", present.deletion_protection)
     times = filter(None, (present.certificates_after, written.certificates_after))
@@ -93,9 +93,9 @@ def complete_config(present: ClusterConfig, written: ClusterConfig) -> ClusterCo
 
 
 def list_differences(present: ClusterConfig, desired: ClusterConfig) -> list[Difference]:
-    """Return the fields that differ in meaning, except versions. Raises InvalidInput if one cannot change."""
+    """Return the changed fields, except versions. Raises InvalidInput if one of them is immutable."""
     if desired.clusterid != present.clusterid:
-        problem = f"the file is that of {desired.clusterid}, not of {present.clusterid}"
+        problem = f"the file is for cluster {desired.clusterid}, not for {present.clusterid}"
         raise InvalidInput("clusterid", problem, f"start from `wdrip get {present.clusterid} -o config`")
     old, new = _list_values(present), _list_values(desired)
     differences = []
@@ -107,7 +107,7 @@ def list_differences(present: ClusterConfig, desired: ClusterConfig) -> list[Dif
             raise _fixed_error(field, f"from {before} to {after}", FIXED[field], present)
         if (path := _find_path(field)) is None:
             problem = "is set in the cluster, and this version of wdrip does not know it"
-            raise InvalidInput(field, problem, "use the version that has set it")
+            raise InvalidInput(field, problem, "use the version of wdrip that set it")
         differences.append(Difference(field=field, present=before, desired=after, effect=EFFECTS[path]))
     _require_same_network(present, desired)
     return differences
@@ -150,7 +150,7 @@ def _list_values(config: ClusterConfig) -> dict[str, object]:
     config = with_usual_spellings(config)
     document, kubernetes = config.model_dump(mode="json", by_alias=True), config.kubernetes
     document["iaas"]["disk"]["size"] = f"{config.iaas.disk.gigabytes}G"
-    # Documents omit these defaults, which the plan should show.
+    # `model_dump` omits these fields at their defaults, but the plan should show their values.
     document["iaas"] |= {
         "deploymentSet": config.iaas.deployment_set,
         "metadataTokens": config.iaas.metadata_tokens,
@@ -193,11 +193,11 @@ def _format_value(value: object) -> str:
 def _require_same_network(present: ClusterConfig, desired: ClusterConfig) -> None:
     old, new = present.iaas, desired.iaas
     if removed := [zone for zone in old.all_zones if zone not in new.all_zones]:
-        problem = f"cannot lose {removed[0]}, because machines and volumes may be there"
+        problem = f"cannot remove {removed[0]}, because machines and volumes may be there"
         raise InvalidInput("iaas.zones", problem, "leave it in the list; a NodePool can name its own zones")
     if new.vpc is None and len(new.all_zones) > MAX_ZONES:
         problem = f"has {len(new.all_zones)} zones, and the VPC has room for {MAX_ZONES}"
-        raise InvalidInput("iaas.zones", problem, "add fewer")
+        raise InvalidInput("iaas.zones", problem, "add fewer zones")
     if (old.vpc and old.vpc.id) != (new.vpc and new.vpc.id):
         raise _fixed_error("iaas.vpc", "to another VPC", "machines cannot leave their VPC", present)
     for zone, vswitch in old.vpc.vswitches.items() if old.vpc else ():
@@ -211,5 +211,5 @@ def _fixed_error(field: str, change: str, reason: str, present: ClusterConfig) -
     return InvalidInput(
         field,
         f"cannot change {change}, because {reason}",
-        f"write it as `wdrip get {name} -o config` does, or move to a new cluster with `wdrip restore`",
+        f"keep the value in `wdrip get {name} -o config`, or move to a new cluster with `wdrip restore`",
     )

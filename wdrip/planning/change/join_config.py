@@ -1,6 +1,6 @@
 """Derives the ConfigMaps and RBAC objects that machines need to join after a change.
 
-Users edit those too. So a field is written only if wdrip's own value for it differs from a former one.
+Users also edit these objects, so wdrip writes only the fields whose values the change alters.
 
 Source: cmd/kubeadm/app/cmd/phases/upgrade of Kubernetes 1.37.3. The permissions of joining machines are not
 listed, because they are checked and repaired before every join.
@@ -18,9 +18,9 @@ _COMPONENTS = ("apiServer", "controllerManager", "scheduler")
 
 _RBAC = "rbac.authorization.k8s.io"
 
-_SINCE = (
+_BINDINGS = (
     # From 1.33.12, 1.34.8, 1.35.5 and 1.36.1, the API server's certificate for kubelets has no group. Without
-    # this binding, `kubectl logs` and `exec` are forbidden. Earlier patches gain nothing from it.
+    # this binding, `kubectl logs` and `exec` are forbidden. Earlier patches do not need it.
     (
         (1, 33),
         "kubeadm:apiserver-kubelet-client",
@@ -28,11 +28,11 @@ _SINCE = (
         "kube-apiserver-kubelet-client",
     ),
 )
-"""The first minor version, and the name, ClusterRole and user of a ClusterRoleBinding."""
+"""The required ClusterRoleBindings: the first minor version that needs each, its name, role and user."""
 
 
 def merge_fields(live: Document, desired: Document, former: Sequence[Document]) -> Document:
-    """Return `live` with every field in which `desired` differs from a `former` document, at any depth."""
+    """Merge three ways: update `live` with each field in which `desired` differs from a `former` document."""
     merged = dict(live)
     for key in dict.fromkeys(key for document in (desired, *former) for key in document):
         value, others = desired.get(key), [document.get(key) for document in former]
@@ -48,9 +48,9 @@ def merge_fields(live: Document, desired: Document, former: Sequence[Document]) 
 
 
 def merge_cluster_configuration(live: Document, desired: Document, former: Sequence[Document]) -> Document:
-    """Like `merge_fields`, but with arguments, volumes and SANs as fields of their own.
+    """Merge like `merge_fields`, but treat each argument, volume and SAN as a separate field.
 
-    The result has the API version and the Kubernetes version of `desired`: kubeadm reads no others.
+    `apiVersion` and `kubernetesVersion` always come from `desired`, because kubeadm accepts no others.
     """
     merged = merge_fields(_index(live), _index(desired), [_index(document) for document in former])
     merged |= {key: desired[key] for key in ("apiVersion", "kubernetesVersion")}
@@ -59,7 +59,7 @@ def merge_cluster_configuration(live: Document, desired: Document, former: Seque
 
 
 def with_dns_tag(document: Document, tag: str, own_tags: Collection[str]) -> Document:
-    """Name the CoreDNS image that a new master has, since kubeadm would pull any other. A user's stays."""
+    """Set CoreDNS's tag to the preloaded image, so that kubeadm pulls nothing. Keep a user's custom image."""
     dns = document.get("dns") or {}
     if dns.get("imageRepository") or dns.get("imageTag", tag) not in (tag, *own_tags):
         return document
@@ -73,7 +73,7 @@ def _index(document: Document) -> Document:
 
 
 def _index_component(component: Document) -> Document:
-    """Turn its lists into mappings by name. An argument maps to a list, since it can be repeated."""
+    """Convert a component's lists to mappings by name. Values are lists, since an argument can repeat."""
     arguments = component.get("extraArgs") or []
     if isinstance(arguments, Mapping):
         arguments = [{"name": name, "value": value} for name, value in arguments.items()]
@@ -110,6 +110,6 @@ def list_required_bindings(version: str) -> list[dict[str, Any]]:
             "roleRef": {"apiGroup": _RBAC, "kind": "ClusterRole", "name": role},
             "subjects": [{"apiGroup": _RBAC, "kind": "User", "name": user}],
         }
-        for since, name, role, user in _SINCE
+        for since, name, role, user in _BINDINGS
         if minor(version) >= since
     ]

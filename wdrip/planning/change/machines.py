@@ -1,4 +1,4 @@
-"""Says which machines a plan replaces, and in which order."""
+"""Determines which machines a change replaces, and in which order."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -66,7 +66,7 @@ def list_outdated_masters(record: ClusterRecord, machines: Sequence[MachineState
 
 
 def has_worker_of_other_version(record: ClusterRecord, machines: Sequence[MachineState]) -> bool:
-    """True if a pool's machine has another version than one that is launched now."""
+    """True if any pool's machine runs a different version than a new worker node would."""
     specs = DesiredSpecs.of(record)
     return any(specs.is_behind_version(machine.spec) for machine in machines if machine.node_pool)
 
@@ -78,7 +78,7 @@ def with_machines(
     memory: Memory,
     objects: StoredObjects | None,
 ) -> ChangePlan:
-    """Add the masters and the pools that the plan's stages replace."""
+    """Return the plan with the masters and the pools that its stages replace."""
     rollouts = PlannedRollouts.of(record, plan.stages, plan.template)
     leaders = {member.name for member in memory.last_members if member.leader}
     masters = sorted(

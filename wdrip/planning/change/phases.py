@@ -1,4 +1,4 @@
-"""Settings that old and new masters must agree on. They change in phases: all accept, then all use them."""
+"""Changes Secret encryption and the token issuer in two phases: all masters accept it, then all use it."""
 
 from wdrip.errors import InvalidInput
 from wdrip.models.base.version import minor, parse_version
@@ -14,28 +14,30 @@ _ARGUMENTS = "kubernetes.apiServer.extraArgs"
 _ISSUER, _AUDIENCES = "service-account-issuer", "api-audiences"
 _ENCRYPTION = "kubernetes.encryptSecrets"
 _OLDEST_WITH_ISSUERS = ("1.33.8", "1.34.4", "1.35.1")
-"""The first issuer signs, and earlier releases of kubeadm sort them. Source: kubeadm's ArgumentsToCommand."""
+"""Earlier kubeadm releases sort the issuers (see ArgumentsToCommand), which changes the one that signs."""
 
 
 def plan_phases(
     record: ClusterRecord, desired: ClusterConfig, *, upgrades: bool
 ) -> list[tuple[str, ClusterConfig, Transition | None]]:
-    """Return a rollout of the masters for each phase: its purpose, its configuration and its transition.
+    """Return the purpose, configuration and transition of each phase. Every phase replaces all masters.
 
-    The list is empty if nothing needs phases. Raises InvalidInput if masters could not agree meanwhile.
+    Empty if no phases are needed. Raises InvalidInput if old and new masters would be incompatible.
     """
     present, transition = record.config, record.transition or Transition()
     old, new = token_issuer(present), token_issuer(desired)
     encrypts = desired.kubernetes.encrypt_secrets and not present.kubernetes.encrypt_secrets
     if present.kubernetes.encrypt_secrets and not desired.kubernetes.encrypt_secrets:
-        raise InvalidInput(_ENCRYPTION, "cannot be turned off: the stored Secrets need it", "write true")
+        raise InvalidInput(
+            _ENCRYPTION, "cannot be turned off: the stored Secrets are encrypted", "write true"
+        )
     _require_audience(present, desired, [old, new, *transition.accepted_issuers])
     if not encrypts and old == new:
         return []
     if upgrades:
-        # Otherwise the way back would lead to masters that cannot read what the new ones wrote.
+        # After a rollback, the old masters could not read what the new ones wrote.
         field = _ENCRYPTION if encrypts else f"{_ARGUMENTS}.{_ISSUER}"
-        raise InvalidInput(field, "cannot change together with a version", "apply one after the other")
+        raise InvalidInput(field, "cannot change together with a version", "apply the two changes separately")
     if old != new:
         _require_ordered_issuers(record.kubernetes_version)
     accepting = with_fields(desired, present, _ENCRYPTION)
@@ -64,12 +66,14 @@ def _arguments(config: ClusterConfig) -> dict[str, str]:
 def _require_ordered_issuers(version: str) -> None:
     oldest = next((first for first in _OLDEST_WITH_ISSUERS if minor(first) >= minor(version)), version)
     if parse_version(version) < parse_version(oldest):
-        problem = f"can change only from Kubernetes {oldest} on, whose kubeadm passes two issuers in order"
+        problem = (
+            f"can change only from Kubernetes {oldest} on, because an older kubeadm reorders the issuers"
+        )
         raise InvalidInput(f"{_ARGUMENTS}.{_ISSUER}", problem, "leave it as it is, or upgrade first")
 
 
 def _require_audience(present: ClusterConfig, desired: ClusterConfig, issuers: list[str]) -> None:
-    """A token is valid if it shares an audience with the API server. By default those are the issuers."""
+    """Raise InvalidInput if the audience of existing tokens, by default their issuer, would be rejected."""
     old, new = (_arguments(config).get(_AUDIENCES) for config in (present, desired))
     issued = old.split(",") if old else [token_issuer(present)]
     if not set(issued) & set(new.split(",") if new else issuers):

@@ -19,7 +19,7 @@ from wdrip.planning.create.versions import Policy
 
 
 def require_well_formed(request: ChangeRequest) -> None:
-    """Raise InvalidInput unless the request asks for one thing, and names checks that exist."""
+    """Raise InvalidInput unless the request has exactly one operation, and ignores only known checks."""
     if sum(map(bool, (request.config, request.kubernetes, request.back, request.finalize))) != 1:
         raise InvalidInput(
             "request", "needs exactly one of config, kubernetes, back and finalize", "send one"
@@ -41,9 +41,9 @@ def plan_request(
 ) -> ChangePlan:
     """Return the differences and the stages of a request with `config` or `kubernetes`.
 
-    find_software: returns the masters' package, for a record from before records named it.
+    find_software: returns the masters' package, if the record is too old to name it.
     has_outdated_workers: see `has_worker_of_other_version`.
-    Raises InvalidInput if the cluster cannot become what is requested.
+    Raises InvalidInput if the requested change is not possible.
     """
     present = record.config
     if request.config is not None:
@@ -52,14 +52,14 @@ def plan_request(
         desired = with_value(
             present, "kubernetes.version", resolve_version(request.kubernetes, record, packages)
         )
-        # The version that the create asked for may not be the one that runs, and is now meant exactly.
+        # Compare with the running version: the create may have used another one than its file named.
         basis = with_value(record, "config.kubernetes.version", record.kubernetes_version)
     differences = list_differences(present, desired) if request.config else []
     chain = plan_chain(basis, desired, packages, policy)
     config = with_differences(present, desired, differences, Effect.NOTHING, Effect.SETTING)
     software = record.software or (find_software() if chain and find_software else None)
     is_behind = has_outdated_workers or record.worker_software is not None
-    # A file always names the masters' version, so it does not ask for that on worker nodes that went back.
+    # The version in a file is the masters', so `apply` must not upgrade worker nodes that were rolled back.
     upgrades_workers = is_behind if request.kubernetes else has_pending_worker_upgrade(record)
     stages = list_stages(
         record.model_copy(update={"config": config, "software": software}),
@@ -71,14 +71,14 @@ def plan_request(
         upgrades_workers=upgrades_workers,
     )
     if software is not record.software:
-        stages = _with_software(stages, software)
+        stages = _with_old_package(stages, software)
     notes = [*_list_notes(desired, differences), *_list_upgrade_notes(record, chain)]
     if chain or upgrades_workers:
         differences = [*_list_upgrades(record, chain), *differences]
     elif is_behind:
         command = f"wdrip upgrade {record.name} --kubernetes {record.kubernetes_version.removeprefix('v')}"
         notes.append(
-            f"some worker nodes run another version than the masters; to change that, run `{command}`"
+            f"some worker nodes run a different version than the masters; to upgrade them, run `{command}`"
         )
     return ChangePlan(
         cluster=record.name,
@@ -93,7 +93,7 @@ def plan_request(
 def with_findings(
     plan: ChangePlan, findings: Sequence[PreflightFinding], ignored: Sequence[str]
 ) -> ChangePlan:
-    """Add the findings. The errors of ignored checks become warnings."""
+    """Return the plan with the preflight findings. The errors of ignored checks become warnings."""
     warning = {"severity": Severity.WARNING}
     findings = [
         finding.model_copy(update=warning) if finding.blocks and finding.check in ignored else finding
@@ -102,16 +102,16 @@ def with_findings(
     notes = [*plan.notes]
     if PreflightCheck.NODES in ignored and any(stage.kind.replaces_machines for stage in plan.stages):
         notes.append(
-            "with --ignore-preflight nodes, the replicas of a database lose their local volumes one after "
-            "the other without a wait, unless their pool has drain.deleteLocalVolumes"
+            "with --ignore-preflight nodes, a database's replicas lose their local volumes one by one, with "
+            "no time to resync, unless their pool has drain.deleteLocalVolumes"
         )
     return plan.model_copy(update={"findings": findings, "notes": notes})
 
 
 def with_plan_digest(plan: ChangePlan, record: ClusterRecord) -> ChangePlan:
-    """Add the digest of the record and of what the user approves.
+    """Return the plan with its digest, which covers the record and everything that the user approves.
 
-    etcd's leader and the sizes of pools do not count: they change without anybody's doing.
+    etcd's leader and the pools' sizes are left out, because they change on their own.
     """
     approved = plan.model_copy(
         update={
@@ -128,8 +128,8 @@ def with_plan_digest(plan: ChangePlan, record: ClusterRecord) -> ChangePlan:
     return plan.model_copy(update={"premises": hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]})
 
 
-def _with_software(stages: list[ChangeStage], software: PackageEntry | None) -> list[ChangeStage]:
-    """Record the old package before the new one, so that a stopped change can return to it."""
+def _with_old_package(stages: list[ChangeStage], software: PackageEntry | None) -> list[ChangeStage]:
+    """Make the first backup stage store the old package in the record, so that a rollback can use it."""
     first = next(index for index, stage in enumerate(stages) if stage.kind is StageKind.BACK_UP)
     naming = stages[first].model_copy(update={"template": Template(software=software)})
     return [*stages[:first], naming, *stages[first + 1 :]]
@@ -172,14 +172,14 @@ def _list_notes(desired: ClusterConfig, differences: Sequence[Difference]) -> li
     if any(field.startswith("kubernetes.oidc") for field in fields):
         notes.append("until all masters are replaced, each accepts only the OIDC tokens of its own settings")
     if "kubernetes.encryptSecrets" in fields:
-        notes.append("backups from before the change still hold the Secrets as they were stored then")
+        notes.append("the Secrets in earlier backups are not re-encrypted")
     return notes
 
 
 def _list_upgrade_notes(record: ClusterRecord, chain: Sequence[PackageEntry]) -> Iterator[str]:
     if len(chain) > 1:
         steps = ", then ".join(f"{step.versions.kubernetes} (etcd {step.versions.etcd})" for step in chain)
-        yield f"the masters are replaced {len(chain)} times: {steps}; `--back` undoes only the last of these"
-    if chain and (way := record.way_back) and way.new.software == record.software:
-        version = way.old.software.versions.kubernetes
-        yield f"after this upgrade, `--back` can no longer lead to Kubernetes {version}"
+        yield f"the masters are replaced {len(chain)} times: {steps}; `--back` rolls back only the last step"
+    if chain and (rollback := record.way_back) and rollback.new.software == record.software:
+        version = rollback.old.software.versions.kubernetes
+        yield f"after this upgrade, you can no longer roll back to Kubernetes {version}"

@@ -1,5 +1,5 @@
-"""Judges a rehearsal. A sandbox reaches nothing, so what counts is how the new version differs from the old
-one on the same data."""
+"""Evaluates a rehearsal. Some things always fail in an isolated sandbox, so the new version is compared with
+the old one on the same data."""
 
 import re
 from collections import defaultdict
@@ -16,7 +16,7 @@ from wdrip.models.package import PackageVersions
 _OLDEST = (1, 33)
 
 _ESSENTIAL = ("etcd", "kubeadm", "kube-apiserver")
-"""Without these no object is read, so the rehearsal cannot pass."""
+"""The components that are needed to read objects. If one does not start, the rehearsal fails."""
 
 _UNKNOWN_SETTING = re.compile(r"unknown flag|feature gate|unknown directive", re.IGNORECASE)
 """Errors that the sandbox cannot have caused."""
@@ -30,7 +30,7 @@ _PREFIXES = {
     "apiservices.apiregistration.k8s.io": "apiregistration.k8s.io/apiservices",
     "customresourcedefinitions.apiextensions.k8s.io": "apiextensions.k8s.io/customresourcedefinitions",
 }
-"""Built-in resources that etcd does not have under their plural. Source: Kubernetes' storage factories."""
+"""The etcd prefixes that differ from the resource's plural. Source: Kubernetes' storage factories."""
 
 _INTERNAL_PREFIXES = ("masterleases", "peerserverleases", "ranges")
 """The API server's own keys, which no API serves."""
@@ -58,7 +58,7 @@ def require_next_version(current: Versions, wanted: PackageVersions) -> None:
 
 
 def judge_rehearsal(old: ApiInventory, new: ApiInventory, date: str, now: datetime) -> RehearsalReport:
-    """Compare what the two versions did with the backup of `date`."""
+    """Return the report that compares both versions' API inventories of the backup of `date`."""
     found = _Findings()
     _compare_components(old, new, found)
     if new.served:
@@ -87,7 +87,7 @@ def _compare_components(old: ApiInventory, new: ApiInventory, found: _Findings) 
             continue
         subject = _describe_component(name)
         if old.components.get(name) and name not in _ESSENTIAL and not _UNKNOWN_SETTING.search(error):
-            found.not_rehearsed.append(f"{subject}, which starts in a sandbox with neither version: {error}")
+            found.not_rehearsed.append(f"{subject}, which fails in a sandbox with both versions: {error}")
         else:
             found.failures.append(f"{subject} does not start: {error}")
 
@@ -97,13 +97,13 @@ def _describe_component(name: str) -> str:
 
 
 def _find_prefix(resource: str, inventory: ApiInventory) -> str:
-    """Return where etcd has the resource's objects."""
+    """Return the prefix of the resource's keys in etcd."""
     plural, _, group = resource.partition(".")
     return f"{group}/{plural}" if resource in inventory.conversions else _PREFIXES.get(resource, plural)
 
 
 def _compare_keys(old: ApiInventory, new: ApiInventory, found: _Findings) -> None:
-    """What is not served is in no list, so only etcd's keys show it."""
+    """Report objects that are in etcd, but that the new version does not serve."""
     known = {*_INTERNAL_PREFIXES, *(_find_prefix(name, new) for name in (*new.served, *new.unreadable))}
     before = {_find_prefix(name, old): name for name in old.served}
     for prefix, count in sorted(new.keys.items()):
@@ -112,7 +112,7 @@ def _compare_keys(old: ApiInventory, new: ApiInventory, found: _Findings) -> Non
         if prefix in before:
             found.failures.append(
                 f"{before[prefix]} is no longer served, but has objects ({count}); delete them first, "
-                "because after the upgrade that is possible only in etcd"
+                "because after the upgrade they can be deleted only in etcd"
             )
         else:
             found.warnings.append(f"etcd has keys below /registry/{prefix} ({count}) that no API serves")
@@ -130,7 +130,9 @@ def _compare_lists(old: ApiInventory, new: ApiInventory, found: _Findings) -> No
 
 def _compare_api_versions(old: ApiInventory, new: ApiInventory, found: _Findings) -> None:
     if not old.served:
-        found.not_rehearsed.append(f"which APIs are removed: the API server of {old.version} did not start")
+        found.not_rehearsed.append(
+            f"the check for removed APIs: the API server of {old.version} did not start"
+        )
     removed = defaultdict(list)
     for name, versions in sorted(old.served.items()):
         for version in versions - new.served.get(name, set()):
@@ -142,7 +144,7 @@ def _compare_api_versions(old: ApiInventory, new: ApiInventory, found: _Findings
 
 
 def _list_unreachable(new: ApiInventory, found: _Findings) -> None:
-    """Name what needs one of the cluster's pods."""
+    """Report webhooks and aggregated APIs as not rehearsed, because their pods do not run in a sandbox."""
     converted = [name for name, strategy in new.conversions.items() if strategy == "Webhook"]
     subjects = {
         "objects that need their conversion webhook": [name for name in converted if name in new.unreadable],

@@ -1,7 +1,7 @@
 """Plans the rollback of an upgrade.
 
-While an old master is an etcd voter, new masters are replaced by old ones, and nothing is lost. Afterwards
-only the worker nodes return like that. The control plane then needs a backup.
+While an old master still votes in etcd, a rollback replaces the upgraded machines and loses nothing. After
+that, only worker nodes can be rolled back by replacement, and the control plane needs a backup.
 """
 
 from collections.abc import Sequence
@@ -34,13 +34,13 @@ from wdrip.planning.recovery.plan import describe_loss
 
 
 def require_rollback(record: ClusterRecord, flag: str = "--back") -> WayBack:
-    """Raise InvalidInput if there is none, or if a change runs that is not the last upgrade or its return."""
+    """Return the last upgrade's releases. Raises InvalidInput without one, or during an unrelated change."""
     name, change = record.name, record.change
     if change is not None and change.is_active and not _belongs_to_upgrade(record, change):
-        problem = f"a change of {name} is running that has given no master another version"
+        problem = f"the running change of {name} has not upgraded any master yet"
         raise InvalidInput(flag, problem, f"wait for it, or end it with `wdrip upgrade {name} --stop`")
     if record.way_back is None:
-        problem = f"{name} has nothing to go back to: it was not upgraded, or its upgrade is finalized"
+        problem = f"{name} has nothing to roll back: it was not upgraded, or its upgrade is finalized"
         raise InvalidInput(flag, problem, "to undo a change of settings, apply the earlier file")
     return record.way_back
 
@@ -52,137 +52,135 @@ def plan_rollback(
     index: BackupIndex,
     now: datetime,
 ) -> ChangePlan:
-    """Plan the return to the package before the last upgrade. Raises InvalidInput if there is no way."""
-    way, name = require_rollback(record), record.name
-    old = [machine for machine in machines if runs(record, machine, way.old)]
+    """Plan the rollback to the package before the last upgrade. Raises InvalidInput if it is impossible."""
+    rollback, name = require_rollback(record), record.name
+    old = [machine for machine in machines if runs(record, machine, rollback.old)]
     is_changing = record.change is not None and record.change.is_active
     has_new_master = any(machine.role == names.ROLE_MASTER and machine not in old for machine in machines)
-    is_back = record.software == way.old.software and are_workers_old(record, way, machines)
-    if is_back and not has_new_master and not is_changing:
-        problem = f"{name} has nothing to go back to: it runs {_describe(way, way.old)}"
+    is_done = record.software == rollback.old.software and are_workers_old(record, rollback, machines)
+    if is_done and not has_new_master and not is_changing:
+        problem = f"{name} has nothing to roll back: it already runs {_describe(rollback, rollback.old)}"
         raise InvalidInput("--back", problem, f"see `wdrip status {name}`")
-    plan = ChangePlan(
-        cluster=name, summary=f"back from {_describe(way, way.new)} to {_describe(way, way.old)}"
-    )
+    target = _describe(rollback, rollback.old)
+    plan = ChangePlan(cluster=name, summary=f"Roll back from {_describe(rollback, rollback.new)} to {target}")
     has_old_voter = any(runs_on(member, machine) for member in voters(members) for machine in old)
-    if not has_old_voter and not way.is_open(now):
-        problem = f"the way back to {_describe(way, way.old)} ended on {way.until:%Y-%m-%d %H:%M} UTC"
+    if not has_old_voter and not rollback.is_open(now):
+        problem = f"the rollback window for {target} ended on {rollback.until:%Y-%m-%d %H:%M} UTC"
         remedy = f"create a cluster of that version, and run `wdrip restore NEW -f {name} --all-namespaces`"
         raise InvalidInput("--back", problem, remedy)
-    if has_old_voter or not changes_format(way):
-        return plan.model_copy(update=_replace_masters(record, way, has_old_voter=has_old_voter))
+    if has_old_voter or not changes_format(rollback):
+        return plan.model_copy(update=_replace_masters(record, rollback, has_old_voter=has_old_voter))
     backup = next(iter(list_held_backups(record, index, now)), None)
     if backup is None:
-        problem = f"no old master of {name} is left, and no good backup of {_describe(way, way.old)}"
+        problem = f"{name} has no old master left, and no good backup of {target}"
         raise InvalidInput("--back", problem, f"see `wdrip get -r backup {name} -o wide`")
     notes = [
-        f"no old master is left: the control plane returns only by a recovery from backup {backup.date}, "
-        "which needs an approval of its own",
-        f"that loses {describe_loss(backup, now, None)}",
-        "it also stops every pod that has started since, such as all pods on replaced worker nodes",
-        *([f"the backup is held until {way.until:%Y-%m-%d %H:%M} UTC"] if way.until else []),
+        f"no old master is left: the control plane can be rolled back only from backup {backup.date}, "
+        "in a recovery that you approve separately",
+        f"the recovery loses {describe_loss(backup, now, None)}",
+        "it also stops every pod that is newer than the backup, such as those on replaced worker nodes",
+        *([f"the backup is kept until {rollback.until:%Y-%m-%d %H:%M} UTC"] if rollback.until else []),
     ]
-    stages = [] if are_workers_old(record, way, machines) else [_return_pools(record, way)]
+    stages = [] if are_workers_old(record, rollback, machines) else [_roll_back_pools(record, rollback)]
     if is_changing and not stages:
         notes.append(
             f"if the API server is down, recover at once: wdrip recover {name} --backup {backup.date}"
         )
     if is_changing:
-        # This ends the upgrade, which may have begun to configure kubeadm for its next version.
+        # The rollback ends the running upgrade, which may have configured kubeadm for its next version.
         stages.insert(0, ChangeStage(kind=StageKind.WRITE_CONFIG, title="Configure kubeadm for the masters"))
-    # A change takes the place of the last one, which must not forget its work.
+    # The rollback overwrites the last change in the record, so it takes over the pending stages.
     stages += list_pending_stages(record) if stages else []
     return plan.model_copy(update={"stages": stages, "restores": backup.date, "notes": notes})
 
 
 def plan_finalize(record: ClusterRecord, machines: Sequence[MachineState]) -> ChangePlan:
-    """Plan to give up the way back. Raises InvalidInput while the masters run two packages."""
-    way, name = require_rollback(record, "--finalize"), record.name
-    present = way.old if record.software == way.old.software else way.new
+    """Plan `--finalize`, which ends the rollback window. Raises InvalidInput if masters differ in version."""
+    rollback, name = require_rollback(record, "--finalize"), record.name
+    present = rollback.old if record.software == rollback.old.software else rollback.new
     masters = [machine for machine in machines if machine.role == names.ROLE_MASTER]
     if not all(runs(record, master, present) for master in masters):
         remedy = f"finish the upgrade, or run `wdrip upgrade {name} --back`"
         raise InvalidInput("--finalize", f"the masters of {name} run two versions", remedy)
-    return ChangePlan(
-        cluster=name,
-        summary=f"stay on {_describe(way, present)}",
-        finalize=True,
-        notes=[f"`--back` no longer works, and no backup of {_describe(way, way.old)} is held any longer"],
-    )
+    summary = f"Stay on {_describe(rollback, present)}"
+    note = f"you can no longer roll back, and backups of {_describe(rollback, rollback.old)} expire as usual"
+    return ChangePlan(cluster=name, summary=summary, finalize=True, notes=[note])
 
 
 def plan_roll_forward(plane: ControlPlane) -> Act | None:
-    """Give new masters the new package again, if the last old one was lost while the record named the old.
+    """Roll forward to the new package if the last old master was lost while the record named the old one.
 
-    etcd has then raised the format of its data, and no old master could ever join.
+    etcd has then upgraded its data format, so no master with the old package can join.
     """
-    record = plane.record
-    way = record.way_back if record else None
-    if record is None or way is None or record.software != way.old.software or not changes_format(way):
+    if (record := plane.record) is None or (rollback := record.way_back) is None:
+        return None
+    if record.software != rollback.old.software or not changes_format(rollback):
         return None
     voting = [master.machine for master in plane.masters if master.is_voter]
-    if not voting or plane.orphaned_members or not all(runs(record, machine, way.new) for machine in voting):
+    if not voting or plane.orphaned_members or not all(runs(record, one, rollback.new) for one in voting):
         return None
     workers = record.worker_software or record.software
-    template = template_of(record, way, way.new).model_copy(update={"worker_software": workers})
+    template = template_of(record, rollback, rollback.new).model_copy(update={"worker_software": workers})
     return Act(
         step=StepKind.STOP_CHANGE,
         template=template,
-        reason=f"the last master with {_describe(way, way.old)} is gone, so new masters get "
-        f"{_describe(way, way.new)}; upgrade again to finish, or use --back to recover a backup",
+        reason=f"the last master with {_describe(rollback, rollback.old)} is gone, so new masters get "
+        f"{_describe(rollback, rollback.new)}; upgrade again to finish, or roll back from a backup (--back)",
     )
 
 
 def _belongs_to_upgrade(record: ClusterRecord, change: Change) -> bool:
-    """True if the change has given the masters their package, repeats an upgrade that has, or only moves the
-    worker nodes between two packages."""
-    way = record.way_back
-    if way is not None and change.origin.software != record.software:
+    """True if the change is part of the last upgrade or its rollback: it has switched the masters' package,
+    retries that upgrade, or switches only the worker nodes' package."""
+    rollback = record.way_back
+    if rollback is not None and change.origin.software != record.software:
         return True
     templates = [stage.template for stage in change.remaining if stage.template]
-    is_repeated = way is not None and any(template.software == way.new.software for template in templates)
-    # Only that change knows what its WriteConfig has written so far.
-    if is_repeated and record.stage_kind is not StageKind.WRITE_CONFIG:
+    is_retry = rollback is not None and any(one.software == rollback.new.software for one in templates)
+    # Do not interrupt WriteConfig: only the running change can undo what it has partly written.
+    if is_retry and record.stage_kind is not StageKind.WRITE_CONFIG:
         return True
     return any(template.worker_software for template in templates) and not any(
         template.software for template in templates
     )
 
 
-def _replace_masters(record: ClusterRecord, way: WayBack, *, has_old_voter: bool) -> dict[str, object]:
-    """Return the plan's fields for a way back that loses nothing."""
-    old = _describe(way, way.old)
+def _replace_masters(record: ClusterRecord, rollback: WayBack, *, has_old_voter: bool) -> dict[str, object]:
+    """Return the plan's fields for a rollback that replaces the masters, and needs no backup."""
+    old = _describe(rollback, rollback.old)
     stages = [
         ChangeStage(kind=StageKind.WRITE_CONFIG, title=f"Configure kubeadm for {old}"),
         ChangeStage(kind=StageKind.ROLL_MASTERS, title=f"Replace the masters with ones that run {old}"),
     ]
-    if not changes_format(way):
+    if not changes_format(rollback):
         stages += [
-            ChangeStage(kind=StageKind.UPDATE_ADDONS, title=f"Return the add-ons to {old}"),
-            _return_pools(record, way),
+            ChangeStage(kind=StageKind.UPDATE_ADDONS, title=f"Roll back the add-ons to {old}"),
+            _roll_back_pools(record, rollback),
         ]
-    # A new machine gets the add-on images of both packages, and the add-ons may be the new ones by now.
-    workers = (record.worker_software or record.software) if has_old_voter else way.new.software
+    # Name both packages, so that new machines get the images of both: the add-ons may be upgraded already.
+    workers = (record.worker_software or record.software) if has_old_voter else rollback.new.software
+    template = template_of(record, rollback, rollback.old)
     return {
-        "template": template_of(record, way, way.old).model_copy(update={"worker_software": workers}),
+        "template": template.model_copy(update={"worker_software": workers}),
         "stages": [*stages, *list_pending_stages(record)],
         "notes": ["machines are replaced one after the other, and no write is lost"],
     }
 
 
-def _return_pools(record: ClusterRecord, way: WayBack) -> ChangeStage:
-    """Worker nodes that were behind the masters before the upgrade, and still are, stay on their package."""
-    workers = record.worker_software
-    old = way.old if workers in (None, way.new.software) else way.old.model_copy(update={"software": workers})
-    title = f"Replace the worker nodes with ones that run {_describe(way, old)}"
+def _roll_back_pools(record: ClusterRecord, rollback: WayBack) -> ChangeStage:
+    """Return the stage that rolls back the worker nodes. If they run an even older package, they keep it."""
+    old = rollback.old
+    if record.worker_software not in (None, rollback.new.software):
+        old = old.model_copy(update={"software": record.worker_software})
+    title = f"Replace the worker nodes with ones that run {_describe(rollback, old)}"
     return ChangeStage(
         kind=StageKind.ROLL_POOLS, title=title, template=Template(worker_software=old.software)
     )
 
 
-def _describe(way: WayBack, release: Release) -> str:
-    """Name a side of the upgrade by the version that differs, e.g. `Kubernetes 1.36.8`."""
-    old, new, own = way.old.software.versions, way.new.software.versions, release.software.versions
+def _describe(rollback: WayBack, release: Release) -> str:
+    """Describe a release by the version that the upgrade changes, e.g. `Kubernetes 1.36.8`."""
+    old, new, own = rollback.old.software.versions, rollback.new.software.versions, release.software.versions
     if old.kubernetes != new.kubernetes:
         return f"Kubernetes {own.kubernetes}"
     return f"etcd {own.etcd}" if old.etcd != new.etcd else f"containerd {own.containerd}"

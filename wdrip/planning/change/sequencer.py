@@ -1,7 +1,6 @@
-"""The next step of a running change: run its stage's action, begin the next stage, or stop.
+"""Decides the next step of a running change: run the stage's action, begin the next stage, or stop.
 
-The stages that replace machines have no steps here. The planners of masters and pools do that work, and this
-module only notices its end.
+The planners of masters and pools replace the machines. For those stages, this module only detects the end.
 """
 
 from collections.abc import Mapping
@@ -28,24 +27,24 @@ _MINUTES = {
     StageKind.UPDATE_ADDONS: 60,
     StageKind.REWRITE_SECRETS: 60,
 }
-"""The deadlines of actions. Nothing preempts the first, and the others take longer in a larger cluster."""
-_USUAL_MINUTES = 15
+"""The actions' timeouts. WriteConfig is short since it blocks healing; the others grow with the cluster."""
+_DEFAULT_MINUTES = 15
 
 
 def plan_stage(plane: ControlPlane, pools: Mapping[str, PoolObservation]) -> Act | Wait | Settled:
-    """Return what the running change needs; Settled only if none runs."""
+    """Return the running change's next step or wait; Settled if no change is running."""
     change = plane.record.change if plane.record else None
     if change is None or change.stage is None:
         return Settled()
     decision = _Stage(plane, change, change.stage).plan(pools)
     if isinstance(decision, Wait) and (pause := plane.memory.pause):
-        message = f"the change is held by the pause: {change.summary}"
+        message = f"the change is paused: {change.summary}"
         return Wait(message=message, until=pause.until, reason_code=Reason.PAUSED)
     return decision
 
 
 def precedes_healing(plane: ControlPlane, decision: Decision) -> bool:
-    """True for the steps after which healing launches other machines than before. All take a moment only."""
+    """True if the step must run before healing, because it is quick and changes how machines are launched."""
     if not isinstance(decision, Act) or decision.step is StepKind.BACK_UP:
         return False
     change = plane.record.change if plane.record else None
@@ -53,11 +52,11 @@ def precedes_healing(plane: ControlPlane, decision: Decision) -> bool:
 
 
 def _may_break_joins(plane: ControlPlane, change: Change) -> bool:
-    """True if the running stage configures kubeadm, and record and cluster may disagree until then."""
+    """True if joins may fail until WriteConfig ends, since kubeadm's ConfigMaps may not match the record."""
     stage = change.stage
     if stage is None or stage.kind is not StageKind.WRITE_CONFIG:
         return False
-    # A try whose workflow was lost has left no attempt, and shows only in a failed join.
+    # If the workflow was lost during an attempt, none was recorded, and a failed join is the only sign.
     tried = any(
         attempt.outcome is Outcome.FAILED
         and (attempt.subject == change.position or attempt.step is StepKind.JOIN_CONTROL_PLANE)
@@ -91,7 +90,7 @@ class _Stage:
         if rollout.done and not rollout.failure:
             return self._act(StepKind.FINISH_STAGE)
         if why := self.change.message or (rollout.failure and f"{self.stage.title}: {rollout.failure}"):
-            # Without an old master there is no way back: etcd may have raised the version of its data.
+            # Roll back only while an old master is left: after that, etcd may have upgraded its data.
             return self._stop(why, self.change.previous if rollout.outdated else None)
         if rollout.held:
             return self._wait(rollout.held)
@@ -109,28 +108,29 @@ class _Stage:
 
     def _run_action(self) -> Act | Wait:
         plane, kind = self.plane, self.stage.kind
-        if failure := self._find_lasting_failure():
+        if failure := self._find_fatal_error():
             return self._stop(f"{self.stage.title}: {failure}")
-        # A new allow-list may be what lets the Temporal worker in again.
+        # UpdateStack does not wait: its new allow-list may restore the Temporal worker's access.
         if not plane.nodes_readable and kind is not StageKind.UPDATE_STACK:
             return self._wait("the API server is not responding")
         unhealthy = [master for master in plane.masters if master not in plane.healthy_masters]
         if unhealthy and kind is StageKind.WRITE_CONFIG and not _may_break_joins(plane, self.change):
-            # It is healed with the software that is known to work.
+            # Heal these masters first, while the record names the package that is known to work.
             return self._wait(f"{describe_masters(unhealthy)} must become healthy first")
-        return self._act(StepKind.RUN_STAGE, seconds=60 * _MINUTES.get(kind, _USUAL_MINUTES))
+        return self._act(StepKind.RUN_STAGE, seconds=60 * _MINUTES.get(kind, _DEFAULT_MINUTES))
 
-    def _find_lasting_failure(self) -> str:
-        """A refusal is retried until the user removes its cause. So is what a stop must undo."""
+    def _find_fatal_error(self) -> str:
+        """Return the error that stops the change; empty while the action should be retried."""
         position = self.change.position
-        # Each try writes all Secrets again, and a rule may protect one for good.
+        # A rejected request is retried until the user removes the cause, except in RewriteSecrets: each
+        # attempt rewrites all Secrets, and an admission policy may protect one permanently.
         may_wait = self.stage.kind is not StageKind.REWRITE_SECRETS
         is_refused = may_wait and self.plane.last_refusal(position, StepKind.RUN_STAGE)
         if self.change.phase is ChangePhase.STOPPING or is_refused:
             return ""
         attempts = self.plane.memory.tried(position, (StepKind.RUN_STAGE,))
         failures = sum(attempt.outcome is Outcome.FAILED for attempt in attempts)
-        # Each try of a wrong allow-list locks clients out for a minute.
+        # Do not retry UpdateStack: each attempt with a wrong allow-list locks clients out for a minute.
         limit = 1 if self.stage.kind is StageKind.UPDATE_STACK else MAX_TRIES
         return self.plane.last_error(position, StepKind.RUN_STAGE) if failures >= limit else ""
 

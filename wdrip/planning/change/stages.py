@@ -37,10 +37,10 @@ def list_stages(
     has_outdated_masters: bool = False,
     upgrades_workers: bool = False,
 ) -> list[ChangeStage]:
-    """Return the stages that lead to `desired`, and those that a stopped change has left undone.
+    """Return the stages that lead to `desired`, and those that are pending from a stopped change.
 
-    The record has the differences that need no stage, and names its package if there is a chain.
-    upgrades_workers: the worker nodes get the masters' package, even without a chain.
+    record: already includes the differences that need no stage. For an upgrade, it must name its package.
+    upgrades_workers: upgrade the worker nodes to the masters' package, even if `chain` is empty.
     """
     effects, pending = {difference.effect for difference in differences}, _find_pending_kinds(record)
     config, stages = record.config, list[ChangeStage]()
@@ -56,8 +56,8 @@ def list_stages(
     if chain:
         config = with_fields(config, desired, *VERSIONS)
         upgrade = [FINISH_CONTROL_PLANE] * (StageKind.FINISH_CONTROL_PLANE in pending)
-        upgrade += _list_chain(record, config, chain, rehearse)
-        # If the first step has a rehearsal, nothing is touched before it.
+        upgrade += _list_upgrade(record, config, chain, rehearse)
+        # Move the first rehearsal to the front, so that nothing changes before it has passed.
         first = next((stage for stage in upgrade[:2] if stage.kind is StageKind.REHEARSE), None)
         stages = [*filter(None, [first]), *stages, *(stage for stage in upgrade if stage is not first)]
     elif effects & {Effect.MASTERS, Effect.MACHINES} or has_outdated_masters:
@@ -66,13 +66,13 @@ def list_stages(
             stages += _roll_masters(purpose, phase, transition)
     if not chain:
         package = record.software if upgrades_workers else None
-        stages += _list_rest(package, pending, replaces_workers=Effect.MACHINES in effects)
+        stages += _list_after_masters(package, pending, replaces_workers=Effect.MACHINES in effects)
     elif _STRATEGY_POOLS.kind in pending:
-        # It stays pending if the upgrade stops before its own pools.
+        # Carry the stage over, so that it stays pending if this upgrade stops before it reaches the pools.
         stages.append(_STRATEGY_POOLS)
     if Effect.ADDONS in effects:
         stages += _switch_addons(record, with_differences(config, desired, differences, Effect.ADDONS))
-    # Last, since one Secret that a rule protects stops it in every change.
+    # This stage comes last: a Secret that an admission policy protects would block all later stages.
     encrypts = config.kubernetes.encrypt_secrets
     if encrypts and (REWRITE_SECRETS.kind in pending or not record.config.kubernetes.encrypt_secrets):
         stages.append(REWRITE_SECRETS)
@@ -80,7 +80,7 @@ def list_stages(
 
 
 def list_pending_stages(record: ClusterRecord) -> list[ChangeStage]:
-    """Return the stages that the last change has not done, and that are due whichever version runs."""
+    """Return the last change's unfinished stages that are needed with any version."""
     remaining = record.change.remaining if record.change else []
     due = [_STRATEGY_POOLS, *[REWRITE_SECRETS] * record.config.kubernetes.encrypt_secrets]
     return [
@@ -89,7 +89,7 @@ def list_pending_stages(record: ClusterRecord) -> list[ChangeStage]:
 
 
 def has_pending_worker_upgrade(record: ClusterRecord) -> bool:
-    """True if the worker nodes are behind because an upgrade has stopped, and not because they went back."""
+    """True if the worker nodes run an older package because an upgrade stopped, not because of a rollback."""
     remaining = record.change.remaining if record.change and record.worker_software else []
     return any(
         stage.template.worker_software != record.worker_software
@@ -99,17 +99,17 @@ def has_pending_worker_upgrade(record: ClusterRecord) -> bool:
 
 
 def _find_pending_kinds(record: ClusterRecord) -> set[StageKind]:
-    """Return the stages of a stopped change that no difference would bring about again."""
+    """Return the kinds of a stopped change's pending stages that comparing configurations would not find."""
     change = record.change
     remaining = change.remaining if change and change.phase is ChangePhase.STOPPED else []
-    # These are pending only for masters that were replaced.
+    # These two stages are pending only if the change stopped at them, after it replaced the masters.
     pending = takewhile(
         lambda stage: stage.kind in (FINISH_CONTROL_PLANE.kind, UPDATE_ADDONS.kind), remaining
     )
     return {stage.kind for stage in (*pending, *list_pending_stages(record)) if stage.template is None}
 
 
-def _list_chain(
+def _list_upgrade(
     record: ClusterRecord, config: ClusterConfig, chain: Sequence[PackageEntry], rehearse: bool
 ) -> Iterator[ChangeStage]:
     if (masters := record.software) is None:
@@ -125,7 +125,7 @@ def _list_chain(
             yield from (FINISH_CONTROL_PLANE, UPDATE_ADDONS, _upgrade_pools(package))
             workers = package
         else:
-            # A step for etcd alone: the worker nodes wait for the next one.
+            # This step only upgrades etcd, so the worker nodes are not replaced yet.
             yield UPDATE_ADDONS
         masters = package
 
@@ -163,10 +163,10 @@ def _roll_masters(purpose: str, config: ClusterConfig, transition: Transition | 
     ]
 
 
-def _list_rest(
+def _list_after_masters(
     package: PackageEntry | None, pending: set[StageKind], *, replaces_workers: bool
 ) -> list[ChangeStage]:
-    """Return the stages after the masters'. package: the one that the worker nodes are upgraded to."""
+    """Return the stages that follow the masters' rollout. package: the worker nodes' new package, if any."""
     if package:
         return [FINISH_CONTROL_PLANE, UPDATE_ADDONS, _upgrade_pools(package)]
     rest = [stage for stage in (FINISH_CONTROL_PLANE, UPDATE_ADDONS) if stage.kind in pending]
@@ -174,7 +174,7 @@ def _list_rest(
 
 
 def _switch_addons(record: ClusterRecord, config: ClusterConfig) -> list[ChangeStage]:
-    """An add-on that stays on remains on its package, even if this version of wdrip has a newer one."""
+    """Return the stages that install and remove add-ons. One that stays enabled keeps its version."""
     before, after = enabled_addons(record.config.addons), enabled_addons(config.addons)
     removed = tuple(f"{addon.name}-v" for addon in OPTIONAL_ADDONS if addon not in after)
     added = [addon for addon in after if addon not in before]

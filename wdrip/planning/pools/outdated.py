@@ -24,16 +24,16 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.machines import classify_machines
 
 MAX_FAILED_BATCHES = 2
-"""So many launches in a row whose machines fail stop a rollout. One failure may be a faulty host."""
+"""A rollout stops after this many consecutive batches of failed machines. One may be due to a faulty host."""
 
 MAX_EMPTY_BATCHES = 6
-"""The same for launches that create no machine, e.g. for lack of stock. Their backoff takes 15 minutes."""
+"""The limit for launches that create no machine, e.g. for lack of stock. It is reached after 15 minutes."""
 
 MAX_FAILED_REMOVALS = 3
 """A rollout gives up on a machine whose drain or deletion has failed this often."""
 
 MAX_UNMOVABLE = 3
-"""A rollout stops once so many machines have stayed for their pods. Each has cost a surge machine."""
+"""A rollout stops once this many machines have pods that cannot move. Each has cost a surge machine."""
 
 _Machine = TypeVar("_Machine", MachineState, KnownMachine)
 
@@ -45,13 +45,13 @@ class Rollout:
     due: tuple[MachineState, ...] = ()
     """The machines that must be replaced."""
     replaceable: tuple[MachineState, ...] = ()
-    """Those that are not paused, held or given up on, in the order of their replacement."""
+    """The due machines that are not paused, held or given up on, in the order of their replacement."""
     lacks_last: bool = False
     """True if an upgrade has removed the last outdated machine, and its replacement is not Ready yet."""
     failure: str = ""
     """Why the rollout has stopped."""
     launch_failed: bool = False
-    """True if the pool's last launch did not give it all the machines that it asked for."""
+    """True if any machine of the pool's last launch failed."""
     held: tuple[MachineState, ...] = ()
     """The due machines that stay because of their local volumes."""
 
@@ -63,7 +63,7 @@ class Rollout:
 def select_outdated(
     machines: Iterable[_Machine], spec: NodePoolSpec, known: PoolMemory, specs: DesiredSpecs | None
 ) -> list[_Machine]:
-    """Return the machines that differ from one launched now. Without `specs`: in the pool's own fields."""
+    """Return the machines that differ from a new one. If `specs` is None, compare only the pool's fields."""
     desired, zones = pool_digest(spec), spec.infra.zones
     return [
         machine
@@ -105,7 +105,7 @@ def find_outdated(plane: ControlPlane, pool: NodePoolState) -> list[MachineState
 
 
 def count_outdated(record: ClusterRecord, memory: Memory, pool: StoredObject) -> int:
-    """Like `find_outdated`, from the bucket's documents. 0 if another version of wdrip wrote the spec."""
+    """Count a pool's outdated machines from the bucket's documents; 0 if its spec cannot be parsed."""
     machines = (memory.machines.get(machine.instance_id) for machine in record.machines)
     own = [machine for machine in machines if machine and machine.node_pool == pool.name]
     try:
@@ -151,17 +151,17 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
 
 
 def why_stalled(plane: ControlPlane, pool: NodePoolState) -> str:
-    """Return which evicted pod was not Ready in time; empty if none, or if a user has asked for a retry."""
+    """Describe the evicted pod that was not Ready in time; empty if there is none since the last retry."""
     stall, since = _read_memory(plane, pool).stall, _retried_at(plane, pool)
     return stall.message if stall is not None and (since is None or stall.at > since) else ""
 
 
 def why_no_spec_tag(pool: NodePoolState) -> Finding | None:
-    """Return why the pool's new machines cannot record what they are made from; None if they can."""
+    """Return an error if the pool has too many tags for wdrip to add `names.TAG_SPEC`; otherwise None."""
     count = len(pool.spec.infra.tags)
     if count <= MAX_TAGS_BESIDE_SPEC:
         return None
-    problem = f"has {count} tags, and ECS has no room for wdrip's tag of the spec"
+    problem = f"has {count} tags, and ECS has no room for the tag with which wdrip finds outdated machines"
     return Finding(problem, f"remove {count - MAX_TAGS_BESIDE_SPEC}", field="spec.infra.tags")
 
 
@@ -211,7 +211,7 @@ def _has_last_launch_failed(attempts: Sequence[Attempt]) -> bool:
 
 
 def _why_launches_fail(attempts: Sequence[Attempt]) -> str:
-    # The attempt of a step that failed as a whole has no subject, and does not say what it was for.
+    # Also count steps that failed as a whole: their attempts have neither a subject nor the rollout flag.
     launches = [
         attempt
         for attempt in attempts
@@ -231,7 +231,7 @@ def _why_launches_fail(attempts: Sequence[Attempt]) -> str:
 
 
 def _why_machines_fail(attempts: Sequence[Attempt]) -> str:
-    """A spec's fault may show only under load, after the check. Each new machine would cost a working one."""
+    """Return why the rollout must stop if new machines fail after their check, e.g. only under load."""
     passed = {attempt.subject for attempt in attempts if attempt.rollout and attempt.outcome is Outcome.DONE}
     replaced = sorted(
         passed.intersection(attempt.subject for attempt in attempts if attempt.step.traits.replaces)
@@ -242,7 +242,7 @@ def _why_machines_fail(attempts: Sequence[Attempt]) -> str:
 
 
 def _is_failed_removal(attempt: Attempt) -> bool:
-    """A refused cordon does not count: it drains nothing, and is retried within minutes."""
+    """True if a drain or deletion failed. A rejected cordon does not count, because it evicts nothing."""
     refused = attempt.not_deletable and attempt.refusal is not None
     return (
         attempt.step is StepKind.SHRINK_POOL

@@ -1,10 +1,8 @@
 """Replaces a pool's machines that are outdated or due for maintenance, by growing and shrinking the pool.
 
-The pool grows by up to `maxSurge` machines. A pod on each must reach a Service. Then it shrinks by as many
-outdated machines, and by `maxUnavailable` more. A new machine that fails is removed like any failed one.
-Before the next batch, the evicted workloads must be as Ready as they were (`batch.py`).
-
-The pool grows by one machine. It is then above its size, and shrinks by the machine that is due.
+A rollout adds up to `maxSurge` machines, and checks that a pod on each can reach a Service. It then removes
+that many outdated machines, plus `maxUnavailable`. A new machine that fails is removed as usual. Before the
+next batch, the evicted workloads must be Ready again (`batch.py`).
 """
 
 from collections.abc import Iterable, Mapping
@@ -55,7 +53,7 @@ def pools_rollout(plane: ControlPlane, pools: Mapping[str, PoolObservation]) -> 
 
 
 def check_new_machines(context: PoolContext) -> Act | None:
-    """Check Services on the machines that the next drain counts on, unless their launch has done that."""
+    """Return the step that checks Services on new machines before a drain, if their launch did not."""
     memory, (_, unavailable) = context.plane.memory, context.limits
     unchecked = [
         machine
@@ -70,7 +68,7 @@ def check_new_machines(context: PoolContext) -> Act | None:
 
 
 def replace_next(context: PoolContext) -> Decision:
-    """Launch or drain the next batch. The pool has at least its size, and no machine is joining."""
+    """Launch or drain the next batch. Requires that the pool has its full size and no machine is joining."""
     rollout, name, due = context.rollout, context.pool.name, context.rollout.due
     if not rollout.replaceable:
         return Settled()
@@ -86,7 +84,7 @@ def replace_next(context: PoolContext) -> Decision:
 
 
 def _plan_batch(context: PoolContext, reason: str) -> Decision:
-    """Launch surge machines, or remove the machines that have one, and `maxUnavailable` more."""
+    """Launch surge machines or, once they exist, remove the ones they replace plus `maxUnavailable`."""
     plane, facts, (surge, unavailable) = context.plane, context.facts, context.limits
     if surge and not context.surplus:
         wait = wait_for_workloads(plane, context.pool, facts)
@@ -94,7 +92,7 @@ def _plan_batch(context: PoolContext, reason: str) -> Decision:
     pairs = pair_replacements(context)
     heirs = {old.instance_id: new.node_name for old, new in pairs}
     others = [one for one in context.rollout.replaceable if one.instance_id not in heirs]
-    # No other machine takes the surge machine of one whose drain must be retried.
+    # A machine whose drain will be retried keeps its surge machine reserved.
     usable = sum(
         not removal_backoff(plane, old, facts) or is_undeletable(plane, old, facts) for old, _ in pairs
     )
@@ -119,12 +117,12 @@ def _wait_for_volumes(context: PoolContext) -> Wait | None:
 
 
 def _why_stopped(plane: ControlPlane, pool: NodePoolState, rollout: Rollout, facts: PoolObservation) -> str:
-    """Return why the rollout has stopped. After its last machine, that holds until the pods are Ready."""
+    """Return why the rollout has stopped. With no machine left, a stall counts until the pods are Ready."""
     return rollout.failure or (why_stalled(plane, pool) if facts.workload_wait else "")
 
 
 def report_rollout(context: PoolContext) -> Wait | None:
-    """Return why machines that must be replaced stay, if the rollout is not active."""
+    """Return a wait that explains why an inactive rollout is not finished; None if there is no reason."""
     rollout, name = context.rollout, context.pool.name
     if failure := _why_stopped(context.plane, context.pool, rollout, context.facts):
         message = f"the rollout of pool {name} has stopped until its spec changes: {failure}"
@@ -136,23 +134,26 @@ def report_rollout(context: PoolContext) -> Wait | None:
 
 
 def select_staying(context: PoolContext, machines: Iterable[MachineState]) -> list[MachineState]:
-    """Return those that the rollout does not replace."""
+    """Return the machines that the rollout does not replace."""
     due = {machine.instance_id for machine in context.rollout.due}
     return [machine for machine in machines if machine.instance_id not in due]
 
 
 def _list_newest(context: PoolContext, number: int) -> list[MachineState]:
-    """Return at most that many of the Ready machines that stay, the newest last."""
+    """Return the `number` newest Ready machines that are not being replaced, oldest first."""
     staying = select_staying(context, context.machines.ready)
     staying.sort(key=lambda machine: (machine.created, machine.instance_id))
     return staying[-number:] if number > 0 else []
 
 
 def replace_for_maintenance(context: PoolContext) -> Act | None:
-    """Return the step that adds a machine for the earliest event. None unless all machines are Ready."""
+    """Launch a replacement for the machine with the earliest maintenance event, if all machines are Ready.
+
+    The pool is then above its size, and a later pass removes the old machine.
+    """
     plane, pool, machines = context.plane, context.pool, context.machines
     ready = {machine.instance_id: machine for machine in machines.ready if machine.is_confirmed}
-    # An autoscaled pool that is above its written size would keep the additional machine.
+    # An autoscaled pool that is above its `desiredCapacity` would keep the additional machine.
     written = {state.desired for state in plane.observation.node_pools or () if state.name == pool.name}
     if {len(ready), len(machines.all) - len(machines.held)} != written:
         return None
@@ -166,6 +167,6 @@ def replace_for_maintenance(context: PoolContext) -> Act | None:
         act = grow.launch_replacements(
             context, [ready[event.instance_id]], f"{event.describe()}, so it is replaced"
         )
-        # The pool has what its user asked for, so it does not wait.
+        # Do not report a wait if the launch is not possible: the pool has its desired size.
         return act if isinstance(act, Act) else None
     return None

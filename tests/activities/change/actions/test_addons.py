@@ -96,7 +96,7 @@ def test_kube_proxy_is_replaced_pod_by_pod_while_a_held_node_stalls_its_controll
         return ""
 
     monkeypatch.setattr(api, "evict", replace)
-    with nullcontext() if starts else pytest.raises(PermanentError, match="previous image again"):
+    with nullcontext() if starts else pytest.raises(PermanentError, match="rolled back"):
         update(cluster)
     assert evicted == (healthy if starts else healthy[:1])
 
@@ -123,23 +123,27 @@ def test_coredns_that_crashes_gets_its_previous_image_and_its_log_is_quoted(clus
     crashed = [healthy[0], addon_pod_item("coredns-2", "coredns", next(iter(api.node_items)), **crashing())]
     monkeypatch.setattr(api, "list_system_pods", lambda: crashed if "v1.14.6" in str(dns) else healthy)
     api.logs["coredns-2", "coredns", True] = "Unknown directive 'mine'"
-    with pytest.raises(PermanentError, match=r"^coredns has its previous image again: .*Unknown directive"):
+    with pytest.raises(
+        PermanentError, match=r"^coredns was rolled back to its previous image: .*Unknown directive"
+    ):
         update(cluster)
     assert containers(dns)[0]["image"] == f"{REPOSITORY}/coredns:v1.14.2"
 
 
 def test_kube_proxy_gets_its_previous_image_if_services_stop_working(cluster, api):
     cluster.cloud.machines.outputs["try-services"] = "wdrip-services the Service does not answer"
-    with pytest.raises(PermanentError, match=r"^kube-proxy has its previous image again: .*does not answer"):
+    with pytest.raises(
+        PermanentError, match=r"^kube-proxy was rolled back to its previous image: .*does not answer"
+    ):
         update(cluster)
     assert "v1.37.3" not in str(api.system)
 
 
 @pytest.mark.parametrize(
     ("broken", "tag", "said"),
-    [((), "v1.36.8", "previous image again"), (("i-3",), "v1.37.3", "new image.*i-3")],
+    [((), "v1.36.8", "rolled back"), (("i-3",), "v1.37.3", "new image.*i-3")],
 )
-def test_previous_image_returns_only_once_every_machine_has_it(cluster, api, monkeypatch, broken, tag, said):
+def test_image_is_rolled_back_only_once_every_machine_has_it(cluster, api, monkeypatch, broken, tag, said):
     def check_services(*_):
         cluster.cloud.machines.broken.update(broken)
         return "the Service does not answer"
@@ -162,16 +166,16 @@ def test_image_of_the_masters_previous_version_is_not_taken_for_a_users(cluster,
 def test_old_pods_are_awaited_unless_a_user_replaces_them(cluster, api):
     proxy = api.system["daemonsets"]["kube-proxy"]
     proxy["status"]["updatedNumberScheduled"] = 0
-    with pytest.raises(PermanentError, match="0 of 1 pods are new"):
+    with pytest.raises(PermanentError, match="0 of 1 pods are updated"):
         update(cluster)
     proxy["spec"]["updateStrategy"] = {"type": "OnDelete"}
     assert update(cluster) == []
     assert "v1.37.3" in str(proxy)
 
 
-def test_image_that_is_changed_back_fails(cluster, api, monkeypatch):
+def test_image_that_is_reverted_fails(cluster, api, monkeypatch):
     monkeypatch.setattr(api, "change_system_object", lambda *_: None)
-    with pytest.raises(PermanentError, match="kube-proxy was changed back"):
+    with pytest.raises(PermanentError, match="reverted the update of DaemonSet kube-proxy"):
         update(cluster)
 
 

@@ -47,7 +47,7 @@ def configured(**kubernetes):
     return Template(config=config_with(kubernetes=kubernetes))
 
 
-def test_version_and_coredns_are_raised_and_lowered_again_when_the_upgrade_is_given_up(record):
+def test_version_and_coredns_are_upgraded_and_rolled_back_when_the_upgrade_stops(record):
     before = running(record)
     raised = desired_cluster_configuration(writing(before, UPGRADE), render_shared(before)[0])
     assert (raised["kubernetesVersion"], raised["dns"]) == ("v1.37.3", {"imageTag": "v1.14.6"})
@@ -83,7 +83,7 @@ def test_old_version_keeps_its_format(record):
     )
 
 
-def test_only_arguments_that_the_change_concerns_are_written_and_taken_back(record):
+def test_only_arguments_that_the_change_concerns_are_written_and_rolled_back(record):
     before = running(record, kubernetes={"apiServer": {"extraArgs": {"same": "1", "gone": "1", "set": "1"}}})
     live = render_shared(before)[0]
     edited = [("same", "edited"), ("gone", "1"), ("set", "1"), ("mine", "a"), ("mine", "b")]
@@ -156,7 +156,7 @@ def test_only_the_config_map_that_differs_is_written_and_only_once(cluster, writ
 
 def test_write_that_is_undone_fails(cluster, write, monkeypatch):
     monkeypatch.setattr(cluster.cloud.api, "change_system_object", lambda *_: None)
-    with pytest.raises(PermanentError, match="kube-system/kubeadm-config was changed back"):
+    with pytest.raises(PermanentError, match="reverted the update of ConfigMap kube-system/kubeadm-config"):
         write(UPGRADE)
 
 

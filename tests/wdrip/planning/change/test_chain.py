@@ -139,14 +139,14 @@ def test_an_early_record_names_its_package_before_it_gets_another() -> None:
             "of Kubernetes 1.36 and 1.37.3, .* 1.36.8 --upload` and .* 1.37.3 --upload`",
         ),
         (package("1.20.2", "3.4.23"), "1.37.3", PACKAGES, "start from 1.33, .*`wdrip restore NEW -f c1 "),
-        (package("1.36.8", "3.6.8"), "1.37.3", [V37], "through 3.6.11 .*--kubernetes 1.36.8 --upload`"),
-        (package("1.36.8", "3.5.31"), "1.37.3", [V37], "through 3.6.11 .*--kubernetes 1.36.8 --upload`"),
-        (package("1.36.8", "3.5.21"), "1.37.3", PACKAGES, "through 3.5.26 .*`wdrip restore NEW"),
-        (package("1.33.4", "3.4.23"), "1.34", PACKAGES, "through 3.5.26 .*`wdrip restore NEW"),
-        (package("1.35.4", "3.7.0"), "1.36.8", PACKAGES, "cannot read the data of 3.7.0"),
+        (package("1.36.8", "3.6.8"), "1.37.3", [V37], "upgraded to 3.6.11 .*--kubernetes 1.36.8 --upload`"),
+        (package("1.36.8", "3.5.31"), "1.37.3", [V37], "upgraded to 3.6.11 .*--kubernetes 1.36.8 --upload`"),
+        (package("1.36.8", "3.5.21"), "1.37.3", PACKAGES, "upgraded to 3.5.26 .*`wdrip restore NEW"),
+        (package("1.33.4", "3.4.23"), "1.34", PACKAGES, "upgraded to 3.5.26 .*`wdrip restore NEW"),
+        (package("1.35.4", "3.7.0"), "1.36.8", PACKAGES, "cannot read data from 3.7.0"),
     ],
 )
-def test_a_version_is_refused_with_the_way_that_exists(
+def test_a_version_is_refused_with_a_remedy(
     running: PackageEntry, version: str, packages: list[PackageEntry], named: str
 ) -> None:
     with pytest.raises(InvalidInput, match=named):
@@ -181,4 +181,6 @@ def test_the_version_policy_decides_on_another_patch_of_etcd() -> None:
 def test_the_plan_says_that_a_second_upgrade_ends_the_first_ones_rollback() -> None:
     first = upgrade(cluster(V35), "1.36")
     assert first.notes == []
-    assert "no longer lead to Kubernetes 1.35.4" in upgrade(carry_out(cluster(V35), first), "1.37").notes[0]
+    assert (
+        "no longer roll back to Kubernetes 1.35.4" in upgrade(carry_out(cluster(V35), first), "1.37").notes[0]
+    )

@@ -169,14 +169,14 @@ def test_silence_undoes_neither_the_protection_nor_a_renewal() -> None:
 @pytest.mark.parametrize(
     ("stored", "edits", "field", "named"),
     [
-        ({}, {"clusterid": "c2"}, "clusterid", "that of c2, not of c1"),
+        ({}, {"clusterid": "c2"}, "clusterid", "for cluster c2, not for c1"),
         ({}, {"iaas.region": "cn-beijing", "iaas.zoneid": "cn-beijing-a"}, "iaas.region", "their region"),
         ({}, {"iaas.zoneid": J}, "iaas.zoneid", "load balancer"),
         ({}, {"iaas.deploymentSet": True}, "iaas.deploymentSet", "from false to true"),
         ({}, {"network.podcidr": "10.0.0.0/16"}, "network.podcidr", "from 172.16.0.0/16 to 10.0.0.0/16"),
         ({}, {"network.domain": "other.local"}, "network.domain", "tokens"),
-        ({}, {"registry": "other.example.com"}, "registry", "images"),
-        ({"iaas.zones": [J]}, {}, "iaas.zones", f"cannot lose {J}"),
+        ({}, {"registry": "other.example.com"}, "registry", "image names"),
+        ({"iaas.zones": [J]}, {}, "iaas.zones", f"cannot remove {J}"),
         ({}, {"iaas.zones": [f"cn-hangzhou-{zone}" for zone in "abcdefgh"]}, "iaas.zones", "room for 8"),
         ({}, VPC, "iaas.vpc", "another VPC"),
         (VPC, {"iaas.vpccidr": "192.168.0.0/16"}, "iaas.vpc", "another VPC"),

@@ -149,7 +149,7 @@ def asked_to_stop(record: ClusterRecord) -> ClusterRecord:
     return record.model_copy(update={"change": record.change.model_copy(update={"message": "asked"})})
 
 
-def test_stop_returns_to_the_old_software_and_configures_kubeadm_before_anything_is_healed():
+def test_stop_rolls_back_to_the_old_software_and_configures_kubeadm_before_anything_is_healed():
     world, record = PlannedCluster.of(3), asked_to_stop(upgrading(StageKind.ROLL_MASTERS))
     stop_a_master(world, record)
     stopping = apply_step(record, next_step(world, record), NOW)

@@ -128,7 +128,7 @@ def test_what_follows_the_masters_of_a_stopped_change_is_done_by_the_next(
     ("edits", "pending"),
     [(ENCRYPT, StageKind.REWRITE_SECRETS), ({"iaas.disk.size": "80G"}, StageKind.ROLL_POOLS)],
 )
-def test_work_stays_owed_if_an_upgrade_follows_and_stops_too(edits: Any, pending: StageKind) -> None:
+def test_work_stays_pending_if_an_upgrade_follows_and_stops_too(edits: Any, pending: StageKind) -> None:
     stopped = carry_out(cluster(), apply(cluster(), edits), stop_at=pending)
     stopped = carry_out(stopped, upgrade(stopped, "1.37.3"), stop_at=StageKind.REHEARSE)
     assert kinds(apply(stopped, edits)) == pending
@@ -146,22 +146,22 @@ def test_masters_that_a_stopped_change_has_left_are_replaced_by_the_next() -> No
     assert (plan.summary, kinds(plan)) == ("Complete the last change", "BackUp WriteConfig RollMasters")
 
 
-def test_premises_follow_the_record_and_the_plan_but_not_the_leader_or_a_pools_size() -> None:
+def test_the_plan_digest_follows_the_record_and_the_plan_but_not_the_leader_or_a_pools_size() -> None:
     record = cluster()
 
-    def premises(record: Any = record, masters: str = "ab", size: int = 1, surge: str = "1") -> str:
+    def digest(record: Any = record, masters: str = "ab", size: int = 1, surge: str = "1") -> str:
         pool = PlannedPool(name="blue", machines=size, max_surge=surge, max_unavailable="0")
         plan = upgrade(record, "1.37.3").model_copy(update={"masters": list(masters), "pools": [pool]})
         return with_plan_digest(plan, record).premises
 
-    assert premises(masters="ba", size=2) == premises()
+    assert digest(masters="ba", size=2) == digest()
     others = (
-        premises(masters="ac"),
-        premises(surge="2"),
-        premises(cluster(edits={"backup.keep": 9})),
-        premises(record.model_copy(update={"uid": "uid-2"})),
+        digest(masters="ac"),
+        digest(surge="2"),
+        digest(cluster(edits={"backup.keep": 9})),
+        digest(record.model_copy(update={"uid": "uid-2"})),
     )
-    assert premises() not in others
+    assert digest() not in others
     plan = with_plan_digest(upgrade(record, "1.37.3"), record)
     assert plan.find_refusal(ChangeRequest(premises=plan.premises)) is None
     assert plan.find_refusal(ChangeRequest(premises="other")).field == "premises"

@@ -25,7 +25,7 @@ def test_cluster_that_is_held_still_does_not_go_to_a_version_that_would_ignore_t
         assert named in find_blocker(held, present=SUPPORTED, target=())
 
 
-def test_cluster_without_new_features_may_go_back():
+def test_cluster_without_new_features_may_roll_back():
     assert find_blocker(cluster(), present=SUPPORTED, target=()) == ""
 
 

@@ -1,4 +1,4 @@
-"""What a change does to a cluster, as far as the checks need to know."""
+"""Describes a change for the preflight checks: its target, its versions and the machines that it replaces."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -68,7 +68,7 @@ class Scope:
 
     @property
     def version(self) -> str:
-        """The Kubernetes version at the end."""
+        """The Kubernetes version after the change."""
         return self.versions[-1]
 
     @property

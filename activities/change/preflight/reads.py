@@ -120,7 +120,7 @@ class Reads(ExitStack):
     @_once
     def nodes(self) -> list[NodeFacts]:
         machines = {machine.node_name: machine for machine in self.machines()}
-        specs = {pool.name: pool.spec for pool in self.replaced_pools()}
+        rollouts, specs = self.scope.rollouts, {pool.name: pool.spec for pool in self.replaced_pools()}
         held = read_held_machines(self.clients, self.record)
         memory = read_memory(self.clients, self.record.key).memory
 
@@ -133,7 +133,7 @@ class Reads(ExitStack):
                 node_capacity(node, pool),
                 get_map(node, "status", "nodeInfo").get("kubeletVersion", ""),
                 role,
-                machine is not None and not is_held and self.scope.replaces(machine, specs.get(pool), memory),
+                machine is not None and not is_held and rollouts.replaces(machine, specs.get(pool), memory),
                 specs.get(pool),
                 frozenset(find_user_labels(node)),
                 state.paused,

@@ -73,7 +73,7 @@ def assert_all_replace(expected, scope, plan, machines):
     due = roll_out(scope.record, plan, machines)
     assert Counter(one.node_pool or "masters" for one in machines if one.instance_id in due) == expected
 
-    checked = [one for one in machines if scope.replaces(one, SPECS.get(one.node_pool), Memory())]
+    checked = [one for one in machines if scope.rollouts.replaces(one, SPECS.get(one.node_pool), Memory())]
     assert {one.instance_id for one in checked} == due
     assert scope.all_pools == ("plain" in expected)
 

@@ -4,16 +4,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.apply.plan import ChangePlan
 from wdrip.models.base.version import minor, parse_version
 from wdrip.models.change.change import ChangeStage, StageKind
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
-from wdrip.models.observation.cluster import MachineState
 from wdrip.models.package import PackageEntry
-from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.change.machines import PlannedRollouts
+from wdrip.planning.pools.outdated import is_upgrade_stage
 
 
 @dataclass(frozen=True)
@@ -36,11 +34,6 @@ class Scope:
     def of_rollback(cls, record: ClusterRecord, plan: ChangePlan) -> Self:
         return cls(record, PlannedRollouts.of(record, plan.stages, plan.template), is_rollback=True)
 
-    def replaces(
-        self, machine: MachineState, pool: NodePoolSpec | None, memory: Memory | None = None
-    ) -> bool:
-        return self.rollouts.replaces(machine, pool, memory or Memory())
-
     @property
     def target(self) -> ClusterConfig:
         """The configuration after the change."""
@@ -57,8 +50,7 @@ class Scope:
     @property
     def all_pools(self) -> bool:
         """True if the change also applies to pools without a `strategy`, because it switches the package."""
-        templates = [stage.template for stage, _ in self.rollouts.stages if stage.template]
-        return bool(self.packages) or any(template.worker_software for template in templates)
+        return any(is_upgrade_stage(stage) for stage, _ in self.rollouts.stages)
 
     @property
     def versions(self) -> list[str]:

@@ -283,7 +283,7 @@ def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output
         raise InvalidInput("--name", "etcd belongs to one cluster", "add `-n NAME`")
     from starters.client.last_seen import assess_freshness, read_memory
     from starters.view.resources import member_items, member_table
-    from starters.view.status import describe_age
+    from starters.view.status_table import describe_age
     from wdrip.models.reconcile.memory import Memory
 
     bucket = open_bucket(provider)

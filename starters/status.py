@@ -68,7 +68,7 @@ async def _show_status(config: "WdripConfig", name: str | None, output: str, sec
         return codes[status.health]
     overview = await read_all_statuses(config)
     if output in TABLES:
-        from starters.view.status import status_table
+        from starters.view.status_table import status_table
 
         print(status_table(overview, output))
         for reminder in dict.fromkeys(line for status in overview.statuses for line in status.reminders):

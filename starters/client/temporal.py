@@ -4,9 +4,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from datetime import datetime
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
-from temporalio.client import Client
 from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError, RPCStatusCode
 
@@ -17,6 +16,9 @@ from wdrip.clients.temporal.connection import connect
 from wdrip.clients.temporal.worker_deployment import describe_queue, live_workers
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.config.provider import WdripConfig
+
+if TYPE_CHECKING:
+    from temporalio.client import Client
 
 _WORKER_SECONDS = 15
 
@@ -44,14 +46,14 @@ _TRANSIENT = (
 _Answer = TypeVar("_Answer")
 
 
-async def list_active_workers(client: Client) -> list[str]:
+async def list_active_workers(client: "Client") -> list[str]:
     """Return the identities of recently polling workers that get new workflows: those of the current or the
     ramping version, or unversioned ones while there is no current version."""
     queue = await describe_queue(client)
     return [worker.identity for worker in queue.workers if worker.build_id in queue.accepting_builds]
 
 
-async def list_legacy_workers(client: Client) -> dict[str, datetime]:
+async def list_legacy_workers(client: "Client") -> dict[str, datetime]:
     """Return the workers of wdrip 0.2.0 or earlier, each with the time until which it counts as alive."""
     return {
         worker.identity: worker.until
@@ -60,14 +62,14 @@ async def list_legacy_workers(client: Client) -> dict[str, datetime]:
     }
 
 
-async def connect_with_worker(config: WdripConfig) -> Client:
+async def connect_with_worker(config: WdripConfig) -> "Client":
     """Connect to Temporal. Raises InvalidInput if it is unreachable or has no worker."""
     client = await connect(config)
     await require_worker(client)
     return client
 
 
-async def require_worker(client: Client) -> None:
+async def require_worker(client: "Client") -> None:
     """Wait briefly for a worker that gets new workflows. Raises InvalidInput without one, or without the
     namespace."""
     clock, deadline = asyncio.get_running_loop().time, None
@@ -89,7 +91,7 @@ def translate_application_error(cause: BaseException | None) -> WdripError:
     return PermanentError(cause.message)
 
 
-def no_worker_error(client: Client) -> InvalidInput:
+def no_worker_error(client: "Client") -> InvalidInput:
     target = client.service_client.config.target_host
     return InvalidInput(
         "temporal.address",
@@ -100,7 +102,7 @@ def no_worker_error(client: Client) -> InvalidInput:
 
 
 @contextmanager
-def _translate_missing_namespace(client: Client) -> Iterator[None]:
+def _translate_missing_namespace(client: "Client") -> Iterator[None]:
     try:
         yield
     except RPCError as error:

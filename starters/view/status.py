@@ -1,4 +1,4 @@
-"""Shows the status of one cluster as a tree, and of several clusters as a table."""
+"""Shows the status of one cluster as a tree."""
 
 import io
 import sys
@@ -9,12 +9,11 @@ from rich.console import Console
 from rich.text import Text
 from rich.tree import Tree
 
-from starters.client.cluster_status import Overview
 from starters.client.last_seen import GONE
 from starters.client.status_models import BackupStatus, ClusterHealth, ClusterStatus, MasterStatus, PoolStatus
 from starters.runtime.terminal import escape_controls
 from starters.view.progress import step_mark
-from starters.view.tables import table
+from starters.view.status_table import describe_age
 from wdrip.models.cluster.progress import ChangeProgress, describe_wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.sandbox.drill import FullDrillResult, FullDrills
@@ -221,53 +220,6 @@ def _format_time(moment: datetime) -> str:
     return local.strftime(
         "%H:%M:%S %Z" if local.date() == datetime.now().astimezone().date() else "%Y-%m-%d %H:%M:%S %Z"
     )
-
-
-def describe_age(seen: datetime | None, now: datetime) -> str:
-    """Return e.g. `last observed 12 min ago`."""
-    return f"last observed {format_duration(now - seen)} ago" if seen else "last observed at an unknown time"
-
-
-def status_table(overview: Overview, output: str) -> str:
-    now = datetime.now(UTC)
-    head = ("NAME", "CONTEXT", "PHASE", "HEALTH", "MASTERS", "WORKERS", "BACKUP", "WHY")
-    rows = []
-    for status in overview.statuses:
-        desired = "" if status.desired_masters is None else f"/{status.desired_masters}"
-        masters = sum(master.machine != GONE for master in status.masters)
-        workers = sum(pool.machines or 0 for pool in status.pools)
-        desired_workers = sum(pool.desired or 0 for pool in status.pools)
-        age = format_duration(now - status.last_backup.taken_at) if status.last_backup else "none"
-        why = [*status.reasons, *status.warnings]
-        pause = [status.pause.describe()] if status.pause else []
-        rows.append(
-            (
-                status.name,
-                status.context,
-                str(status.phase),
-                str(status.health),
-                f"{masters}{desired}{'?' if status.stale or status.members_remembered else ''}",
-                f"{workers}/{desired_workers}{'?' if status.stale else ''}",
-                age,
-                "; ".join(
-                    [*pause, *(why if output == "wide" else why[:1]), *_describe_staleness(status, now)]
-                ),
-            )
-        )
-    rows += [
-        (name, context, "not-understood", "-", "-", "-", "-", why)
-        for (name, context), why in overview.not_understood.items()
-    ]
-    return table(head, rows, output, below="WHY")
-
-
-def _describe_staleness(status: ClusterStatus, now: datetime) -> list[str]:
-    """Explain the question mark in a row."""
-    if status.stale:
-        return [f"?: {describe_age(status.observed_at, now)}"]
-    if status.members_remembered:
-        return [f"?: etcd's members were {describe_age(status.members_seen, now)}"]
-    return []
 
 
 def add_sandboxes(branch: Tree, status: ClusterStatus, now: datetime) -> None:

@@ -10,7 +10,8 @@ from starters.client.cluster_status import Overview
 from starters.client.health import Facts, build_status
 from starters.client.management import ManagementState
 from starters.client.status_models import ClusterHealth
-from starters.view.status import status_table, tree
+from starters.view.status import tree
+from starters.view.status_table import status_table
 from tests.starters.statuses import MANAGED, cluster, facts, member, rendered  # noqa: F401
 from wdrip import names
 from wdrip.models.cluster.progress import Progress

@@ -43,6 +43,7 @@ def command(name: str | None, adopt_all: bool, take_over: bool) -> int:
 
 
 async def _adopt(name: str | None, take_over: bool) -> int:
+    """Adopt the named cluster, or else every cluster in the bucket that has no workflow."""
     from starters.client.management import observe_management, suggest_command
     from starters.client.session import NO_CLUSTERS, list_records, load_config, open_bucket, require_record
     from starters.client.temporal import connect_with_worker

@@ -33,6 +33,7 @@ def command(name: str, yes: bool, allow_shared: bool, wait: bool, output: str) -
 
 
 async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output: str) -> int:
+    """Show the recovery that waits for approval, ask the user, and approve it."""
     from starters.client.cluster import find_cluster, query_offer, request_approve, require_same_cluster
     from starters.client.session import load_config
     from starters.client.settings import warn_of_pause

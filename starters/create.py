@@ -79,6 +79,7 @@ async def create_cluster(
     keep_on_failure: bool,
     wait: bool,
 ) -> int:
+    """Upload the encrypted token and manifests, request the create, and return the exit code."""
     from starters.client.cluster import request_create
     from starters.client.create import EncryptedUpload, announce_key, check_config
     from starters.client.session import cluster_context, context_ref

@@ -152,6 +152,7 @@ def command(
 
 
 def _show_clusters(config: WdripConfig, provider: Provider, name: str | None, output: str) -> None:
+    """Print one cluster or all, and report those that are unmanaged, paused or down."""
     bucket = open_bucket(provider)
     if name is None:
         records, not_understood = list_records(bucket)
@@ -231,6 +232,7 @@ def _read_management(
 
 
 def _show_backups(provider: Provider, name: str | None, date: str, output: str) -> None:
+    """Print the cluster's backups, or the details of the backup of `date`."""
     if name is None:
         raise InvalidInput("--name", "backups belong to one cluster", "add `-n NAME`")
     from starters.client.backup_index import read_backup_details, read_backups, warn_of_bucket_settings
@@ -279,6 +281,7 @@ def _show_certificates(provider: Provider, name: str | None, output: str) -> Non
 
 
 def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output: str) -> None:
+    """Print etcd's members as they were last observed, and when that was."""
     if name is None:
         raise InvalidInput("--name", "etcd belongs to one cluster", "add `-n NAME`")
     from starters.client.last_seen import assess_freshness, read_memory

@@ -104,6 +104,7 @@ def command(
 
 
 def _restore(session: "ObjectsSession", request: "RestoreRequest", output: str) -> int:
+    """Start a restore, show its plan, ask for approval if needed, and print the result."""
     from starters.view.objects import print_result
     from wdrip.models.objects.reports import ListedObject, Outcome, RestoredObject, RestoreResult
     from wdrip.models.objects.requests import RESTORE_WORKFLOW

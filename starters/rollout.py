@@ -112,6 +112,7 @@ def rescue(force: bool) -> int:
 
 
 async def _rescue(force: bool) -> int:
+    """Move the workflows that are stuck on another version of wdrip, and report on each."""
     from starters.client.worker_versions import rescue as rescue_all
 
     build, rescued = await rescue_all(await _connect(), force=force)
@@ -152,6 +153,7 @@ async def _apply_change(change: "Callable[[Client], Awaitable[str]]") -> int:
 
 
 async def _show_status(watch: bool, seconds: float, output: str) -> int:
+    """Print the workers' versions. With `watch`, repeat until every cluster has moved."""
     from starters.client.worker_versions import read_worker_versions
     from starters.view.worker_versions import version_contents, versions_table
     from wdrip.planning.worker_versions.plan import is_settled

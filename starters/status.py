@@ -50,6 +50,7 @@ def command(name: str | None, output: str, wait: bool, seconds: float) -> int:
 
 
 async def _show_status(config: "WdripConfig", name: str | None, output: str, seconds: float) -> int:
+    """Print the status of one cluster or all, and return the exit code for the worst health."""
     from starters.client.cluster_status import read_all_statuses
     from starters.client.session import NO_CLUSTERS
     from starters.client.status_models import ClusterHealth

@@ -12,11 +12,11 @@ from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.observation.workload import PodState
 from wdrip.planning.recovery.admission import (
-    Blockage,
     BlockedKind,
+    Deadlock,
     RefusedDryRun,
     Webhook,
-    find_worst_blockage,
+    find_worst_deadlock,
     list_webhooks,
 )
 
@@ -39,12 +39,12 @@ def fail_on_refusal() -> Iterator[None]:
 
 
 def find_blocking_rule(api: ClusterApi) -> AddonHealth | None:
-    """Return the result of `find_blockage` as the health of the add-ons."""
-    blockage = find_blockage(api)
-    return blockage.health if blockage else None
+    """Return the result of `find_deadlock` as the health of the add-ons."""
+    deadlock = find_deadlock(api)
+    return deadlock.health if deadlock else None
 
 
-def find_blockage(api: ClusterApi) -> Blockage | None:
+def find_deadlock(api: ClusterApi) -> Deadlock | None:
     """Find a rule that refuses every new Node, a webhook's own pods or the pods of kube-system.
 
     Raises the client's error if the rules cannot be listed.
@@ -74,7 +74,7 @@ def find_blockage(api: ClusterApi) -> Blockage | None:
         *(partial(_probe_pod, api, namespace, {}) for namespace in sorted(essential)[:_MAX_SERVICES]),
         *(partial(_probe_own_pod, api, hook) for hook in list(by_service.values())[:_MAX_SERVICES]),
     ]
-    return find_worst_blockage(webhooks, filter(None, run_parallel(probes, len(probes))), essential)
+    return find_worst_deadlock(webhooks, filter(None, run_parallel(probes, len(probes))), essential)
 
 
 def would_refuse_pods(api: ClusterApi, daemon_set: str) -> bool:

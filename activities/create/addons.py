@@ -111,8 +111,8 @@ class Addons(ActivityGroup):
                 activity.heartbeat(seen)
                 pause(_POLL_SECONDS)
                 seen = watch.poll()
-            if blockage := find_blocking_rule(api):
-                return blockage
+            if deadlock := find_blocking_rule(api):
+                return deadlock
             if not isinstance(seen, Pending):
                 return planning.report_healthy()
             if watch.problems:

@@ -92,6 +92,7 @@ async def wait_for_change(cluster: ClusterStreams, task: WatchTask, pace: RateLi
 
 
 async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> Change:
+    """Wait until the cluster's digest differs from `task.seen`, or the time is up. Changes are throttled."""
     since, until = datetime.now(UTC), deadline()
     if task.until is not None:
         until = min(until, task.until)

@@ -53,6 +53,7 @@ class Facts:
 def build_status(
     facts: Facts, management: ManagementState | None, context: str, now: datetime
 ) -> ClusterStatus:
+    """Combine what was read about a cluster into the result of `wdrip status`."""
     record, progress = facts.record, facts.progress
     phase = progress.phase if progress and progress.phase is not Phase.PENDING else record.phase
     observing = (
@@ -121,6 +122,7 @@ def build_status(
 def _find_problems(
     facts: Facts, management: ManagementState | None, phase: Phase, now: datetime
 ) -> list[str]:
+    """Return the reasons why the cluster is Unhealthy, other than outages."""
     record, progress, memory = facts.record, facts.progress, facts.memory
     members, problems = memory.last_members, list[str]()
     if management is not None and not management.managed:
@@ -177,6 +179,7 @@ def _find_outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
 
 
 def _describe_activity(facts: Facts, phase: Phase) -> list[str]:
+    """Return the reasons why the cluster is Progressing."""
     progress = facts.progress
     activity = [] if phase in (Phase.RUNNING, Phase.DELETED, Phase.FAILED) else [f"it is {phase}"]
     if (change := _build_change(facts)) and change.is_active:
@@ -221,6 +224,7 @@ def _desired_masters(facts: Facts) -> int | None:
 
 
 def _build_masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
+    """Return the status of each master, with its etcd member."""
     record = facts.record
     members = {member.name: member for member in facts.memory.last_members if member.name}
     specs, masters = DesiredSpecs.of(record), []
@@ -256,6 +260,7 @@ def _find_version(record: ClusterRecord, outdated_spec: str | None) -> str:
 
 
 def _build_pools(facts: Facts) -> list[PoolStatus]:
+    """Return the status of each node pool. Worker nodes of no known pool get an entry without a name."""
     workers = [machine.instance_id for machine in facts.record.machines if machine.role == names.ROLE_WORKER]
     by_pool = {worker: known.node_pool for worker in workers if (known := facts.memory.machines.get(worker))}
     pools = []
@@ -275,7 +280,7 @@ def _build_pools(facts: Facts) -> list[PoolStatus]:
         )
     pool_names = {pool.name for pool in pools}
     others = sum(by_pool.get(worker) not in pool_names for worker in workers)
-    if others and not (pools and not facts.observed_at):
+    if others and (facts.observed_at or not pools):
         pools.append(PoolStatus(name="", machines=others))
     return pools
 

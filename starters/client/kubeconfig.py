@@ -13,6 +13,7 @@ from wdrip.security.access import KubeconfigUser
 def write_kubeconfig(
     provider: Provider, name: str | None, path: str | None, merge: bool, holder: KubeconfigUser
 ) -> None:
+    """Sign a kubeconfig with the cluster's CA, and write it to `path` (`-` for standard output)."""
     if name is None:
         raise InvalidInput("--name", "a kubeconfig belongs to one cluster", "add `-n NAME`")
     if path is None:

@@ -171,6 +171,7 @@ class _History:
         self._recoveries: dict[int, str] = {}
 
     def read(self, event: HistoryEvent) -> None:
+        """Update the reconstructed state with the next event of the workflow's history."""
         if event.HasField("activity_task_scheduled_event_attributes"):
             scheduled = event.activity_task_scheduled_event_attributes
             self._on_scheduled(event.event_id, scheduled.activity_type.name, scheduled.input)

@@ -30,6 +30,7 @@ def print_plan(plan: RecoveryPlan, output: str) -> None:
 
 
 def describe_plan(plan: RecoveryPlan) -> str:
+    """Return the text that a user reads before approving a recovery."""
     backup = plan.backup
     source = _source_name(plan)
     what = plan.target if plan.in_place else f"{plan.target} becomes {source}: it"

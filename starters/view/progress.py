@@ -124,6 +124,7 @@ def table(
 
 
 def _grid(shown: Sequence[Row], rows: Sequence[Row], now: datetime, width: int) -> Table:
+    """Return a table of the `shown` rows. The count in its heading is of all `rows`."""
     narrow = width < _WIDE
     grid = Table(box=None, pad_edge=False, header_style="bold")
     grid.add_column("")

@@ -15,6 +15,7 @@ def describe_age(seen: datetime | None, now: datetime) -> str:
 
 
 def status_table(overview: Overview, output: str) -> str:
+    """Return a table with a row for each cluster. A `?` marks a count that may be stale."""
     now = datetime.now(UTC)
     head = ("NAME", "CONTEXT", "PHASE", "HEALTH", "MASTERS", "WORKERS", "BACKUP", "WHY")
     rows = []

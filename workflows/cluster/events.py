@@ -47,10 +47,10 @@ class EventPublisher:
         """When to publish next; None if nothing is queued."""
         self._failures = 0
         self._end: datetime | None = None
-        """Set by `finish`."""
+        """When to stop retrying; None until `finish` is called."""
         self._erase = False
         self.is_sending = False
-        """True while a notification may be in flight. A new run would send it again."""
+        """True while a notification may be in flight. Continuing as new then would send it twice."""
 
     def start(self) -> None:
         if not workflow.patched("events"):
@@ -116,9 +116,11 @@ class EventPublisher:
         )
 
     def _is_approval_over(self) -> bool:
+        """True if users were asked to approve a recovery, and that is no longer needed."""
         # An offer that a user requested remains after the quorum returns, so check both.
         offer, is_lost = self._state.offer, self._state.lost_since is not None
-        return self._stream.alerts.awaits_approval and not (offer and not offer.approved_by and is_lost)
+        still_needed = is_lost and offer is not None and not offer.approved_by
+        return self._stream.alerts.awaits_approval and not still_needed
 
     def close_approval(self, by: str) -> None:
         """Resolve the request for approval. by: who approved; empty if the offer was withdrawn or expired."""
@@ -163,6 +165,7 @@ class EventPublisher:
             )
 
     async def _publish(self) -> None:
+        """Store and send the queued events, and set the time of the next attempt."""
         record, stream, self._due = self._state.record, self._stream, None
         if record is None or not (stream.unstored or stream.unsent or self._erase):
             return

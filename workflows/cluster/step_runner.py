@@ -50,7 +50,7 @@ class _StepTask:
         return self._task is not None and self._task.done()
 
     def preempt(self, reason: str) -> None:
-        """Cancel the step if it is running. The next pass observes whatever it started on a machine."""
+        """Cancel the step if it is running. The next pass observes the step's partial effects."""
         if self._task is not None and self._task.cancel():
             self._reason = reason
 
@@ -103,6 +103,7 @@ class StepRunner:
         task.preempt("the cluster was paused")
 
     async def _run_and_record(self, step: Act, info: steps.DecidedStep, task: _StepTask) -> None:
+        """Run the step, remember its attempts, and add it to the cluster's history."""
         started, state, note, notify = workflow.now(), self._state, "", True
         try:
             attempts = await self._attempt(step, info, task)

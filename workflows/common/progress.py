@@ -8,16 +8,12 @@ from datetime import datetime, timedelta
 
 from temporalio import workflow
 
-with workflow.unsafe.imports_passed_through():
-    from wdrip.models.cluster.progress import Progress, Step, StepStatus
-from temporalio import workflow
-
 from workflows.common.failures import describe_failure
 from workflows.common.run_activity import ActivityMethod, Argument, Result, run_activity
 
 with workflow.unsafe.imports_passed_through():
     from wdrip.models.base.escaping import escape_markdown
-    from wdrip.models.cluster.progress import ChangeProgress, Step, StepStatus
+    from wdrip.models.cluster.progress import ChangeProgress, Progress, Step, StepStatus
 
 
 _MARKS = {

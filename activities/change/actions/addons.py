@@ -175,6 +175,7 @@ def _install(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: Op
 
 
 def _remove(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: OptionalAddon) -> list[str]:
+    """Delete the add-on's objects that wdrip created, and return notes about what is left."""
     objects, notes = OwnObjectsApi.sharing(api), list[str]()
     for manifest in reversed(render_addon(clients, record, addon)):
         found = objects.find(manifest)

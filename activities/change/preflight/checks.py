@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from activities.api.admission import find_blockage
+from activities.api.admission import find_deadlock
 from activities.change.preflight import objects
 from activities.change.preflight.reads import API_SERVICES, NAMESPACES, Reads
 from activities.create import checklist
@@ -183,7 +183,7 @@ def check_crds(reads: Reads) -> Iterator[Finding]:
 
 
 def check_admission(reads: Reads) -> Iterator[Finding]:
-    if blocking := find_blockage(reads.api()):
+    if blocking := find_deadlock(reads.api()):
         yield Finding(blocking.problem, blocking.remedy)
 
 

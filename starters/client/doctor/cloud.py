@@ -179,6 +179,7 @@ def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | No
 
 
 def check_bucket(bucket: Bucket) -> Finding:
+    """Check that the bucket is readable and private, or that its name is still free."""
     try:
         settings = bucket.settings()
         bucket.reject_suspended_versioning(settings)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.api.admission import fail_on_refusal, find_blockage, find_blocking_rule
+from activities.api.admission import fail_on_refusal, find_blocking_rule, find_deadlock
 from tests.activities.scripted import ScriptedApi, node_item
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.base.text import MAX_TEXT_LENGTH
@@ -56,7 +56,7 @@ def guarded(error: Exception, *refused: str) -> ScriptedApi:
     ],
 )
 def test_blocking_rule_is_reported_with_the_command_that_removes_it(error, refused, what, command):
-    found = find_blockage(guarded(error, *refused))
+    found = find_deadlock(guarded(error, *refused))
     assert (found.health.ok, found.health.reason) == (False, "AdmissionBlocks")
     assert what in found.problem
     assert command in found.remedy

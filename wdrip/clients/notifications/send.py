@@ -67,6 +67,7 @@ async def ping(url: str) -> None:
 
 
 async def _request(url: str, post: Request | None) -> tuple[int, bytes]:
+    """Send `post`, or a GET if it is None. Return the status and the beginning of the body."""
     import aiohttp
 
     headers = {"User-Agent": f"wdrip/{__version__}"}

@@ -61,6 +61,7 @@ class ChangeProgress(BaseModel):
 
     @classmethod
     def of(cls, change: Change) -> "ChangeProgress":
+        """Describe each stage of the change as a step. A stopped change's current stage has failed."""
         stages, started = [], change.started
         for number, stage in enumerate(change.stages):
             step = Step(name=f"{number + 1}-{stage.kind}", title=stage.title)

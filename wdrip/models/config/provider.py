@@ -419,6 +419,7 @@ class WdripConfig:
         raise InvalidInput("providers", f"there is no provider {key} in {self.path}", f"known: {known}")
 
     def _resolve(self, entry: ProviderEntry, where: str) -> Provider:
+        """Combine a provider's entry with the environment variables, which override its access key."""
         value = entry.provider.value
         key_id = self.environment.get(ENV_KEY_ID) or value.access_key_id
         secret = self.environment.get(ENV_KEY_SECRET) or value.access_key_secret

@@ -119,7 +119,8 @@ def _rank(item: Item) -> tuple[bool, bool, bool, float]:
     event = item.event
     is_approval = event.kind is EventKind.APPROVAL_NEEDED and not event.resolved
     # "Well again" comes before the failures that preceded it.
-    is_minor = event.is_good and not (event.kind is EventKind.UNHEALTHY and not event.subject)
+    is_cluster_health = event.kind is EventKind.UNHEALTHY and not event.subject
+    is_minor = event.is_good and not is_cluster_health
     return not is_approval, is_minor, event.kind.is_operation or event.resolved, -event.at.timestamp()
 
 

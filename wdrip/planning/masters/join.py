@@ -63,6 +63,7 @@ def _join_etcd(plane: ControlPlane, master: Master) -> Act | Wait:
 
 
 def _promote(plane: ControlPlane, master: Master, learner: EtcdMember) -> Act | Wait:
+    """Plan an etcd learner's next step: start it, wait for it, promote it, or remove it if it stalls."""
     since = plane.since(symptoms.LEARNER, learner.id) or plane.at
     if not learner.started and not plane.has_given_up(master.id, StepKind.JOIN_ETCD):
         return plan_attempt(plane, master, StepKind.JOIN_ETCD, "its member has never started")

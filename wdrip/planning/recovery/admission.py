@@ -46,7 +46,7 @@ class RefusedDryRun:
 
 
 @dataclass(frozen=True, order=True)
-class Blockage:
+class Deadlock:
     """An admission rule that deadlocks the cluster."""
 
     rank: int
@@ -75,9 +75,9 @@ def list_webhooks(kind: str, configurations: Iterable[Mapping[str, Any]]) -> lis
     return found
 
 
-def find_worst_blockage(
+def find_worst_deadlock(
     webhooks: Sequence[Webhook], dry_runs: Iterable[RefusedDryRun], essential: Collection[str]
-) -> Blockage | None:
+) -> Deadlock | None:
     """Return the most serious blocker with its fix; None if the cluster can unblock itself.
 
     essential: namespaces of the pods that every Node needs.
@@ -106,7 +106,7 @@ def _is_in_cycle(namespace: str, waits_for: Mapping[str, str]) -> bool:
 
 def _describe(
     dry_run: RefusedDryRun, webhook: Webhook | None, waits_for: Mapping[str, str], essential: Collection[str]
-) -> Blockage | None:
+) -> Deadlock | None:
     """Return the blocker that a rejected dry run reveals; None if it does not deadlock the cluster.
 
     A denied pod or CSINode proves nothing: a rule may deny the dry run's object and admit real ones.
@@ -115,11 +115,11 @@ def _describe(
     if webhook is None or refusal.kind is not RefuserKind.WEBHOOK:
         policy = refusal.kind in (RefuserKind.VALIDATING_POLICY, RefuserKind.MUTATING_POLICY)
         if dry_run.blocked is BlockedKind.NODE and policy:
-            return Blockage(1, f"{refusal.refuser} blocks every new Node", refusal.remedy)
+            return Deadlock(1, f"{refusal.refuser} blocks every new Node", refusal.remedy)
         return None
     if not refusal.unreachable:
         command = f"kubectl delete {webhook.kind} {webhook.configuration}"
-        denial = Blockage(1, f'webhook "{webhook.name}" denies every new Node', f"to unblock it: {command}")
+        denial = Deadlock(1, f'webhook "{webhook.name}" denies every new Node', f"to unblock it: {command}")
         return denial if dry_run.blocked is BlockedKind.NODE else None
     if dry_run.blocked is not BlockedKind.POD:
         rank, what = 1, "every new Node"
@@ -140,4 +140,4 @@ def _describe(
         # A truncated command would be useless.
         command = f"kubectl edit {webhook.kind} {webhook.configuration}"
         remedy = f"to unblock it, set failurePolicy: Ignore: {command}"
-    return Blockage(rank, problem, remedy)
+    return Deadlock(rank, problem, remedy)

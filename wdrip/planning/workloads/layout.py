@@ -98,6 +98,7 @@ class Layout:
         return [*checks, *(self._build_rule_check(pod, rule) for rule in pod.rules)]
 
     def _build_rule_check(self, pod: PodState, rule: PodRule) -> _Check:
+        """Return a function that says why the pod would violate the rule on a node; empty if it fits."""
         counts, matches_itself = self._count_matches(rule), _matches(rule, pod)
 
         def check_anti_affinity(target: SimulatedNode) -> str:

@@ -185,6 +185,7 @@ class Rotation:
         result: ReencryptionResult,
         lock: Lock | None = None,
     ) -> None:
+        """Encrypt one object with the current key, or record in `result` why that is impossible."""
         self._renew_lock()
         bucket = encrypted.bucket
         content = bucket.get(encrypted.key)

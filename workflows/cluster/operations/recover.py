@@ -111,6 +111,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
             await self._on_success(started, result, task.attempt_id)
 
     async def _on_success(self, started: datetime, result: RecoveryResult, attempt_id: str) -> None:
+        """Store the recovered cluster and the work that remains, and return to the phase Running."""
         plan, state = self._offer.plan, self.state.reconcile
         scale, notes = state.scale, result.notes
         state.reset_after_recovery(in_place=plan.in_place)

@@ -62,6 +62,7 @@ class Lines:
         return f"{self.name}, line {number + 1}" + (f": `{shown}`" if shown else "")
 
     def _mask(self, number: int) -> str:
+        """Return the line with this number, and hide whatever in it may be a secret."""
         line, (parent, grandparent) = self.content(number), self._find_parents(number)
         keys = list(_KEY.finditer(line))
         start = _match_end(_ITEM, line)

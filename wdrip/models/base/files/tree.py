@@ -110,6 +110,7 @@ def _check_suspects_first(source: Source) -> None:
             suspects.add(number)
             position = starts[number]
     spans = [(starts[number - 1], starts[number]) for number in sorted(suspects)]
+    # Parsing more than half of the file twice would cost more time than it can save.
     if 2 * sum(end - start for start, end in spans) > len(text):
         return
     # Empty lines replace the other documents, so that an error has the right line.
@@ -153,6 +154,7 @@ def _parse_leniently(source: Source) -> list[Node]:
 
 
 def _compose(parser: Any, source: Source) -> Iterator[Node]:  # noqa: PLR0912 - one loop, for speed
+    """Yield the tree of each YAML document. Raises an error as soon as the source exceeds a limit."""
     limits = source.limits
     # The totals so far, with aliases expanded.
     values = size = 0

@@ -111,6 +111,7 @@ class TypedReader:
         return self._read_value(node, shape, at, verbatim)
 
     def _read_value(self, node: Node, shape: Shape, at: Location, verbatim: bool) -> Any:
+        """Convert a scalar to the field's type, and record its problems and warnings."""
         if shape.allows(SecretStr) and (cause := self._find_unquoted_secret(node)):
             self.warnings.append(FieldProblem(at, *cause, node.line))
         if node.is_null:

@@ -83,10 +83,12 @@ class Snapshots:
     ) -> tuple[MachineState, bool]:
         """Query etcd and choose the machine for a snapshot. Also return whether etcd has its quorum.
 
-        preferred: an instance id, used if its member is suitable. min_revision: if given, a lost quorum is
-        accepted, and the member must have a higher revision. different: see `choose_backup_member`.
-        to_restore: a backup that the machine's etcd must be able to read. Raises TemporaryError if no member
-        is suitable, PermanentError if none has a higher revision or reads that backup.
+        preferred: an instance id, used if its member is suitable.
+        min_revision: if given, a lost quorum is accepted, and the member must have a higher revision.
+        different: see `choose_backup_member`.
+        to_restore: a backup that the machine's etcd must be able to read.
+        Raises TemporaryError if no member is suitable, PermanentError if none has a higher revision or reads
+            that backup.
         """
         machines = machines_in_service(self.ecs, self.record)
         members = read_members(self.ecs, machines)

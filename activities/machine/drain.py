@@ -56,7 +56,8 @@ def drain(
     policy's timeout counts from when the activity was first scheduled, so a retry does not extend it.
 
     interrupted: makes the drain resumable. When it returns True, the unfinished round is returned. The
-    timeout then counts from the cordon. keep: `namespace/name` of the pods that are not evicted.
+        timeout then counts from the cordon.
+    keep: `namespace/name` of the pods that are not evicted.
     may_override: pods are deleted in spite of their PodDisruptionBudget only if this returns True.
     """
     since = activity.info().scheduled_time

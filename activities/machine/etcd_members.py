@@ -93,9 +93,10 @@ def query_masters(
     query. The others are asked if it reports no quorum (it may be isolated) or several leaders (one may lead
     its own cluster). The machines of unhealthy members are checked for their data directory.
 
-    also: instance ids of masters to query in any case, e.g. for certificates. joined: those that once had a
-    Node; if the oldest lists no member for two of them, they may have their own quorum. at_once: query all in
-    parallel, because one is probably isolated and each report then takes seconds.
+    also: instance ids of masters to query in any case, e.g. for certificates.
+    joined: those that once had a Node; if the oldest lists no member for two of them, they may have their own
+        quorum.
+    at_once: query all in parallel, because one is probably isolated and each report then takes seconds.
     """
     running = [
         machine for machine in machines if machine.role == names.ROLE_MASTER and machine.status == "Running"

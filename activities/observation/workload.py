@@ -146,7 +146,8 @@ def read_api(
 ) -> ApiView:
     """Read what decisions depend on. Failed reads are recorded; only a failing API server raises an error.
 
-    machines: None to read only Nodes and wdrip's own objects. failed_removals: see `_read_loads`.
+    machines: None to read only Nodes and wdrip's own objects.
+    failed_removals: see `_read_loads`.
     check_joins: check the join configuration even if no machine is about to join or to be replaced.
     """
     with ApiReads(api) as reads:

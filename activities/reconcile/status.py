@@ -90,7 +90,8 @@ class _ApiWrites:
         """Call `write`. Raises UnreachableError if the API server cannot be reached.
 
         kind: after a failure that is not specific to one object, further writes of this kind are skipped.
-        fail_fast: skip them after any failure. essential: try this write however long the others took.
+        fail_fast: skip them after any failure.
+        essential: try this write however long the others took.
         """
         if kind in self._skipped_kinds or (time.monotonic() > self._deadline and not essential):
             self._complete = False

@@ -59,8 +59,9 @@ def take_snapshot(
     """Take a snapshot of this machine's etcd member, check it, and upload it.
 
     quorum: False for a surviving member that cannot write; no marker is written then, and live keys are not
-    counted. A full etcd gets no marker either. encrypt: with the cluster's backup key, which only masters
-    have. urls: pre-signed URLs by part number; those beyond the end of the file are ignored.
+        counted. A full etcd gets no marker either.
+    encrypt: with the cluster's backup key, which only masters have.
+    urls: pre-signed URLs by part number; those beyond the end of the file are ignored.
 
     Parts are uploaded while the snapshot is written, or afterwards if it is encrypted. A failed part is no
     error: `upload_parts` retries it. The machine deletes the file once every part is uploaded; otherwise

@@ -36,9 +36,12 @@ def install_package(
 ) -> NodeOperation:
     """Download, verify and install the package, start containerd, and import the container images.
 
-    url: pre-signed. sha256: of the package file, in hex. version: of Kubernetes, for the log.
-    image_repository: the prefix under which kubeadm looks for images. control_plane: False skips the control
-    plane's images, which are most of the package. Fails with PACKAGE_CORRUPTED or DOWNLOAD_FAILED.
+    url: pre-signed.
+    sha256: of the package file, in hex.
+    version: of Kubernetes, for the log.
+    image_repository: the prefix under which kubeadm looks for images.
+    control_plane: False skips the control plane's images, which are most of the package. Fails with
+        PACKAGE_CORRUPTED or DOWNLOAD_FAILED.
     """
     return render(
         "install-package",
@@ -68,9 +71,9 @@ def install_addon(url: str, sha256: str, image: str) -> NodeOperation:
 def receive_secrets(url: str, digest: str) -> NodeOperation:
     """Download the secrets archive, decrypt it, and install its files (owned by root, mode 0600).
 
-    url: pre-signed, of a CMS EnvelopedData (DER) for this machine's certificate. digest: sha256 (hex) of the
-    tar archive inside, which authenticates it. Paths other than those in `wdrip.nodes.secret_files` are
-    rejected. Fails with SECRETS_CORRUPTED or DOWNLOAD_FAILED.
+    url: pre-signed, of a CMS EnvelopedData (DER) for this machine's certificate.
+    digest: sha256 (hex) of the tar archive inside, which authenticates it. Paths other than those in
+        `wdrip.nodes.secret_files` are rejected. Fails with SECRETS_CORRUPTED or DOWNLOAD_FAILED.
     """
     return render("receive-secrets", {"SHA256": digest}, parts=("fetch",), url=url)
 

@@ -37,10 +37,10 @@ def clean_after_restore(
 ) -> NodeOperation:
     """Delete the restored Nodes whose machines are gone, and assign this Node a pod range.
 
-    gone: those Nodes' names. all_others: delete every Node but `node_name`, and point kube-proxy to
-    `endpoint_name`, for a recovery onto another cluster. The Nodes' pods, leases and volume attachments are
-    deleted too. So is every bootstrap token but this machine's: one revoked after the backup would be valid
-    again.
+    gone: those Nodes' names.
+    all_others: delete every Node but `node_name`, and point kube-proxy to `endpoint_name`, for a recovery
+        onto another cluster. The Nodes' pods, leases and volume attachments are deleted too. So is every
+        bootstrap token but this machine's: one revoked after the backup would be valid again.
 
     stopped: Nodes that count as gone only if the cluster has no PersistentVolumes. Otherwise they are
     cordoned, and only their pods without claims are deleted.

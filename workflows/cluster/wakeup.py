@@ -84,7 +84,8 @@ class Wakeup:
     ) -> None:
         """Wait for a change, a request or the timer.
 
-        settled: the last pass found nothing to wait for. latest: ends the wait even then.
+        settled: the last pass found nothing to wait for.
+        latest: ends the wait even then.
         """
         watch = self._watch
         timeout = IDLE if settled and watch is not None else self._get_backoff(until)

@@ -136,6 +136,7 @@ def check_edited_flags(reads: Reads) -> Iterator[Finding]:
 
 
 def check_static_pods(reads: Reads) -> Iterable[Finding]:
+    """Find manual changes to static pods, which would be lost when their masters are replaced."""
     record, scope = reads.record, reads.scope
     # After a stopped change, some masters may still run with that change's arguments.
     templates = [stage.template for stage in record.change.stages] if record.change else []

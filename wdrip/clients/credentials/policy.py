@@ -14,8 +14,9 @@ def least_policy(
 ) -> dict[str, Any]:
     """Return the policy document.
 
-    buckets: the provider's, and those of second copies. creates_vpc: False if every cluster is in an existing
-    VPC; the policy then allows no change to any VPC, vSwitch or NAT gateway.
+    buckets: the provider's, and those of second copies.
+    creates_vpc: False if every cluster is in an existing VPC; the policy then allows no change to any VPC,
+        vSwitch or NAT gateway.
     """
     policy: dict[str, Any] = json.loads(resources.files(__package__).joinpath("ram-policy.json").read_bytes())
     statements = []

@@ -29,8 +29,9 @@ def evaluate_backup_health(
 ) -> BackupHealth:
     """Check the cluster's backups against the policy.
 
-    since: when the schedule was created; no backup was due before. failure: why the latest attempt failed, if
-    it did. exposed: the text of `find_public_access`, if any.
+    since: when the schedule was created; no backup was due before.
+    failure: why the latest attempt failed, if it did.
+    exposed: the text of `find_public_access`, if any.
     """
     good = next((entry for entry in index.entries if entry.good), None)
     # A backup dated in the future by a wrong clock must not hide that new ones are missing.
@@ -91,8 +92,9 @@ def find_due_backup(
 ) -> BackupDue | None:
     """Decide whether to start a backup without waiting for the schedule.
 
-    since: when the schedule was last written. attempted: when the latest attempt started, or now if it is
-    still running. A failed attempt counts too, because it shows that the schedule fires.
+    since: when the schedule was last written.
+    attempted: when the latest attempt started, or now if it is still running. A failed attempt counts too,
+        because it shows that the schedule fires.
     """
     if attempted is None and not index.entries and not index.not_understood:
         return BackupDue.FIRST

@@ -36,9 +36,10 @@ def plan_retention(
     """Plan one round of retention.
 
     keys: every object in the cluster's backup folder, listed *after* the index was read, so that a backup
-    taken in between is not treated as garbage. in_flight: dates that are being uploaded, verified or
-    restored; they are preserved. unread: dates whose entry this version cannot read; they are preserved and
-    not counted, even if the index lists them.
+        taken in between is not treated as garbage.
+    in_flight: dates that are being uploaded, verified or restored; they are preserved.
+    unread: dates whose entry this version cannot read; they are preserved and not counted, even if the index
+        lists them.
 
     Only this cluster's indexed backups and the objects of dates without an entry are deleted. Everything else
     is preserved: an entry missing from the index could not be read, an entry with another uid belongs to an

@@ -72,8 +72,9 @@ def choose_backup_member(
     """Choose a healthy voter: prefer one whose data matches the majority, then a follower, then the newest.
 
     different: ids of the members whose data differs. If all differ, the leader is chosen, because a member
-    that returns with other data starts as a follower. old: names of the members that an upgrade has not
-    replaced yet. They are preferred to followers, because a rollback needs their backups.
+        that returns with other data starts as a follower.
+    old: names of the members that an upgrade has not replaced yet. They are preferred to followers, because a
+        rollback needs their backups.
 
     Raises TemporaryError if no voter is healthy: the quorum is then at risk, and a backup only adds load.
     """

@@ -190,6 +190,7 @@ def _bridge_etcd(
 
 
 def _may_join(members: str, newcomer: str) -> bool:
+    """True if etcd of version `newcomer` can join a cluster whose members have version `members`."""
     distance = minor(newcomer)[1] - minor(members)[1]
     oldest = _ETCD_BEFORE_NEXT_MINOR.get(minor(members), members)
     return distance == 0 or (distance == 1 and parse_version(members) >= parse_version(oldest))

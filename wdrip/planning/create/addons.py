@@ -172,9 +172,9 @@ def replace_images(
 ) -> list[dict[str, Any]] | None:
     """Return the containers with images that this cluster's machines have; None if nothing changes.
 
-    source_versions: version (without `v`) by image name in the source cluster's package. repositories: those
-    that wdrip uses for package images, in both clusters. available: full names of the images on this
-    cluster's machines.
+    source_versions: version (without `v`) by image name in the source cluster's package.
+    repositories: those that wdrip uses for package images, in both clusters.
+    available: full names of the images on this cluster's machines.
 
     An available image stays. So does one that is not from the source's package, because a user chose it. The
     repository alone does not show that, since it is also the registry's public repository.

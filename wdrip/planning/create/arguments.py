@@ -96,7 +96,8 @@ _ISSUER = re.compile(r"https://[^/@?#]+(/[^?#]*)?")
 def require_arguments(config: ClusterConfig, version: str, known: Mapping[str, Collection[str]]) -> None:
     """Raise InvalidInput for the first argument that its component lacks or that wdrip sets itself.
 
-    version: the package's, e.g. `v1.37.3`. known: the argument names of each binary in that package.
+    version: the package's, e.g. `v1.37.3`.
+    known: the argument names of each binary in that package.
     """
     kubernetes = config.kubernetes
     if kubernetes.audit_policy_file is not None:

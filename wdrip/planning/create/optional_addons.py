@@ -23,7 +23,8 @@ _OLDEST = (1, 34)
 def require_addons(config: ClusterConfig, kubernetes: str, packages: Collection[str]) -> None:
     """Raise InvalidInput for the first add-on that the cluster cannot have.
 
-    kubernetes: the package's version, e.g. `1.37.3`. packages: names of the add-on packages in the bucket.
+    kubernetes: the package's version, e.g. `1.37.3`.
+    packages: names of the add-on packages in the bucket.
     """
     for addon in enabled_addons(config.addons):
         field = f"addons.{addon.field}"

@@ -57,8 +57,8 @@ def next_remediation(
 ) -> Remediation:
     """Return the remediation that follows the strongest recent one; `first` if there was none.
 
-    skipped: remediations that must not run now, e.g. because of the quorum. Deletion is never skipped. first:
-    the mildest one that can help; e.g. a restart does not bring back a lost data directory.
+    skipped: remediations that must not run now, e.g. because of the quorum. Deletion is never skipped.
+    first: the mildest one that can help; e.g. a restart does not bring back a lost data directory.
 
     After a pause the sequence starts over, so that a new disk does not immediately wipe a user's repair.
     """

@@ -31,7 +31,8 @@ _SUSPICIOUS_REPEATS = 5
 def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memory:
     """Return the memory with one more repetition of the workflow's last step. This is idempotent.
 
-    key: see `Act.key`; empty if there is no such step. repeated: how often it ran in a row.
+    key: see `Act.key`; empty if there is no such step.
+    repeated: how often it ran in a row.
     """
     if not key:
         return memory

@@ -46,8 +46,9 @@ def needs_backup(plane: ControlPlane, subject: str = "") -> bool:
 def backup_first(plane: ControlPlane, subject: str, change: str, *, dead: bool = False) -> Act | Wait | None:
     """Return the backup or wait that must precede `change`; None if there is a fresh backup.
 
-    subject: see `needs_backup`. dead: the change affects only a member that does not work. That
-    risks little, so the backup has a short timeout, and the change does not wait for an unreachable bucket.
+    subject: see `needs_backup`.
+    dead: the change affects only a member that does not work. That risks little, so the backup has a short
+        timeout, and the change does not wait for an unreachable bucket.
     """
     if not needs_backup(plane, subject) or (dead and plane.count_failures("", StepKind.BACK_UP)):
         return None

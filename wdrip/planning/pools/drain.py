@@ -109,7 +109,8 @@ def plan_drain(
     """Plan one round of a drain, from all pods of the Node and all budgets of the cluster.
 
     kubelet_answers: False if the Node is not Ready. Nothing can then confirm that a pod has ended, so an
-    evicted pod counts as gone. rejected: why the last round's evictions were rejected, by `namespace/name`.
+        evicted pod counts as gone.
+    rejected: why the last round's evictions were rejected, by `namespace/name`.
     """
     remaining = [pod for pod in pods if needs_eviction(pod, cordoned_at)]
     terminating = sorted(pod.full_name for pod in remaining if pod.deleting)

@@ -76,10 +76,12 @@ def decide(
 ) -> Plan:
     """Choose at most one step for the whole cluster.
 
-    memory: already updated with this observation. stored: the bucket's copy of MasterSet and NodePools, also
-    updated. released: see `Pacer.released`. previous: the memory before the update, from which the autoscaler
-    continues. ignore_specs: MasterSet and NodePools still have a backup's values, so no step may depend on
-    them. record: has the running change, and the spec of new machines.
+    memory: already updated with this observation.
+    stored: the bucket's copy of MasterSet and NodePools, also updated.
+    released: see `Pacer.released`.
+    previous: the memory before the update, from which the autoscaler continues.
+    ignore_specs: MasterSet and NodePools still have a backup's values, so no step may depend on them.
+    record: has the running change, and the spec of new machines.
     """
     scaling = plan_autoscaling(observed, previous or Memory(), config, record)
     observation = observed.observation

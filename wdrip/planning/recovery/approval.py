@@ -47,8 +47,9 @@ def decide_auto_approval(
 ) -> AutoApproval | Wait:
     """Decide whether to recover now without a user's approval.
 
-    since: when this loss was first observed; an observation with a quorum resets it. plan: the offered
-    recovery. last_automatic: when wdrip last recovered the cluster automatically.
+    since: when this loss was first observed; an observation with a quorum resets it.
+    plan: the offered recovery.
+    last_automatic: when wdrip last recovered the cluster automatically.
     """
     message = "; ".join((f"approval of a recovery: {lost.reason}", *lost.evidence))
     message += f". It would lose {plan.loss}. Approve it with `wdrip approve -n {plan.target}`"

@@ -100,8 +100,9 @@ def plan_recovery(
 ) -> RecoveryPlan:
     """Choose the backup and plan the recovery.
 
-    sizes: bytes by key of the objects in the source's backup folder. date: the backup that the user chose; by
-    default the newest good one. last_revision: the highest etcd revision ever observed in the source.
+    sizes: bytes by key of the objects in the source's backup folder.
+    date: the backup that the user chose; by default the newest good one.
+    last_revision: the highest etcd revision ever observed in the source.
     only_while_lost: True if a lost quorum is the only reason.
 
     Raises InvalidInput if the chosen backup cannot be used, PermanentError if none can. Both say why, and
@@ -181,8 +182,9 @@ def describe_unusable(
 def require_transfer_target(target: str, phase: str, *, free_bytes: int, snapshot_bytes: int) -> None:
     """Raise InvalidInput unless another cluster's backup can be restored onto the target.
 
-    phase: the target's; empty if it does not exist. free_bytes: on the disk of a new master, which holds the
-    download, the test restore and the restored data at the same time.
+    phase: the target's; empty if it does not exist.
+    free_bytes: on the disk of a new master, which holds the download, the test restore and the restored data
+        at the same time.
     """
     if phase != "Running":
         state = f"is {phase}" if phase else "does not exist"
@@ -257,7 +259,8 @@ def with_local_volumes(
 ) -> RecoveryPlan:
     """Add the local volumes that are deleted with the old machines to the plan, and return it.
 
-    volumes: by instance id; None if they could not be read. held: the instance ids of the held machines.
+    volumes: by instance id; None if they could not be read.
+    held: the instance ids of the held machines.
     """
     known = volumes or {}
     found = [f"the data of the held machine {machine}" for machine in sorted(held) if machine not in known]

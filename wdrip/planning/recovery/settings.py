@@ -60,8 +60,8 @@ def merge_settings(
 ) -> RecoveredSettings:
     """Return the settings of `target` after a backup of `source` is restored onto it.
 
-    encrypted: whether the backup's cluster encrypted its Secrets at rest. packages: names of the add-on
-    packages in the bucket.
+    encrypted: whether the backup's cluster encrypted its Secrets at rest.
+    packages: names of the add-on packages in the bucket.
     """
     old, new = source.config.kubernetes, target.config.kubernetes
     # No data depends on OIDC or auditing being off, so the target's settings apply if the backup has none.

@@ -90,8 +90,9 @@ def plan_settings(
 ) -> RecoveredSettings:
     """Return the recovered cluster's settings, and the stages that its data still needs.
 
-    chosen: the record with the recovery's package. has_key: see `was_encrypting`. packages: see
-    `merge_settings`.
+    chosen: the record with the recovery's package.
+    has_key: see `was_encrypting`.
+    packages: see `merge_settings`.
     """
     source = _choose_settings_source(chosen, at_backup)
     settings = merge_settings(

@@ -46,9 +46,11 @@ def plan_evictions(
 ) -> EvictionPlan:
     """Plan a drain that takes no workload down. The caller has checked that local volumes may be deleted.
 
-    coming: see `assess_removal`. ordered: a user has accepted the loss of the pods that are tied to these
-    Nodes. replicated: the pool says that its data is replicated, so replicas are removed one at a time
-    even if `ordered`. resumed: an earlier step has begun the drain.
+    coming: see `assess_removal`.
+    ordered: a user has accepted the loss of the pods that are tied to these Nodes.
+    replicated: the pool says that its data is replicated, so replicas are removed one at a time even if
+        `ordered`.
+    resumed: an earlier step has begun the drain.
     """
     cost = assess_removal(workload, nodes, coming)
     ready_nodes, replicas = list_ready_nodes(workload), count_replicas(workload.pods)

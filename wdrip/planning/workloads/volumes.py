@@ -47,7 +47,8 @@ class VolumeLocations:
     ) -> NodeData:
         """Return the Node's local volumes and other ties to its workloads. The Node need not exist.
 
-        pods: those on the Node. mounted_before: see `Memory.mounted_claims`.
+        pods: those on the Node.
+        mounted_before: see `Memory.mounted_claims`.
         """
         users: dict[str, list[str]] = {claim: [] for claim in mounted_before}
         for pod in pods:

@@ -64,7 +64,8 @@ def require_trusted(
 ) -> None:
     """Raise InvalidInput unless a machine may install these packages.
 
-    pinned: the cluster's list, if any. original: the package that the cluster was created with.
+    pinned: the cluster's list, if any.
+    original: the package that the cluster was created with.
     """
     unsigned = not (pinned or provider.require_signed_packages)
     if unsigned and original is not None:

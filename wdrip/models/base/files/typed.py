@@ -181,6 +181,7 @@ class TypedReader:
                 self.warnings.append(FieldProblem((*at, index), *cause, child.line))
 
     def _check_unique(self, node: Node, items: list[Any], key: str, at: Location) -> None:
+        """Warn if two different items of a list have the same value for `key`."""
         first: dict[str, int] = {}
         for index, item in enumerate(items):
             name = item.get(key) if isinstance(item, dict) else None

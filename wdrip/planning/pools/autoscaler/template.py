@@ -54,7 +54,8 @@ def build_template(
 ) -> NodeCapacity:
     """Return a new Node as it would register. Changes that users made to other Nodes are not copied.
 
-    labels: in addition to the spec's. daemons: the DaemonSet pods of some Node, which would run here too.
+    labels: in addition to the spec's.
+    daemons: the DaemonSet pods of some Node, which would run here too.
     """
     node = NodeCapacity(
         name="a new machine",
@@ -82,7 +83,8 @@ def measure_allocatable(
 ) -> dict[str, int]:
     """Return the allocatable resources of an instance type, or `previous` while they are uncertain.
 
-    nodes: the pool's Ready Nodes of that type. gpus: how many the type has; listed as 0 if they never appear.
+    nodes: the pool's Ready Nodes of that type.
+    gpus: how many the type has; listed as 0 if they never appear.
     """
     if not nodes:
         return dict(previous)

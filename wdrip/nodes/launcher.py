@@ -170,7 +170,7 @@ def _render_parameters(parameters: Mapping[str, str]) -> str:
 def curl_config(url: str) -> str:
     """Render a file for `curl --config`. Raises ValueError if the URL could break out of its quotes."""
     if re.search(r"""[\s"\\]""", url):
-        raise ValueError("a URL has no white space, quote or backslash")
+        raise ValueError("a URL must not contain whitespace, quotes or backslashes")
     return f'url = "{url}"'
 
 

@@ -62,7 +62,7 @@ def test_a_url_appears_in_no_argument_and_in_no_digest(operation: NodeOperation)
 
 
 def test_a_url_cannot_smuggle_in_options() -> None:
-    with pytest.raises(ValueError, match="a URL has no white space"):
+    with pytest.raises(ValueError, match="a URL must not contain whitespace"):
         curl_config('http://a/"\noutput = "/etc/passwd')
 
 

@@ -11,10 +11,11 @@ _LOOPBACK = re.compile(r" at (localhost|127\.0\.0\.1):")
 def choose_epoch(
     name: str, epoch: int, owner: Owner | None, *, run: str, installation: str, take_over: bool
 ) -> int:
-    """Return the current epoch if the workflow whose first run is `run` already owns the cluster, otherwise
-    the next one. `epoch` is the highest known. `owner` is None for clusters of 0.3.0 and earlier.
+    """Return the ownership epoch for the workflow whose first run is `run`.
 
-    Raises InvalidInput if another installation manages the cluster, unless `take_over` is set.
+    If that workflow already owns the cluster, it keeps its epoch. Otherwise it gets the next epoch. `epoch`
+    is the highest known epoch. `owner` is None for clusters of 0.3.0 and earlier. Raises InvalidInput if
+    another installation manages the cluster, unless `take_over` is set.
     """
     if owner is None:
         return epoch + 1

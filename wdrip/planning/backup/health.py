@@ -142,6 +142,7 @@ def _find_last_drill(index: BackupIndex, since: datetime, now: datetime) -> date
 
 
 def _count_missed(policy: BackupPolicy, last: datetime, now: datetime) -> int:
+    """Count the scheduled backups that became due after `last` and are now late."""
     due = now - _GRACE
     if policy.cron is None:
         return max(0, (due - last) // policy.interval)

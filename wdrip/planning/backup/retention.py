@@ -87,9 +87,10 @@ def _list_recent_bad(entries: list[BackupEntry]) -> list[BackupEntry]:
 def _last_per_period(
     entries: Iterable[BackupEntry], count: int, period: Callable[[datetime], str]
 ) -> list[BackupEntry]:
-    """Return the newest entry of each of the latest `count` periods that have one.
+    """Return the newest entry of each of the latest `count` periods that contain a backup.
 
-    Uses `taken_at`: after a clock was ahead, dates stay in the future and advance a minute per backup.
+    Periods use `taken_at`, not `date`: after a clock ran ahead, dates stay in the future and advance by only
+    a minute per backup.
     """
     newest: dict[str, BackupEntry] = {}
     for entry in entries:

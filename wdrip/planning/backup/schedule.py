@@ -55,9 +55,9 @@ def build_backup_spec(cluster: str, policy: BackupPolicy) -> BackupSpec:
 
 
 def next_date(now: datetime, taken: Collection[str]) -> str:
-    """Return the date for a backup that begins now, later than all of the existing dates in `taken`.
+    """Return the date for a backup that begins now, later than every date in `taken`.
 
-    So two backups in one minute, or a clock that went back, never overwrite or reorder backups.
+    This keeps backups unique and in order if two begin in one minute, or if the clock is set back.
     """
     date = now.astimezone(UTC).replace(second=0, microsecond=0)
     if taken:
@@ -99,9 +99,9 @@ def choose_surviving_member(
 ) -> EtcdMember:
     """Choose the voter with the highest revision, for a snapshot after etcd has lost its quorum.
 
-    A member in `different` is used only if no other is above `min_revision`. Raises PermanentError if no
-    responding member is above it, or if all of those report the CORRUPT alarm: their snapshot would become
-    the newest backup, and a recovery would restore the alarm.
+    Only members above `min_revision` qualify, and those in `different` are the last choice. Raises
+    PermanentError if no member qualifies, or if they all report the CORRUPT alarm. Such a snapshot would
+    become the newest backup, and a recovery would restore the alarm.
     """
     newer = [member for member in _list_voters(members) if (member.revision or 0) > min_revision]
     if not newer:

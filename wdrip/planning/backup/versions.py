@@ -39,7 +39,7 @@ class Minors(NamedTuple):
 
 
 def can_read(version: str, written_by: str) -> bool:
-    """True if etcd or Kubernetes `version` can read the data: that of its own or the previous minor."""
+    """True if `version` can read data from `written_by`, which must be the same or the previous minor."""
     (major, own), (other_major, other) = minor(version), minor(written_by)
     return major == other_major and own - other in (0, 1)
 
@@ -102,7 +102,7 @@ def list_held_backups(record: ClusterRecord, index: BackupIndex, now: datetime) 
 
 
 def _merge(present: Any, start: Any, end: Any) -> Any:
-    """Merge three ways: apply the changes from `start` to `end`, except where `present` has its own."""
+    """Apply the changes from `start` to `end` to `present`. In a conflict, the value in `present` wins."""
     if present == start:
         return end
     if not all(isinstance(value, Mapping) for value in (present, start, end)):

@@ -99,10 +99,10 @@ def describe_rollout(workload: Mapping[str, Any]) -> tuple[int, str] | None:
 def plan_rollout_without(
     held: Collection[str], daemon_set: Addon, generation: str, pods: Sequence[AddonPod]
 ) -> tuple[int, str, str]:
-    """Return a DaemonSet's updated pods and progress, ignoring held Nodes, and the next pod to evict, if any.
+    """Plan a DaemonSet's rollout without the `held` Nodes: return (updated pods, progress, pod to evict).
 
-    The pod on a held Node never becomes Ready and uses up `maxUnavailable`, so the controller replaces no
-    other pod. wdrip evicts them one at a time instead. generation: see TEMPLATE_GENERATION.
+    The pod on a held Node never becomes Ready and uses up `maxUnavailable`, which stalls the controller. So
+    wdrip evicts the other pods one at a time. generation: see TEMPLATE_GENERATION.
     """
     (daemon_set,), pods = exclude_nodes([daemon_set], pods, held)
     own = [pod for pod in pods if selects(daemon_set.selector, pod.labels) and not pod.deleting]

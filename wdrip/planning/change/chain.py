@@ -142,6 +142,7 @@ def _choose_targets(running: Versions, wanted: str, packages: Sequence[PackageEn
 
 
 def _provides(package: PackageEntry, version: str) -> bool:
+    """True if the package has this Kubernetes version. A minor version matches any patch."""
     parts = version.count(".") + 1
     return parse_version(package.versions.kubernetes)[:parts] == parse_version(version)[:parts]
 

@@ -143,10 +143,12 @@ def _attribute(model: BaseModel, key: str) -> str:
 
 
 def _find_path(field: str) -> str | None:
+    """Return the key of EFFECTS that is the field or one of its parents; None if there is none."""
     return next((path for path in EFFECTS if f"{field}.".startswith(f"{path}.")), None)
 
 
 def _list_values(config: ClusterConfig) -> dict[str, object]:
+    """Return the configuration's normalized values by dotted path, for comparison."""
     config = with_usual_spellings(config)
     document, kubernetes = config.model_dump(mode="json", by_alias=True), config.kubernetes
     document["iaas"]["disk"]["size"] = f"{config.iaas.disk.gigabytes}G"
@@ -191,6 +193,7 @@ def _format_value(value: object) -> str:
 
 
 def _require_same_network(present: ClusterConfig, desired: ClusterConfig) -> None:
+    """Raise InvalidInput if the change removes a zone, adds too many, or replaces the VPC or a vSwitch."""
     old, new = present.iaas, desired.iaas
     if removed := [zone for zone in old.all_zones if zone not in new.all_zones]:
         problem = f"cannot remove {removed[0]}, because machines and volumes may be there"

@@ -88,7 +88,7 @@ def _index_component(component: Document) -> Document:
 
 
 def _flatten(component: Document, is_v1beta4: bool) -> Document:
-    """Undo `_index_component`, in the format of the API version."""
+    """Convert a component's mappings back to kubeadm's format. This undoes `_index_component`."""
     result = dict(component)
     for key in ("extraArgs", "extraVolumes", "certSANs"):
         if items := [item for group in result.pop(key, {}).values() for item in group]:

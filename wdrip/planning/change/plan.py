@@ -52,7 +52,7 @@ def plan_request(
         desired = with_value(
             present, "kubernetes.version", resolve_version(request.kubernetes, record, packages)
         )
-        # Compare with the running version: the create may have used another one than its file named.
+        # Compare with the running version, which may differ from the version in the cluster's file.
         basis = with_value(record, "config.kubernetes.version", record.kubernetes_version)
     differences = list_differences(present, desired) if request.config else []
     chain = plan_chain(basis, desired, packages, policy)
@@ -136,6 +136,7 @@ def _with_old_package(stages: list[ChangeStage], software: PackageEntry | None) 
 
 
 def _list_upgrades(record: ClusterRecord, chain: Sequence[PackageEntry]) -> list[Difference]:
+    """List the version changes of the upgrade, or those of the worker nodes alone if `chain` is empty."""
     if chain:
         return list_version_differences(record.actual or record.asked, chain[-1])
     if not (record.worker_software and record.software):

@@ -34,7 +34,10 @@ from wdrip.planning.recovery.plan import describe_loss
 
 
 def require_rollback(record: ClusterRecord, flag: str = "--back") -> WayBack:
-    """Return the last upgrade's releases. Raises InvalidInput without one, or during an unrelated change."""
+    """Return the old and the new release of the last upgrade.
+
+    Raises InvalidInput if there is nothing to roll back, or if an unrelated change is running.
+    """
     name, change = record.name, record.change
     if change is not None and change.is_active and not _belongs_to_upgrade(record, change):
         problem = f"the running change of {name} has not upgraded any master yet"

@@ -56,7 +56,7 @@ def _may_break_joins(plane: ControlPlane, change: Change) -> bool:
     stage = change.stage
     if stage is None or stage.kind is not StageKind.WRITE_CONFIG:
         return False
-    # If the workflow was lost during an attempt, none was recorded, and a failed join is the only sign.
+    # An attempt is not recorded if the workflow was lost during it. A failed join is then the only sign.
     tried = any(
         attempt.outcome is Outcome.FAILED
         and (attempt.subject == change.position or attempt.step is StepKind.JOIN_CONTROL_PLANE)
@@ -87,6 +87,7 @@ class _Stage:
         return self._back_up() if kind is StageKind.BACK_UP else self._run_action()
 
     def _follow(self, rollout: RolloutStatus) -> Act | Wait:
+        """Finish the stage, stop the change, or wait, depending on the rollout's status."""
         if rollout.done and not rollout.failure:
             return self._act(StepKind.FINISH_STAGE)
         if why := self.change.message or (rollout.failure and f"{self.stage.title}: {rollout.failure}"):

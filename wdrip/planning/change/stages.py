@@ -99,7 +99,7 @@ def has_pending_worker_upgrade(record: ClusterRecord) -> bool:
 
 
 def _find_pending_kinds(record: ClusterRecord) -> set[StageKind]:
-    """Return the kinds of a stopped change's pending stages that comparing configurations would not find."""
+    """Return the kinds of stages that a stopped change left pending and that a config diff cannot show."""
     change = record.change
     remaining = change.remaining if change and change.phase is ChangePhase.STOPPED else []
     # These two stages are pending only if the change stopped at them, after it replaced the masters.
@@ -112,6 +112,7 @@ def _find_pending_kinds(record: ClusterRecord) -> set[StageKind]:
 def _list_upgrade(
     record: ClusterRecord, config: ClusterConfig, chain: Sequence[PackageEntry], rehearse: bool
 ) -> Iterator[ChangeStage]:
+    """Yield the stages that upgrade the cluster to each package of `chain` in turn."""
     if (masters := record.software) is None:
         raise ValueError("the record names no package")
     workers = record.worker_software or masters
@@ -174,7 +175,7 @@ def _list_after_masters(
 
 
 def _switch_addons(record: ClusterRecord, config: ClusterConfig) -> list[ChangeStage]:
-    """Return the stages that install and remove add-ons. One that stays enabled keeps its version."""
+    """Return the stages that install and remove add-ons. An add-on that stays enabled keeps its version."""
     before, after = enabled_addons(record.config.addons), enabled_addons(config.addons)
     removed = tuple(f"{addon.name}-v" for addon in OPTIONAL_ADDONS if addon not in after)
     added = [addon for addon in after if addon not in before]

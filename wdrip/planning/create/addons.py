@@ -65,7 +65,7 @@ def find_problems(
     ready_nodes: Collection[str],
     required: Mapping[str, str] | None = None,
 ) -> tuple[AddonProblem, ...]:
-    """Return the unhealthy add-ons. required: the name and kind of each one that must have a pod."""
+    """Return the unhealthy add-ons. required: maps the name of each mandatory add-on to its kind."""
     existing = list(addons)
     wanted = required or {}
     missing = [
@@ -110,7 +110,7 @@ def required_steady_seconds(addons: Iterable[Addon], pods: Iterable[AddonPod]) -
     existing = list(addons)
     if any(container.restarts for pod in _select_pods(existing, pods) for container in pod.containers):
         return STEADY_AFTER_RESTART_SECONDS
-    # For these two, resolving a name through a Service is a better test than waiting.
+    # For kube-proxy and CoreDNS, resolving a name through a Service is a better test than waiting.
     return 0 if {addon.name for addon in existing} == {PROXY, DNS} else STEADY_SECONDS
 
 
@@ -192,6 +192,7 @@ def replace_images(
 def _choose_image(
     image: str, source_versions: Mapping[str, str], repositories: Collection[str], available: Collection[str]
 ) -> str:
+    """Return the newest available tag of a package image. Keep an image that is available or custom."""
     repository, _, rest = image.rpartition("/")
     short, _, tag = rest.partition(":")
     is_custom = repository not in repositories or source_versions.get(short) != tag.removeprefix("v")

@@ -125,6 +125,7 @@ def require_arguments(config: ClusterConfig, version: str, known: Mapping[str, C
 def _require_known(
     prefix: str, binary: str, version: str, component: Component, known: Collection[str] | None
 ) -> None:
+    """Raise InvalidInput for an extra argument that is reserved, names a file, or is not in `known`."""
     for name in component.extra_args:
         field = f"{prefix}.{name}"
         if name in _SET_BY_WDRIP:

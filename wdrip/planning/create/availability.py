@@ -114,7 +114,7 @@ def suggest_alternatives(wanted: str, existing: Iterable[str]) -> str:
 
 
 def require_stock(config: ClusterConfig, stock: Mapping[str, bool]) -> list[str]:
-    """Raise InvalidInput if the first zone is sold out. Return a warning for each other zone that is."""
+    """Raise InvalidInput if the first zone is sold out. Return a warning for each other sold-out zone."""
     iaas = config.iaas
     if stock.get(iaas.zoneid) is False:
         remedy = "choose another instance type, or try later"
@@ -129,7 +129,7 @@ def require_stock(config: ClusterConfig, stock: Mapping[str, bool]) -> list[str]
 
 
 def require_zone_has(service: str, zone: str, zones: Collection[str], usable: Collection[str]) -> None:
-    """Raise InvalidInput unless the first zone is among the service's `zones`. usable: those to suggest."""
+    """Raise InvalidInput unless `zone` is among the service's `zones`. usable: the zones to suggest."""
     if zones and zone not in zones:
         remedy = f"choose one of {abbreviate_list(sorted(usable or zones))}; {zone} can be in iaas.zones"
         raise InvalidInput("iaas.zoneid", f"{zone} has no {service}, which the first zone needs", remedy)

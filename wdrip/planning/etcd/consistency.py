@@ -34,12 +34,12 @@ def needs_comparison(memory: Memory, members: Sequence[EtcdMember], at: datetime
 
 
 def last_comparison(memory: Memory, members: Sequence[EtcdMember]) -> tuple[tuple[str, ...], datetime | None]:
-    """Return the members that differed in the last comparison, and its time; None if it must be repeated.
+    """Return the members that differed in the last comparison, and the time of that comparison.
 
-    members: the current ones; empty if no master lists them.
+    The time is None if the comparison must be repeated. `members` is empty if no master lists any.
     """
     if members and not set(memory.different_members) <= {member.id for member in members}:
-        # If two members differed and one was removed, the remaining one must not look wrong.
+        # If two members differed from each other and one was removed, do not blame the remaining member.
         return (), None
     # A member that was down may return with different data.
     down = any(member.health is Health.UNHEALTHY and not member.learner for member in members)

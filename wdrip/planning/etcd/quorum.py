@@ -45,7 +45,7 @@ def voters(members: Sequence[EtcdMember]) -> tuple[EtcdMember, ...]:
 
 
 def quorum(votes: int) -> int:
-    """Return how many of this many voters must be healthy."""
+    """Return how many voters must be healthy in a cluster with `votes` voters."""
     return votes // 2 + 1
 
 

@@ -70,7 +70,7 @@ def plan_message(receiver: Receiver, task: PublishTask, now: datetime) -> Planne
 
 
 def _is_subscribed(kind: EventKind, receiver: Receiver) -> bool:
-    """True if the receiver subscribes to the kind. Unhealthy includes ApprovalNeeded, which replaces it."""
+    """True if the receiver subscribes to the kind. A subscription to Unhealthy includes ApprovalNeeded."""
     is_approval = kind is EventKind.APPROVAL_NEEDED
     return kind in receiver.events or (is_approval and EventKind.UNHEALTHY in receiver.events)
 

@@ -125,6 +125,7 @@ def _find_lost_quorum(decision: Decision) -> Problem | None:
 
 
 def _find_blocked(actions: Sequence[ActionNeeded]) -> Problem | None:
+    """Return the first needed user action as a problem, ignoring held machines."""
     first = next((action for action in actions if action.reason != Reason.MACHINE_HELD), None)
     if first is None:
         return None

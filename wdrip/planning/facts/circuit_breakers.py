@@ -31,7 +31,10 @@ REPLACEMENTS_PER_HOUR = 3
 
 
 def is_tripped(affected: int, size: int, share: float = TRIP_THRESHOLD) -> bool:
-    """True if too many machines are affected. One never is too many, so that a pool of one is healed."""
+    """True if more than `share` of the machines are affected. A single failure never trips the breaker.
+
+    Otherwise a pool with only one machine would never be healed.
+    """
     return affected > 1 and affected > share * size
 
 
@@ -142,7 +145,7 @@ def circuit_breaker_for_gone(
     for scope, in_scope in scopes:
         since = [machine.since for machine in gone.values() if in_scope(machine.pool)]
         first = min(since)
-        # Replacements are not counted, so that the missing machines do not look like few of many.
+        # Do not count replacements: they would lower the share of missing machines.
         existing = [
             machine
             for machine in observation.machines

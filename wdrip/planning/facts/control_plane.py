@@ -192,8 +192,10 @@ class ControlPlane:
         return retries.count_failures(self.memory, subject, step, self.at)
 
     def has_given_up(self, subject: str, step: StepKind) -> bool:
-        """True if the step has failed MAX_TRIES times on the subject. False while a webhook or a policy
-        refuses it, since that would refuse a replacement too."""
+        """True if the step has failed MAX_TRIES times on the subject.
+
+        False while a webhook or a policy rejects the step, because a replacement would be rejected too.
+        """
         return self.count_failures(subject, step) >= MAX_TRIES and self.last_refusal(subject, step) is None
 
     def last_refusal(self, subject: str, step: StepKind) -> Refusal | None:
@@ -372,7 +374,7 @@ class ControlPlane:
 
     @cached_property
     def _faults(self) -> dict[str, str]:
-        """Why each confirmed, unpaused master must be replaced, by instance id; empty for a working one."""
+        """Map each confirmed, unpaused master's id to why it must be replaced, or to "" if it works."""
         if not self.nodes_readable or self.observation.members is None:
             return {}
         return {
@@ -418,9 +420,9 @@ class ControlPlane:
     def next_to_remove(self) -> Master | None:
         """The master to remove before anything else happens; None if other work comes first.
 
-        A broken master is removed before its replacement joins (see etcd's FAQ), since it only counts against
-        the quorum. So is one that never joined the control plane, or such masters would pile up. A working
-        master is removed after its replacement has joined.
+        A broken master is removed before its replacement joins (see etcd's FAQ), because it weakens the
+        quorum. A master that never joined the control plane is also removed first, so that such masters do
+        not pile up. A working master is removed after its replacement has joined.
         """
         to_remove = [master for master in self.masters if master.id in self.to_replace]
         broken = next((master for master in to_remove if self._is_broken(master)), None)

@@ -105,7 +105,7 @@ def describe_stalled(observation: ClusterObservation, memory: Memory) -> str:
 def find_unelected(
     memory: Memory, first_seen: _FirstSeen, observation: ClusterObservation
 ) -> tuple[str, ...]:
-    """Return the components that run without leader election. One drops out when its lease is renewed."""
+    """Return the components that run without leader election, except those whose lease is renewed again."""
     if observation.leaders is None:
         return memory.unelected
 

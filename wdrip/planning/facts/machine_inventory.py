@@ -92,6 +92,7 @@ class MachineInventory:
 
     @cached_property
     def _known(self) -> dict[str, _Facts]:
+        """The facts about each known machine by instance id, merged from all sources."""
         known: dict[str, _Facts] = {}
         for instance, facts in self._list_known_facts():
             known.setdefault(instance, {}).update({name: value for name, value in facts.items() if value})
@@ -137,6 +138,7 @@ class MachineInventory:
         return (nodes | {instance_of(member.name) for member in healthy}) - {""}
 
     def _node_responds(self, node: NodeState) -> bool:
+        """True if the Node is alive. After wdrip deletes its machine, only a later lease renewal counts."""
         if not is_alive(node, self.at) or leases.has_stopped(node, self.memory.first_seen):
             return False
         last = self.memory.last(instance_of(node.name), StepKind.DELETE_MACHINE, StepKind.SHRINK_POOL)

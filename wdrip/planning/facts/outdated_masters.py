@@ -80,9 +80,9 @@ class OutdatedMasters:
         return self._why_not_drained() or self._why_no_launch()
 
     def choose(self, candidates: Collection[str]) -> Master | None:
-        """Return the next master to replace: one whose removal has begun, else the oldest, the leader last.
+        """Return the next master to replace; None unless a change is replacing the masters.
 
-        None unless a change is replacing the masters.
+        A master whose removal has begun comes first, then the oldest. The etcd leader comes last.
         """
         if self._began is None or self.failure:
             return None
@@ -91,8 +91,11 @@ class OutdatedMasters:
 
     @cached_property
     def _began(self) -> datetime | None:
-        """The change's start time, or None unless it is replacing outdated masters. After the last outdated
-        master has left etcd, there is none to roll back to, and new masters are healed as usual."""
+        """The change's start time while it is replacing outdated masters; otherwise None.
+
+        Once the last outdated master has left etcd, no master is left to roll back to, so new masters are
+        healed as usual.
+        """
         record = self.record
         if record is None or record.change is None or record.stage_kind is not StageKind.ROLL_MASTERS:
             return None
@@ -153,7 +156,7 @@ class OutdatedMasters:
     def _why_not_drained(self) -> str:
         """Return the drain error of an outdated master that has failed MAX_TRIES drains; else empty."""
         for master in self.voters if self._began else ():
-            # Ignore the drains that healing ran, which have a group: their failures block nothing.
+            # Ignore healing's drains (the attempts with a `group`): their failures block nothing.
             failed = [one for one in list_failed_drains(self.memory, master.id, self._began) if not one.group]
             if len(failed) >= MAX_TRIES:
                 return f"master {master.id} stays: {failed[0].detail}"

@@ -40,7 +40,7 @@ GONE = "gone"
 UNTAGGED = "untagged"
 CRD_MISSING = "definition-missing"
 API_UNLISTED = "api-unlisted"
-"""A master's API server is missing from the Endpoints of the Service `kubernetes`, which list another one."""
+"""The Endpoints of the Service `kubernetes` list another master's API server, but not this master's."""
 JOINS_DAMAGED = "joins-damaged"
 """Objects that `kubeadm join` needs are damaged. The symptom makes the next observation check them again."""
 
@@ -123,6 +123,8 @@ def _update_first_seen(
     machines: Mapping[str, KnownMachine],
     joined: Sequence[str],
 ) -> dict[str, datetime]:
+    """Return each current symptom with the time at which it was first observed."""
+
     def with_times(keys: Iterable[str]) -> dict[str, datetime]:
         return {key: memory.first_seen.get(key, observation.at) for key in sorted(set(keys))}
 
@@ -172,6 +174,7 @@ def _update_lost_nodes(memory: Memory, observation: ClusterObservation) -> tuple
 
 
 def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:
+    """Return when etcd's members were last read from the masters; None forces another read."""
     if observation.split:
         # The API servers of both etcd clusters are ready, and would confirm the last known members.
         return None
@@ -179,8 +182,7 @@ def _members_read(memory: Memory, observation: ClusterObservation) -> datetime |
 
 
 def _is_one_cluster(observation: ClusterObservation) -> bool:
-    """True if every master responded and has a healthy member. One that does not respond may still be split
-    off."""
+    """True if every master responded and has a healthy etcd member, which rules out a split."""
     healthy = [member for member in observation.members or () if member.health is Health.HEALTHY]
     return bool(healthy) and all(
         machine.instance_id in observation.responding_masters
@@ -206,8 +208,8 @@ def _drop_future_entries(memory: Memory, at: datetime) -> Memory:
 def retain_workers(memory: Memory) -> Memory:
     """Return only the worker nodes' part of the memory, which stays valid after a recovery in place.
 
-    Worker nodes keep running while etcd is restored, so one counts as joined even if the backup does not have
-    its Node.
+    Worker nodes keep running while etcd is restored, so they still count as joined even if the backup lacks
+    their Nodes.
     """
     newest = max((known.seen for known in memory.machines.values()), default=None)
     workers = {
@@ -263,10 +265,10 @@ def _known_machine(machine: MachineState, at: datetime) -> KnownMachine:
 def _update_joined(
     memory: Memory, observation: ClusterObservation, machines: Mapping[str, KnownMachine]
 ) -> tuple[str, ...]:
-    """Return the machines that have ever joined.
+    """Return the instance ids of the machines that have ever joined.
 
-    That includes missing ones, which may reappear without their Nodes, and workers older than the memory,
-    since nothing shows that they never joined.
+    This includes missing machines, which may reappear without their Nodes. Worker nodes that are older than
+    the memory are assumed to have joined.
     """
     nodes = nodes_by_name(observation)
     with_node = {machine.instance_id for machine in observation.machines if machine.node_name in nodes}

@@ -94,7 +94,7 @@ def list_masters(observation: ClusterObservation) -> tuple[Master, ...]:
 
 
 def with_retired(observation: ClusterObservation, retired: Sequence[RetiredMachine]) -> ClusterObservation:
-    """Add the retired machines to the observation. Their Nodes leave `nodes`, so that they are no orphans."""
+    """Add the retired machines to the observation. Remove their Nodes from `nodes`: they are not orphans."""
     if not retired or observation.nodes is None:
         return observation
     nodes = {instance_of(node.name): node for node in observation.nodes}

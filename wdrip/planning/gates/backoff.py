@@ -31,8 +31,8 @@ _SUSPICIOUS_REPEATS = 5
 def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memory:
     """Return the memory with one more repetition of the workflow's last step. This is idempotent.
 
-    key: see `Act.key`; empty if there is no such step.
-    repeated: how often it ran in a row.
+    key: the step's `Act.key`; empty if there is no last step.
+    repeated: how many times in a row the step has run.
     """
     if not key:
         return memory
@@ -75,10 +75,10 @@ class Pacer:
     """The wait for a change to etcd's members that is not observed yet."""
 
     def pace(self, decision: Decision) -> Decision:
-        """Return the decision, or a wait if it is a step that is backing off.
+        """Return the decision, or a wait if its step is backing off. Call this in order of priority.
 
-        Call it in order of priority: a change to etcd whose effect is not observed yet blocks every later
-        one, since the quorum would be evaluated on stale data.
+        Until the effect of a change to etcd is observed, all later changes to etcd wait too, because the
+        quorum would be evaluated on stale data.
         """
         if not isinstance(decision, Act):
             return decision

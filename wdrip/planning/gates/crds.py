@@ -45,10 +45,10 @@ def plan_crds(plane: ControlPlane, stored: StoredObjects | None) -> Act | Wait |
 
 
 def describe_crd_problem(plane: ControlPlane, pool: NodePoolState | None = None) -> str:
-    """Return why the NodePools may not reflect what the user wants; empty if they do.
+    """Describe a CRD problem that makes the NodePools unreliable; empty if there is none.
 
-    pool: the pool in question. Its deletion counts as a user's only if the CRD is established and is older
-    than the deletion.
+    If `pool` is being deleted, that counts as a user's request only if the CRD is established and was created
+    before the deletion.
     """
     observation, deleting = plane.observation, pool is not None and pool.deleting
     if observation.crds is None:

@@ -71,6 +71,7 @@ def _guard_act(plane: ControlPlane, decision: Act) -> Act | Wait:
 
 
 def _guard_destructive(plane: ControlPlane, decision: Act) -> Wait | None:
+    """Return a wait if API data is stale, or a target machine is locked for debt or is unconfirmed."""
     if stale := _describe_stale_api(plane):
         return Wait(
             message=f"{decision.step.value} waits: {stale}",
@@ -104,7 +105,7 @@ def _guard_destructive(plane: ControlPlane, decision: Act) -> Wait | None:
 
 
 def _depends_on_join(act: Act) -> bool:
-    """True if the step adds a machine, or removes one to replace it. A step that scales down has no group."""
+    """True if the step adds or replaces a machine. A removal without a `group` is only a scale-down."""
     return act.step in _JOINS or (act.step.traits.replaces and bool(act.group))
 
 
@@ -239,7 +240,7 @@ def _required_reads(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
         # The step reads the pool's spec.
         yield ApiRead.NODE_POOLS
     if act.step in (StepKind.BACK_UP, StepKind.MOVE_LEADER):
-        # These steps prepare a destructive one, and would be repeated for as long as that one waits.
+        # These steps prepare a destructive step, and would be repeated for as long as it waits.
         yield ApiRead.NODES
     if not act.step.traits.destructive:
         return

@@ -67,8 +67,10 @@ def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause 
 
 
 def _find_paused_machines(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
-    """Return the machines whose Nodes are paused. If the Nodes cannot be read, return the last known ones,
-    because a user's repair may be the cause."""
+    """Return the machines whose Nodes are paused.
+
+    If the Nodes cannot be read, the last known pauses still apply: a user's repair may be the cause.
+    """
     nodes = nodes_by_name(observation)
 
     def is_paused(instance_id: str, node_name: str) -> bool:
@@ -130,6 +132,7 @@ def report_paused_masters(memory: Memory) -> Wait | Settled:
 
 
 def wait_for_annotation(held: str) -> Wait:
+    """Return a wait for a paused Node. held: the start of the message, which names what is delayed."""
     message = f"{held} by the annotation {names.ANNOTATION_PAUSED} on its Node"
     return Wait(message=message, reason_code=Reason.NODE_PAUSED)
 

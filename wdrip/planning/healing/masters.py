@@ -41,7 +41,7 @@ def heal_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
 
 
 def _finish_new_disk(plane: ControlPlane) -> Act | None:
-    """Replace the disk of a master that has left etcd to get a new one, even if its symptom is gone.
+    """Give a new system disk to a master that has left etcd for that purpose, even if it looks healthy.
 
     Skipped while the bucket is unreachable, so that other masters can be healed meanwhile.
     """
@@ -155,6 +155,7 @@ def _plan_remediation(plane: ControlPlane, master: Master, remediation: Remediat
 
 
 def _prepare_reboot(plane: ControlPlane, master: Master, why: str) -> Act | Wait | None:
+    """Return the drain, backup or leader move that must precede a reboot; None if none is needed."""
     if master.node is not None and not plane.was_drained(master.id):
         return master.act(StepKind.DRAIN, why)
     dead = is_dead(plane, master)

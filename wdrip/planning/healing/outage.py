@@ -43,12 +43,12 @@ _HEALTH = {Health.HEALTHY: "healthy", Health.UNHEALTHY: "not healthy", Health.UN
 
 
 def plan_control_plane(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:
-    """Return the next step towards a working API server, or QuorumLost. Settled if it and etcd are healthy.
+    """Return the next step towards a working API server; Settled if the API server and etcd are healthy.
 
-    A ready API server has queried etcd, so the quorum exists whatever is known of the members. Without a
-    quorum, every remediation except a new disk is safe: a restart costs nothing that is not already lost, and
-    the data stays. But with several masters, only those known to be unhealthy are restarted: one that does
-    not respond to wdrip may still serve.
+    Returns QuorumLost if the quorum cannot be restored. A ready API server has queried etcd, which proves
+    that there is a quorum. Without a quorum, every remediation except a new disk is safe, because the data
+    stays. With several masters, only those known to be unhealthy are restarted: a master that does not
+    respond to wdrip may still be serving.
     """
     if (corrupt := plan_corrupt(plane)) is not None:
         return corrupt
@@ -176,8 +176,10 @@ class _Outage:
         return self._quorum_lost(self._describe_survivors(len(alive), len(votes)))
 
     def correct_backends(self) -> Act | None:
-        """Correct the load balancer's backends if none of them can serve, or one has an unhealthy member.
-        That may be the only fault."""
+        """Update the load balancer if no backend can serve, or if a backend's etcd member is unhealthy.
+
+        Wrong backends may be the only cause of the outage.
+        """
         backends = self._plane.observation.backends
         healthy = tuple(master.id for master in self._masters if master.is_healthy_voter)
         if not self._quorum_holds or backends is None or not healthy:
@@ -240,6 +242,7 @@ class _Outage:
         )
 
     def _plan_remediation(self, remediation: StepKind) -> Act | Wait | None:
+        """Return the remediation for the next suspected master, or a wait; None if nothing is left to try."""
         remaining = [
             master
             for master in self._find_suspects()
@@ -296,8 +299,10 @@ class _Outage:
         return self._was_tried(master, remediation, since)
 
     def _was_tried(self, master: Master, remediation: StepKind, since: datetime) -> bool:
-        """True if the remediation was attempted after `since`; one that began earlier may be the outage's
-        cause. A failed restart counts, so that a reboot follows. A reboot that the cloud rejected does not.
+        """True if an attempt of the remediation began after `since`.
+
+        Earlier attempts do not count, because they may have caused the outage. A failed restart counts, so
+        that a reboot follows. A reboot that the cloud rejected does not count.
         """
         return any(
             remediation is StepKind.RESTART_SERVICES or attempt.outcome is Outcome.DONE

@@ -83,12 +83,12 @@ class _CircuitBreakers:
 
     @cached_property
     def node_missing(self) -> dict[str, str]:
-        """Counts only missing Nodes, so that a user can replace one of many NotReady Nodes by deleting it."""
+        """The breaker for missing Nodes only, so that deleting one of many NotReady Nodes replaces it."""
         return self._find_tripped({symptoms.NODE_MISSING})
 
     @cached_property
     def stopped(self) -> dict[str, str]:
-        """Only this breaker counts stopped machines, so that they do not block the healing of others."""
+        """The only breaker that counts stopped machines. They must not block the healing of others."""
         return self._find_tripped({symptoms.UNREADY, symptoms.NODE_MISSING, symptoms.STOPPED})
 
     def _find_tripped(self, kinds: Collection[str]) -> dict[str, str]:
@@ -108,6 +108,7 @@ class _CircuitBreakers:
         ]
 
     def _check(self, scope: str, workers: list[str], kinds: Collection[str]) -> str:
+        """Return a message if so many workers have these symptoms that the breaker trips; else empty."""
         unhealthy = len(find_affected(self.plane.memory, workers, kinds, self.plane.at))
         if not is_tripped(unhealthy, len(workers)):
             return ""
@@ -247,6 +248,7 @@ class _PoolHealer:
         why: str,
         step: StepKind = StepKind.DELETE_MACHINE,
     ) -> Act | Wait:
+        """Drain and replace the machine, unless it is held or the pool has reached its hourly limit."""
         if self.plane.why_held(machine):
             return report_held(self.plane, machine)
         until = self.plane.throttled_until(pool_group(self.name), len(self._machines), machine.instance_id)
@@ -264,12 +266,13 @@ class _PoolHealer:
         return self._act_with_backoff(machine, step, why)
 
     def _uncordon(self, machine: MachineState, node: NodeState) -> Act | Wait | None:
-        """Remove a cordon that healing set, but not one set by a user or by a shrinking pool."""
+        """Uncordon a Node that healing cordoned. Keep a cordon set by a user or by a shrinking pool."""
         if not node.unschedulable or not self.plane.is_left_cordoned(machine.instance_id):
             return None
         return self._act_with_backoff(machine, StepKind.UNCORDON, f"{node.name} is Ready again")
 
     def _has_new_disk(self, subject: str) -> bool:
+        """True if the machine has a new system disk and must still join with it."""
         last = self.plane.memory.last(subject, StepKind.REPLACE_SYSTEM_DISK, StepKind.JOIN_WORKER)
         if last is None or self.plane.has_given_up(subject, StepKind.JOIN_WORKER):
             return False

@@ -28,8 +28,8 @@ def is_dead(plane: ControlPlane, master: Master) -> bool:
 def needs_backup(plane: ControlPlane, subject: str = "") -> bool:
     """True if a backup is needed before etcd's membership or a master is changed.
 
-    subject: the master whose own changes do not make the backup stale, so that one backup covers a join
-    and the following promotion. Empty: every change makes it stale.
+    Any change since the last backup makes it stale, except changes to the master `subject`, if given. One
+    backup thus covers both a master's join and its promotion.
     """
     backups = plane.memory.tried("", (StepKind.BACK_UP,))
     backed_up = next(

@@ -92,6 +92,7 @@ def _is_renewal_requested(plane: "ControlPlane", master: "Master", certificate: 
 
 
 def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bool]") -> Act | Settled:
+    """Return the renewal step for the due master whose certificates expire first, or Settled."""
     due = [
         (certificate.ends, master.id, master)
         for master in plane.masters
@@ -112,7 +113,10 @@ def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bo
 
 
 def _may_be_renewed(plane: "ControlPlane", master: "Master", certificate: CertificateEnd) -> bool:
-    """True if the master's API server may restart: another one serves, there is no other, or it expired."""
+    """True if the master's API server may restart for a renewal.
+
+    It may if another master is serving, if it is the only master, or if its certificate has expired.
+    """
     others = [other for other in plane.serving_masters if other.id != master.id]
     # An urgent renewal does not wait for joining masters, because they need this API server to join.
     is_urgent = certificate.ends - URGENT <= plane.at

@@ -28,7 +28,7 @@ _MAX_TAGGED_VOLUMES = 14
 
 
 def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
-    """Yield a notice for each held machine, or the step that deletes one that is no longer held."""
+    """Yield a notice for each held master, and a deletion step for each machine that is no longer held."""
     if not plane.nodes_readable:
         return
     ids = [master.id for master in plane.remaining_masters]
@@ -71,6 +71,7 @@ def with_tagged_volumes(data: NodeData, hold: str, volumes: Iterable[VolumeState
 
 
 def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
+    """Return the step that deletes a former master's machine, or a wait while it is held or paused."""
     instance_id, node = machine.instance_id, machine.node
     if why := why_still_held(machine):
         return _notice(instance_id, why)
@@ -82,7 +83,7 @@ def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
         cause = f"its Node has the annotation {names.ANNOTATION_DELETE_LOCAL_VOLUMES}"
     else:
         cause = "it has no local volumes"
-    # A missing Node counts as consent unless wdrip deleted it, as it does if ECS omits a machine for a while.
+    # A deleted Node counts as the user's consent, unless wdrip deleted it because ECS omitted the machine.
     ordered = not machine.has_node and plane.memory.last(instance_id, StepKind.DELETE_NODE) is None
     return Act(
         step=StepKind.DELETE_MACHINE,

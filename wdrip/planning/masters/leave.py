@@ -80,10 +80,10 @@ def move_leader(plane: ControlPlane, leaving: Master, why: str) -> Act | None:
 def _plan_drain(plane: ControlPlane, leaving: Master) -> Target | None:
     """Return the target of the drain that the master still needs; None if it can leave etcd.
 
-    A master that is broken or scaled down is drained once, and leaves whatever the outcome. A planned
-    replacement needs a successful drain that waits for the workloads (`Target.watched`). If the replacement
-    is abandoned, the surplus master gets one such drain and then an ordinary one, because etcd must not stay
-    at an even number of voters.
+    * A broken or scaled-down master is drained once, and leaves whatever the outcome.
+    * A planned replacement needs a successful drain that waits for the workloads (`Target.watched`).
+    * After an abandoned replacement, the surplus master gets one watched drain. If that fails, an ordinary
+      drain follows, because etcd must not stay at an even number of voters.
     """
     if leaving.node is None:
         return None

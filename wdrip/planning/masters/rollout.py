@@ -54,9 +54,10 @@ def plan_master_evictions(workload: Workload, node: str, target: Target) -> Evic
 
 
 def count_required_ready(workload: Workload, node: str) -> dict[str, int]:
-    """Return how many Ready pods each workload needs before the drain can begin, if it has too few.
+    """Return the Ready pod count needed before the drain, for each workload that is below it.
 
-    A last Ready replica needs a second one. A replica that will lose its volume needs all others to be Ready.
+    A workload whose last Ready replica is on the Node needs two Ready pods. A workload that loses a local
+    volume needs all of its replicas to be Ready.
     """
     cost, replicas = assess_removal(workload, [node]), count_replicas(workload.pods)
     ready = count_ready(workload.pods, list_ready_nodes(workload))

@@ -133,7 +133,7 @@ def _remove_master(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _wait_for_paused_surplus(plane: ControlPlane) -> Wait | None:
-    """Wait while a surplus master that never served is paused, rather than remove a serving one instead."""
+    """Return a wait if a surplus master that never served is paused, so that no serving master is removed."""
     doubtful = plane.outdated.ids | plane.outdated.unchecked
     for master in plane.masters:
         if plane.is_paused(master.id) and master.id in doubtful and not master.is_backend:
@@ -142,10 +142,11 @@ def _wait_for_paused_surplus(plane: ControlPlane) -> Wait | None:
 
 
 def _choose_surplus_master(plane: ControlPlane) -> Master:
-    """Choose the master to remove. Prefer, in this order: one that is not paused, a non-voter, one with
-    different data, an unhealthy one, an unchecked one, one that no workload needs, an outdated one, one
-    without local volumes, one whose removal has begun, a non-leader, one in the zone with most masters, the
-    newest."""
+    """Choose the master to remove. The criteria, from most to least important:
+
+    not paused, not a voter, has different data, unhealthy, unchecked, not needed by workloads, outdated, no
+    local volumes, already being removed, not the leader, in the zone with the most masters, newest.
+    """
     zones = Counter(master.machine.zone_id for master in plane.remaining_masters)
 
     def rank(master: Master) -> tuple[float | str, ...]:
@@ -169,7 +170,7 @@ def _choose_surplus_master(plane: ControlPlane) -> Master:
 
 
 def _is_needed_by_workloads(plane: ControlPlane, master: Master) -> bool:
-    """True if the master has local volumes, or its drain failed and a newer one can be removed instead."""
+    """True if the master has local volumes, or its drain failed and a newer master can be removed instead."""
     if plane.is_scaling_down:
         return bool(plane.why_held(master.machine))
     newest = plane.masters[-1]
@@ -182,9 +183,11 @@ def _is_being_removed(plane: ControlPlane, master: Master) -> bool:
 
 
 def _continue_joins(plane: ControlPlane) -> Act | Wait | None:
-    """Continue the joins in progress. A learner comes first, since it blocks the others. Next are those that
-    are not members yet, so that the number of voters does not stay even. Then all voters join the control
-    plane in parallel."""
+    """Return the next step for the masters that are joining.
+
+    A learner comes first, because it blocks the others. Masters that are not in etcd yet come next, so that
+    the number of voters does not stay even. Then all voters join the control plane in parallel.
+    """
     joining = [
         master
         for master in plane.remaining_masters
@@ -254,7 +257,7 @@ def _update_backends(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _eligible_backends(plane: ControlPlane) -> list[Master]:
-    """Return the masters that should be behind the load balancer. An unchecked one is better than none."""
+    """Return the healthy masters for the load balancer. Use unchecked masters only as a last resort."""
     healthy = [master for master in plane.remaining_masters if master in plane.healthy_masters]
     checked = [master for master in healthy if master.id not in plane.outdated.unchecked]
     return checked if checked or plane.serving_masters else healthy
@@ -340,7 +343,7 @@ def _describe_scaling(plane: ControlPlane) -> str:
 
 
 def _choose_zones(plane: ControlPlane, zones: Sequence[str], count: int) -> list[str]:
-    """Choose a zone for each of `count` machines: the one with the fewest masters, a disrupted one last."""
+    """Choose a zone for each of `count` masters. Prefer undisrupted zones, then those with fewest masters."""
     masters_by_zone = Counter(master.machine.zone_id for master in plane.remaining_masters)
     chosen: list[str] = []
     for _ in range(count):

@@ -38,7 +38,7 @@ def plan_full(plane: ControlPlane) -> Act | Wait | None:
         return removal
     for master in _healthy_voters_leader_last(plane):
         if master.id not in recent:
-            # Even if the quorum needs this member: a full etcd serves only reads, and cannot be healed.
+            # Defragment even if the quorum needs this member: a full etcd is read-only and cannot be healed.
             return master.act(StepKind.DEFRAGMENT, why)
     return Wait(
         message=f"{why}; delete Events, ConfigMaps or whatever fills it: deletions still work, and wdrip "
@@ -49,7 +49,10 @@ def plan_full(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _remove_learner(plane: ControlPlane, why: str) -> Act | Wait | None:
-    """Remove a learner: etcd cannot defragment it, so it would raise the alarm again. Another joins later."""
+    """Remove a learner from a full etcd. It cannot be defragmented, so it would raise the alarm again.
+
+    A new learner joins later.
+    """
     for master in plane.masters:
         is_learner = master.member is not None and master.member.learner and master.machine.is_confirmed
         if is_learner and plane.pause_until(master.id, StepKind.REMOVE_MEMBER) is None:
@@ -68,7 +71,7 @@ def plan_defragmentation(plane: ControlPlane, *, urgent: bool = False) -> Act | 
     if len(plane.healthy_masters) < len(plane.masters):
         return Settled()
     for master in _healthy_voters_leader_last(plane):
-        # The API server stops while the only member pauses, so that member must be nearly full.
+        # Defragmenting the only member stops the API server, so do that only if it is nearly full.
         if (
             master.member is not None
             and _is_worthwhile(master.member, only_nearly_full=urgent or len(plane.masters) == 1)

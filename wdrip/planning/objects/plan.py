@@ -324,7 +324,7 @@ def _is_shared(resource: str, content: Json) -> bool:
 def _list_managers(draft: Draft, *, overwrites: bool) -> tuple[Json, ...]:
     """Return the field managers to restore, so that a server-side apply does not conflict with the restore.
 
-    That takes another request, so a new object gets them only if one of them has used server-side apply.
+    Restoring them costs a request, so a new object gets them only if a manager has used server-side apply.
     """
     written = ("", "status") if "status" in draft.step else ("",)
     recorded = draft.item["metadata"].get("managedFields") or ()

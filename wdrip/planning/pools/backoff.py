@@ -93,7 +93,7 @@ def why_zone_is_unavailable(
 
 
 def why_zonal_launch_failed(plane: ControlPlane, pool: NodePoolState) -> str:
-    """Return the last launch's error if it was restricted to one zone, until the size is written again."""
+    """Return the last launch's error if it was restricted to one zone. A later resize clears the error."""
     steps, group = (StepKind.GROW_POOLS, StepKind.SET_DESIRED), pool_group(pool.name)
     own = [attempt for attempt in plane.memory.attempts if attempt.group == group and attempt.step in steps]
     last = max((attempt.started for attempt in own), default=None)
@@ -162,7 +162,10 @@ def _fingerprint(attempt: Attempt) -> str:
 def removal_backoff(
     plane: ControlPlane, machine: MachineState, facts: PoolObservation
 ) -> tuple[datetime, Attempt] | None:
-    """Return when a failed removal may be retried, and its attempt; None if now. A new spec ends the wait."""
+    """Return (retry time, failed attempt) while the machine's removal is backing off; otherwise None.
+
+    A change of the pool's spec ends the backoff.
+    """
     last = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
     if last is None or last.outcome is Outcome.DONE:
         return None
@@ -196,7 +199,10 @@ def is_undeletable(plane: ControlPlane, machine: MachineState, facts: PoolObserv
 
 
 def write_backoff(plane: ControlPlane, pool: str, step: StepKind) -> Wait | None:
-    """Return the wait after a failed write to the NodePool. A first failure waits only if it is a refusal."""
+    """Return the backoff after a failed write to the NodePool, if any.
+
+    The first failure is retried at once, unless a webhook or policy rejected the write.
+    """
     attempts = [attempt for attempt in plane.memory.tried("", (step,)) if attempt.group == pool_group(pool)]
     failures = _count_consecutive_failures(attempts)
     if not failures:

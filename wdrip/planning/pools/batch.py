@@ -57,8 +57,9 @@ def plan_batch(
 ) -> Batch:
     """Choose the Nodes to drain together now.
 
-    coming: the predicted replacement of each Node that has none yet.
-    earlier: what the pool's last drain evicted. ordered and replicated: see `plan_evictions`.
+    coming: the predicted replacements that do not exist yet, by the old Node's name.
+    earlier: the workloads that the pool's last drain evicted.
+    ordered, replicated: see `plan_evictions`.
     """
     cordoned = {node.name for node in workload.nodes if node.unschedulable}
     begun = [name for name in nodes if earlier and name in earlier.nodes and name in cordoned]

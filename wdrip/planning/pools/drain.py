@@ -192,7 +192,7 @@ def order_evictions(
 
 
 def _covers(budget: BudgetState, pod: PodState) -> bool:
-    """True if the budget applies to the pod. None applies to a pod that is not running yet."""
+    """True if the PodDisruptionBudget applies to the pod. Budgets never apply to Pending pods."""
     if pod.phase == "Pending" or budget.namespace != pod.namespace:
         return False
     return budget.selector is not None and selects(budget.selector, pod.labels)

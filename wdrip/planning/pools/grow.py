@@ -117,7 +117,7 @@ def _place(context: PoolContext, number: int) -> list[Launch]:
 
 
 def _place_replacements(context: PoolContext, machines: Sequence[MachineState]) -> list[Launch]:
-    """Choose each replacement's zone: preferably the old machine's, and only that if it has zonal volumes."""
+    """Choose each replacement's zone. Prefer the old machine's zone, and require it for zonal volumes."""
     zones, healthy = _list_zones(context)
     count, launches = Counter(machine.zone_id for machine in context.machines.active), []
     for machine in machines:

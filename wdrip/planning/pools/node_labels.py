@@ -29,10 +29,10 @@ _CARRIED_LABELS = "wdrip/carried-labels"
 
 
 def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
-    """Return the last applied and the desired labels and taints of each Node where they differ, by name.
+    """Map each Node with outdated labels or taints to (last applied, desired).
 
-    A Node without the annotation is assumed to match the first spec that wdrip saw of its pool. Otherwise an
-    upgrade of wdrip would apply old edits.
+    A Node without the last-applied annotation is assumed to match the first spec that wdrip saw of its pool.
+    Otherwise an upgrade of wdrip would apply old edits.
     """
     if plane.memory.pause is not None:
         return {}

@@ -63,7 +63,7 @@ class Rollout:
 def select_outdated(
     machines: Iterable[_Machine], spec: NodePoolSpec, known: PoolMemory, specs: DesiredSpecs | None
 ) -> list[_Machine]:
-    """Return the machines that differ from a new one. If `specs` is None, compare only the pool's fields."""
+    """Return the machines whose spec is outdated. If `specs` is None, compare only the pool's fields."""
     desired, zones = pool_digest(spec), spec.infra.zones
     return [
         machine
@@ -177,6 +177,7 @@ def _find_due(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
 
 
 def _lacks_last_machine(plane: ControlPlane, pool: NodePoolState) -> bool:
+    """True if a change has removed machines from the pool, and not all replacements have joined yet."""
     if plane.record is None or plane.record.stage_kind is not StageKind.ROLL_POOLS:
         return False
     if pool.spec.strategy is None or pool.deleting:
@@ -211,6 +212,7 @@ def _has_last_launch_failed(attempts: Sequence[Attempt]) -> bool:
 
 
 def _why_launches_fail(attempts: Sequence[Attempt]) -> str:
+    """Return why the rollout must stop after repeated launch failures; empty if it may continue."""
     # Also count steps that failed as a whole: their attempts have neither a subject nor the rollout flag.
     launches = [
         attempt

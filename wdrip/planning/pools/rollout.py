@@ -53,7 +53,7 @@ def pools_rollout(plane: ControlPlane, pools: Mapping[str, PoolObservation]) -> 
 
 
 def check_new_machines(context: PoolContext) -> Act | None:
-    """Return the step that checks Services on new machines before a drain, if their launch did not."""
+    """Return the step that tests Service connectivity on new machines that were not tested at launch."""
     memory, (_, unavailable) = context.plane.memory, context.limits
     unchecked = [
         machine
@@ -117,7 +117,10 @@ def _wait_for_volumes(context: PoolContext) -> Wait | None:
 
 
 def _why_stopped(plane: ControlPlane, pool: NodePoolState, rollout: Rollout, facts: PoolObservation) -> str:
-    """Return why the rollout has stopped. With no machine left, a stall counts until the pods are Ready."""
+    """Return why the rollout has stopped; empty if it has not.
+
+    After the last machine is replaced, a stall is still reported until the evicted pods are Ready.
+    """
     return rollout.failure or (why_stalled(plane, pool) if facts.workload_wait else "")
 
 

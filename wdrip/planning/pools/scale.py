@@ -185,6 +185,7 @@ def _plan_rollout(context: PoolContext) -> Decision | None:
 
 
 def _plan_without_excess(context: PoolContext) -> Decision:
+    """Return the next step for a pool that is at or below its desired size."""
     plane, pool, machines = context.plane, context.pool, context.machines
     interrupted = grow.find_interrupted(context)
     if machines.refused:

@@ -47,7 +47,7 @@ def plan_shrinking(context: PoolContext) -> Decision:
     ]
     watched = pool.evicted is not None and any(machine.node_name in pool.evicted.nodes for machine in begun)
     if bounds is not None and begun and not watched and len(machines.confirmed) <= bounds.max:
-        # The autoscaler chose these machines. Given a size, the step rechecks their pods by its rules.
+        # The autoscaler chose these machines. Passing a size makes the step recheck the autoscaler's rules.
         return _wait_if_unreadable(context, begun) or _remove(context, begun, reason, pool.desired)
     candidates = _sort_for_removal(context)
     if context.is_shrink_ordered:
@@ -62,7 +62,10 @@ def plan_shrinking(context: PoolContext) -> Decision:
 def _remove_ordered(
     context: PoolContext, candidates: Sequence[MachineState], number: int, reason: str
 ) -> Decision:
-    """Remove machines after a user lowered the size. A blocked drain never falls back to one with data."""
+    """Remove machines after a user lowered the size.
+
+    If a drain is blocked, another machine is chosen, but never a machine that is held for its local data.
+    """
     plane = context.plane
     until = (context.memory.limit_changed or plane.at) + UNREADABLE_VOLUMES_GRACE
     error = next(
@@ -166,9 +169,10 @@ def remove_unneeded(context: PoolContext) -> Act | None:
 
 
 def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> tuple[str, ...]:
-    """Return the instance ids of a running SHRINK_POOL step that must still be removed, or none if unknown.
+    """Return the `planned` instance ids that must still be removed; empty if that cannot be determined.
 
-    Called with a fresh observation before each deletion: a user may have raised the size during a long drain.
+    A SHRINK_POOL step calls this with a fresh observation before each deletion, because a user may have
+    raised the size during a long drain.
     """
     state = next((state for state in plane.observation.node_pools or () if state.name == pool), None)
     if state is None or plane.observation.nodes is None or describe_crd_problem(plane, state):

@@ -68,14 +68,14 @@ def is_being_removed(plane: ControlPlane, machine: MachineState) -> bool:
 
 
 def contested_until(plane: ControlPlane, pool: NodePoolState) -> datetime | None:
-    """Return until when wdrip does not write `desiredCapacity`; None unless another writer has reset it."""
+    """If another writer has reset `desiredCapacity`, return when wdrip may write it again; otherwise None."""
     if pool.spec.autoscaling is None:
         return None
     current, group = pool.spec.infra.desired_capacity, pool_group(pool.name)
     written, overwritten = -1, None
     for attempt in plane.memory.attempts:
         if attempt.group == group and attempt.resize is not None:
-            # An intermediate value that the autoscaler wrote itself is not another writer's.
+            # If the autoscaler wrote the current value itself, no other writer has reset it.
             if attempt.resize.before == current and written != current:
                 overwritten = attempt.finished
             written = attempt.resize.after

@@ -14,7 +14,7 @@ from wdrip.planning.pools.shrink import report_held
 def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineState]]:
     """Return each outdated machine that has a Ready replacement, as (old, new) pairs.
 
-    If a launch was interrupted, no pairing was recorded. That machine replaces the next one in its zone.
+    An interrupted launch records no pair. Its machine is paired with the next outdated machine in its zone.
     """
     due = {machine.instance_id for machine in context.rollout.due}
     waiting = {machine.instance_id: machine for machine in context.rollout.replaceable}
@@ -77,7 +77,7 @@ def _find_unused(context: PoolContext) -> dict[str, MachineState]:
 
 
 def _guess_replacements(context: PoolContext) -> dict[str, MachineState]:
-    """Guess the unrecorded pairs of a stopped rollout: new machines replace cordoned or the oldest ones."""
+    """Guess which machine each surge machine of a stopped rollout replaces: cordoned first, then oldest."""
     plane = context.plane
     change = plane.record.change if plane.record else None
     ready = sorted(context.machines.ready, key=lambda machine: (machine.created, machine.instance_id))

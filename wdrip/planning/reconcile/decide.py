@@ -76,12 +76,12 @@ def decide(
 ) -> Plan:
     """Choose at most one step for the whole cluster.
 
-    memory: already updated with this observation.
-    stored: the bucket's copy of MasterSet and NodePools, also updated.
+    memory: the memory, already updated with this observation.
+    stored: the bucket's copy of the MasterSet and NodePools, also updated.
     released: see `Pacer.released`.
     previous: the memory before the update, from which the autoscaler continues.
-    ignore_specs: MasterSet and NodePools still have a backup's values, so no step may depend on them.
-    record: has the running change, and the spec of new machines.
+    ignore_specs: the MasterSet and NodePools still have a backup's values, so no step may depend on them.
+    record: provides the running change and the spec of new machines.
     """
     scaling = plan_autoscaling(observed, previous or Memory(), config, record)
     observation = observed.observation
@@ -173,6 +173,7 @@ def _heal(plane: ControlPlane, gate: Gate) -> tuple[Decision, tuple[Decision, ..
 
 
 def _make_gate(pacer: Pacer) -> Gate:
+    """Return a function that delays a step for paused Nodes, failed API reads or a backoff."""
     plane = pacer.plane
     return lambda decision: pacer.pace(require_reads(plane, spare_paused_nodes(plane.memory, decision)))
 

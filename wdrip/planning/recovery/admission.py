@@ -95,7 +95,10 @@ def find_worst_deadlock(
 
 
 def _is_in_cycle(namespace: str, waits_for: Mapping[str, str]) -> bool:
-    """True if the namespace's pods wait for themselves. waits_for: the blocking webhook's namespace."""
+    """True if a chain of blocking webhooks leads from the namespace back to itself.
+
+    waits_for: maps each namespace to the namespace of the webhook that blocks its pods.
+    """
     reached = namespace
     for _ in waits_for:
         reached = waits_for.get(reached, "")

@@ -100,13 +100,12 @@ def plan_recovery(
 ) -> RecoveryPlan:
     """Choose the backup and plan the recovery.
 
-    sizes: bytes by key of the objects in the source's backup folder.
-    date: the backup that the user chose; by default the newest good one.
+    sizes: the size in bytes of each object in the source's backup folder, by key.
+    date: the backup that the user chose; by default the newest good backup.
     last_revision: the highest etcd revision ever observed in the source.
-    only_while_lost: True if a lost quorum is the only reason.
-
-    Raises InvalidInput if the chosen backup cannot be used, PermanentError if none can. Both say why, and
-    name a usable backup if there is one.
+    only_while_lost: True if a lost quorum is the only reason for the recovery.
+    Raises InvalidInput if the chosen backup is unusable, and PermanentError if all backups are. Both errors
+    say why, and name a usable backup if there is one.
     """
     if source.earlier:
         # Never fall back to a backup of the cluster that has the name now.

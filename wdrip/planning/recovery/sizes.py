@@ -131,7 +131,7 @@ def _target_on_other_cluster(name: str, stored: StoredObjects) -> _PoolTarget:
         return _PoolTarget()
     desired, known = stored.desired.get(name, 0), stored.pool(name)
     bounds = known.spec.get("autoscaling") if known else None
-    # A fixed number is never lowered without a request, and a pool of unknown spec may have a fixed number.
+    # Without known autoscaling bounds the size may be fixed, and only a user may lower a fixed size.
     return _PoolTarget(at_least=desired, min_autoscaling=int(bounds["min"]) if bounds else desired)
 
 
@@ -140,7 +140,7 @@ def _target_in_place(restored: Json, stored: StoredObjects, existing: int) -> _P
     name = restored["metadata"]["name"]
     now = stored.pool(name)
     if name in stored.deleted:
-        # A pool created later is a new one with the same name, which was free only after the deletion.
+        # A pool that was created after the deletion only reuses the name, so keep it.
         return _PoolTarget(deleted=not _created_after(restored, stored.seen))
     if now is not None:
         return _PoolTarget(same_size_as=now)

@@ -160,8 +160,11 @@ def _plan_template(
 
 
 def _find_written_template(recovered: ClusterRecord, at_backup: ClusterRecord) -> Template | None:
-    """Return a template with the kubelet settings that the restored ConfigMap kubelet-config may have; None
-    if they are the recovered cluster's. A change writes that ConfigMap before it replaces any master."""
+    """Return a template with the kubelet settings that the restored ConfigMap kubelet-config may contain.
+
+    Returns None if they match the recovered cluster's settings. They can differ because a change writes that
+    ConfigMap before it replaces any master.
+    """
     change, own = at_backup.change, recovered.config.kubernetes
     begun = [stage.template for stage in change.stages[: change.index + 1]] if change else []
     templates = [*reversed(begun), change.previous if change else None, at_backup.template]

@@ -69,6 +69,8 @@ def _has_added_zones(cluster: StoredCluster) -> bool:
 
 
 def _any_pool(has: Callable[[Mapping[str, object]], bool]) -> Callable[[StoredCluster], bool | None]:
+    """Return a test of whether any NodePool's spec satisfies `has`. The test returns None if unknown."""
+
     def is_used(cluster: StoredCluster) -> bool | None:
         if cluster.objects is None:
             return False

@@ -48,14 +48,14 @@ def plan_evictions(
 
     coming: see `assess_removal`.
     ordered: a user has accepted the loss of the pods that are tied to these Nodes.
-    replicated: the pool says that its data is replicated, so replicas are removed one at a time even if
-        `ordered`.
+    replicated: the pool declares its data replicated, so remove one replica at a time even if `ordered`.
     resumed: an earlier step has begun the drain.
     """
     cost = assess_removal(workload, nodes, coming)
     ready_nodes, replicas = list_ready_nodes(workload), count_replicas(workload.pods)
     with_volumes = cost.pods_with_volumes
-    # Do not wait for a single replica that loses its volume. One of several must resync before the next goes.
+    # Do not wait for a workload's only replica if it loses its volume. With several replicas, each must
+    # resync before the next is evicted.
     unprotected = {pod.full_name for pod in cost.evicted if replicas[pod.workload] <= 1} & with_volumes
     if ordered:
         unprotected = {
@@ -128,7 +128,7 @@ def _select_movable(pods: Sequence[PodState], cost: RemovalCost, *, resumed: boo
 
 
 def merge_ready_counts(current: Mapping[str, int], interrupted: Mapping[str, int]) -> dict[str, int]:
-    """Return the Ready counts for a resumed drain. The current ones lack the pods that it already evicted."""
+    """Return the Ready counts for a resumed drain. Prefer `interrupted`, which includes the evicted pods."""
     return {**current, **interrupted}
 
 

@@ -98,7 +98,7 @@ def assess_removal(
 def must_move(pod: PodState) -> bool:
     """True if the pod is meant to run on another Node after its eviction.
 
-    A placeholder with a very low priority is not, nor is the agent that an operator puts on each Node.
+    This excludes placeholders with a very low priority, and agents that an operator puts on each Node.
     """
     is_agent = pod.pinned and pod.owner not in ("ReplicaSet", "ReplicationController", "StatefulSet", "Job")
     return bool(pod.owner) and not is_expendable(pod) and not is_agent
@@ -138,6 +138,7 @@ def _find_stranded(
     on_node: Mapping[str, Sequence[PodState]],
     replacements: Mapping[str, str],
 ) -> Iterator[StrandedPod]:
+    """Simulate rescheduling the pods onto `nodes`, and yield the pods that fit nowhere."""
     layout = Layout(
         SimulatedNode.of(node, [pod for pod in on_node.get(node.name, ()) if not is_expendable(pod)])
         for node in nodes

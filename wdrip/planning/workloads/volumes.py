@@ -72,6 +72,7 @@ class VolumeLocations:
         )
 
     def _add(self, volume: VolumeState) -> None:
+        """Record which Nodes hold the volume's data, or are tied to a zone by it."""
         rules = [rule for term in volume.terms for rule in term.requirements]
         matching = {name for term in volume.terms for name in self._select(term)}
         if volume.storage == "node":
@@ -111,6 +112,7 @@ class VolumeLocations:
         return rule.key.endswith("/zone") or not self._zones.isdisjoint(rule.values)
 
     def _is_shared(self, rule: Requirement) -> bool:
+        """True if the rule selects a label that a replacement Node would have too, such as the zone."""
         return rule.key.endswith(_SHARED_LABELS) or self._is_zone(rule)
 
 

@@ -115,6 +115,7 @@ def _list_kubelet_gates(config: ClusterConfig) -> set[str]:
 
 
 def _why_rejected(flag: str, key: str, value: str, target: int) -> str:
+    """Return why Kubernetes 1.`target` rejects this feature gate or API version; empty if it is accepted."""
     if flag == "runtime-config":
         api = "/".join(key.split("/")[:2])
         if api in REMOVED_APIS and REMOVED_APIS[api] <= target:

@@ -35,7 +35,7 @@ def check_nodes_ready(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Find
 def check_members(
     scope: Scope, members: Sequence[EtcdMember], masters: Sequence[MachineState], disagreement: str
 ) -> Iterator[Finding]:
-    """Check that etcd's members are healthy and match the masters. A rehearsal's restore discards them."""
+    """Check that etcd's members are healthy and match the masters. A rehearsal cannot test this."""
     texts = [f"the masters disagree about the members: {disagreement}"] if disagreement else []
     for member in members:
         name = member.name or member.peer_url

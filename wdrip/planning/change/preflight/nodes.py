@@ -165,7 +165,7 @@ def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
 
 
 def _describe_loss(pod: PodState, node: NodeFacts) -> str:
-    """Return what the pod selects that the Node's replacement lacks."""
+    """Name the label or Node name that the pod selects, and that the Node's replacement would lack."""
     keys = {*pod.node_selector, *(item.key for term in pod.node_affinity for item in term.requirements)}
     labels = [key for key in node.lost_labels if key in keys]
     return f"the label {abbreviate_list(labels)}, which was set by hand" if labels else "the name of its Node"

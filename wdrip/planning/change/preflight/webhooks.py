@@ -64,7 +64,10 @@ class CrdFacts:
 def check_webhook(
     hook: FailClosedWebhook, blocked: Sequence[str], backends: Collection[str], replaced: Collection[str]
 ) -> Iterator[Finding]:
-    """Report a webhook that is down, or that a drain would take down. backends: its ready pods' Nodes."""
+    """Report a webhook that is down, or that a drain would take down.
+
+    backends: the Nodes that run its ready pods.
+    """
     webhook, nodes = hook.webhook, set(backends)
     if not nodes:
         state, remedy = "has no ready pod", "start its pods"

@@ -134,11 +134,11 @@ class Rule:
         return ""
 
     def describe_rerun_risk(self, item: Json, backup: BackupFacts) -> str:
-        """Return what would run again if the object were created. It is then restored only if named."""
+        """Describe what creating the object would rerun. Such an object is restored only if named."""
         return ""
 
     def describe_copy_conflict(self, item: Json) -> str:
-        """Return how a copy would conflict with the original. It is then restored only if named."""
+        """Describe how a copy would conflict with the original. Such an object is restored only if named."""
         return ""
 
     def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:

@@ -126,6 +126,7 @@ class CronJob(Workload):
 
 
 def _clean_pod_spec(old: Json) -> Json:
+    """Return the pod spec without the fields and the token volume that Kubernetes added."""
     spec = without(old, ("nodeName", "priority", "preemptionPolicy", "overhead", "ephemeralContainers"))
     groups = [group for group in ("initContainers", "containers") if group in spec]
     tokens = {

@@ -48,7 +48,7 @@ class ReplicaSet(Workload):
             backup.replica_sets.setdefault(owner["uid"], []).append(Ref(resource, *kinds.key_of(item)))
 
     def can_be_added(self, item: Json, context: Context) -> bool:
-        """True if the Deployment is missing. One that exists may have finished its rollout since."""
+        """True if the owning Deployment is missing. An existing Deployment may have finished its rollout."""
         owner = Ref(kinds.DEPLOYMENTS, kinds.key_of(item)[0], kinds.controller_of(item)["name"])
         return context.cluster.lacks(owner)
 

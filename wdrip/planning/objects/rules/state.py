@@ -68,6 +68,7 @@ class Secret(Rule):
             draft.warnings.append("its token is new; give it to the clients that have a copy of the old one")
 
     def keep(self, replacement: Json, live: Json) -> Json:
+        """Keep the live Secret's token, if both Secrets are tokens of the same ServiceAccount."""
         if not _is_token(live) or _account_of(live) != _account_of(replacement):
             return replacement
         metadata = replacement["metadata"] | {
@@ -148,7 +149,7 @@ def find_release(item: Json) -> tuple[Key, int] | None:
 
 
 def _check_release(draft: Draft, context: Context) -> None:
-    """Leave out the backup's deployed revision if Helm has newer ones, because only one can be deployed."""
+    """Skip the backup's deployed Helm revision if newer revisions exist: only one can be deployed."""
     found = find_release(draft.content)
     if found is None or labels_of(draft.item).get("status") != "deployed":
         return

@@ -22,6 +22,7 @@ class Claim(Rule):
         return *self.list_needs(item, backup), *filter(None, [_find_source(item, backup)])
 
     def create(self, draft: Draft, context: Context) -> None:
+        """Bind the claim to its old volume if possible. Otherwise report that it starts without its data."""
         name, source = draft.item["spec"].get("volumeName"), _find_source(draft.item, context.backup)
         if not name:
             if source and context.cluster.lacks(source):

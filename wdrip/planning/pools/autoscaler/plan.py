@@ -156,7 +156,7 @@ def record_scaling(memory: Memory, scaling: Mapping[str, ScalingDecision]) -> Me
 
 
 def _adjust_nodes(observed: Observed, workload: Workload, starting: set[str]) -> list[NodeCapacity]:
-    """Return the Nodes with the GPUs that they will soon report. Those with a startup taint are not Ready."""
+    """Return the Nodes for the simulation: add the expected GPUs, and mark `starting` Nodes as not Ready."""
     gpus = {
         machine.node_name: facts.gpus or 0
         for machine in observed.observation.machines

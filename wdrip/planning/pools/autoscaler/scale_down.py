@@ -104,7 +104,7 @@ class ScaleDown:
         return max((at + delay for at, delay in delays if at and self.now < at + delay), default=None)
 
     def _choose(self, due: Sequence[NodeCapacity]) -> tuple[list[str], str]:
-        """Return the empty Nodes, else the least used one that can be drained, else none; and the reason."""
+        """Return the Nodes to remove and why: the empty Nodes, or else the least used drainable Node."""
         candidates = sorted(due, key=lambda node: (self._utilization(node), node.name))
         if empty := [node.name for node in candidates if not self._pods_to_evict(node)]:
             names = empty[: min(self.pool.desired - self.pool.bounds.min, MAX_MACHINES_PER_DECISION)]

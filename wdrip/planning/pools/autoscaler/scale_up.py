@@ -86,7 +86,8 @@ class ScaleUp:
     ) -> Sequence[NodeCapacity]:
         """Disable scale-down of the Node with a stuck startup taint while pods wait for it.
 
-        Only that Node can show when the taint's controller works again. Without it the pool would add one.
+        Only that Node shows when the taint's controller works again. If it were removed, the pool would
+        launch another machine.
         """
         stuck = self.pool.stuck
         if stuck is None or not any(self._find_zones(pod)[0] and stuck.why_not(pod) for pod in unplaced):

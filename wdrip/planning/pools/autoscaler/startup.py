@@ -85,6 +85,7 @@ def find_stuck_node(
 
 
 def _extra_taints(node: NodeCapacity, declared: Sequence[Taint]) -> tuple[NodeTaint, ...]:
+    """Return the Node's blocking taints that are not in the pool's spec. A cordon counts as a taint."""
     known = {(taint.key, taint.effect) for taint in declared}
     taints = dict.fromkeys((*node.taints, *([CORDON] if node.unschedulable else [])))
     return tuple(

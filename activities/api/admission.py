@@ -39,7 +39,7 @@ def fail_on_refusal() -> Iterator[None]:
 
 
 def find_blocking_rule(api: ClusterApi) -> AddonHealth | None:
-    """Return the result of `find_deadlock` as the health of the add-ons."""
+    """Report an admission rule that deadlocks the cluster as the add-ons' health; None if there is none."""
     deadlock = find_deadlock(api)
     return deadlock.health if deadlock else None
 
@@ -125,6 +125,7 @@ def _probe_pod(api: ClusterApi, namespace: str, labels: Mapping[str, str]) -> Re
 def _probe(
     api: ClusterApi, blocked: BlockedKind, path: str, manifest: Json, namespace: str = ""
 ) -> RefusedDryRun | None:
+    """Create the object in a dry run. Return the admission refusal, or None for any other outcome."""
     try:
         api.dry_run_create(path, manifest)
     except WdripError as error:

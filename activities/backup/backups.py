@@ -58,7 +58,7 @@ class Backups(ActivityGroup):
         date, claim = store.claim(task.attempt_id, clock.now())
         entry = store.entry(date) or self._create_backup(record, store, date, claim, min_revision)
         if task.from_survivor:
-            # Hold this backup: a user who recovers from the wrong one needs it to undo the mistake.
+            # Protect this backup from retention, so that a recovery from the wrong backup can be undone.
             store.hold(date, "replaced")
         if not entry.good:
             raise PermanentError(

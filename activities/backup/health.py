@@ -86,7 +86,7 @@ async def _find_due_backup(
     schedule: ScheduleDescription | None,
     attempt: WorkflowExecutionDescription | None,
 ) -> BackupDue | None:
-    """Return why a backup must start without waiting for the schedule; None if none must."""
+    """Return the reason to start a backup now, ahead of the schedule; None if no backup is due."""
     if schedule is None or schedule.schedule.state.paused:
         return None
     now, attempted = clock.now(), None
@@ -102,7 +102,7 @@ async def _find_due_backup(
 async def _describe_failure(
     client: Client, attempt: WorkflowExecutionDescription | None, index: BackupIndex
 ) -> str:
-    """Return why the latest attempt failed; empty if it did not, or if a good backup followed."""
+    """Return why the latest backup attempt failed; empty if it did not fail or a good backup followed."""
     if attempt is None:
         return ""
     if (

@@ -202,7 +202,7 @@ async def find_schedule(client: Client, cluster: ClusterKey) -> ScheduleDescript
 
 
 def is_paused_by_recovery(description: ScheduleDescription) -> bool:
-    """True if a recovery paused the schedule. Nothing else resumes it after that recovery has ended."""
+    """True if a recovery paused the schedule. Such a pause does not expire when the recovery ends."""
     state = description.schedule.state
     return state.paused and (state.note or "").startswith(_RECOVERY_NOTE_PREFIX)
 

@@ -83,9 +83,9 @@ class Snapshots:
     ) -> tuple[MachineState, bool]:
         """Query etcd and choose the machine for a snapshot. Also return whether etcd has its quorum.
 
-        preferred: an instance id, used if its member is suitable.
+        preferred: an instance id, used if its etcd member is suitable.
         min_revision: if given, a lost quorum is accepted, and the member must have a higher revision.
-        different: see `choose_backup_member`.
+        different: the members whose data differs from the majority's; see `choose_backup_member`.
         to_restore: a backup that the machine's etcd must be able to read.
         Raises TemporaryError if no member is suitable, PermanentError if none has a higher revision or reads
             that backup.
@@ -169,7 +169,7 @@ class Snapshots:
     def _select_readers(
         self, machines: dict[str, MachineState], backup: BackupEntry
     ) -> dict[str, MachineState]:
-        """Return the masters whose etcd can read the backup. On others, a good backup would look bad."""
+        """Return the masters whose etcd can read the backup. Other masters would wrongly report it as bad."""
         if self.record.change is None:
             return machines
         readers = {

@@ -93,6 +93,7 @@ class Rehearsals(ActivityGroup):
 def _take_inventory(
     ecs: EcsClient, task: RehearsalTask, side: operations.Side, package: PackageEntry
 ) -> ApiInventory:
+    """Start one Kubernetes version in the sandbox, and read its API inventory page by page."""
     instance_id, ip, size = task.machine.instance_id, task.machine.private_ip, task.backup.entry.size
     run_operation(ecs, instance_id, operations.rehearse_version(side, package.sha256, ip, size))
     pages = []

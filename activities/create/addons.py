@@ -161,9 +161,13 @@ class AddonWatch:
         required: Mapping[str, str] | None = None,
         ignored_nodes: Collection[str] = (),
     ) -> None:
-        """check_services: called when all else is healthy. required: kind by name of the add-ons that must
-        exist; only these and CoreDNS are checked. None checks all that exist. ignored_nodes: the Nodes
-        whose pods need not run."""
+        """Prepare to watch the add-ons.
+
+        check_services: tests DNS and Services once the pods are healthy.
+        required: maps each add-on that must exist to its kind. Only these add-ons and CoreDNS are checked.
+        With None, every existing add-on is checked.
+        ignored_nodes: the Nodes whose pods need not run.
+        """
         self._api = api
         self._check_services = check_services
         self._required = required

@@ -125,7 +125,10 @@ class ApiAccess(ActivityGroup):
             return set()
 
     def _connect(self, record: ClusterRecord) -> str:
-        """Return why a new connection fails; empty if it works. An allow-list does not affect open ones."""
+        """Open a new connection to the API server. Return the error, or an empty string if it works.
+
+        The connection must be new, because an allow-list does not affect open connections.
+        """
         try:
             with cluster_api(self._clients, record) as api:
                 api.check_health()

@@ -164,6 +164,7 @@ def check_stock(candidate: Candidate) -> Finding:
 
 
 def check_fit(candidate: Candidate) -> Finding:
+    """Check that the instance type supports the image and the type of system disk."""
     config, iaas = candidate.config, candidate.config.iaas
     offers = candidate.clients.offers(candidate.provider.key)
     types = offers.types_of_image(candidate.image_id)
@@ -197,7 +198,7 @@ def check_limits(limits: AccountLimits, vcpus: int) -> Finding:
 CREATE_CHECKS = (
     Check("name", check_name, needs="bucket"),
     Check("machine", check_machine),
-    # Before the package, so that nobody builds one for an image that cannot run it.
+    # Check the image first, so that nobody builds a package that the image cannot run.
     Check("image", check_image, needs="machine"),
     Check("package", check_package, needs="bucket"),
     Check("network", check_network),

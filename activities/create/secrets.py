@@ -21,7 +21,7 @@ class Secrets(ActivityGroup):
     def issue_secrets(self, task: SecretsTask) -> None:
         """Generate the CAs and keys, store them encrypted, and delete the uploaded bootstrap token.
 
-        A retry generates new ones as long as the uploaded token exists, because nothing uses them until then.
+        While the uploaded token exists, nothing uses the secrets yet, so a retry generates new secrets.
         Raises PermanentError if the token is gone and no secrets are stored.
         """
         bucket = self._clients.bucket(task.record.provider)

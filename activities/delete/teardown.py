@@ -100,7 +100,7 @@ class CloudResources(ActivityGroup):
 
 
 def delete_instances(ecs: EcsClient, what: str, find: Callable[[], list[Instance]]) -> None:
-    """Delete the instances that `find` returns, until it returns none. what: names them in messages."""
+    """Delete the instances that `find` returns until none is left. `what` describes them in messages."""
 
     def delete_remaining() -> bool | Pending:
         remaining, errors = find(), []

@@ -29,7 +29,7 @@ GAP_SECONDS = 6.0
 
 _ROBOT_GAP_SECONDS = 16.0
 """DingTalk and WeCom take 20 messages a minute for a robot, and DingTalk then blocks it for ten minutes. At
-four a minute, five workers can share one."""
+four a minute, five workers can share a robot."""
 
 _THROTTLED_GAP_SECONDS = 31.0
 _THROTTLED_FOR_SECONDS = 86_400.0
@@ -63,7 +63,7 @@ class Batches:
         self._throttled_until: dict[str, float] = {}
 
     async def send(self, receiver: Receiver, items: Sequence[Item], language: Language) -> None:
-        """Send the items in one message with those of other callers. Raises TemporaryError."""
+        """Add the items to the receiver's next message, and wait until it is sent. Raises TemporaryError."""
         if batch := self._open.get(receiver.name):
             batch.items += items
         else:

@@ -37,7 +37,10 @@ class CrdSteps:
 
 
 def await_crds(api: ClusterApi, stored: StoredObjects | None) -> None:
-    """Wait until terminating CRDs and their NodePools with a stored copy are gone. Create missing CRDs."""
+    """Wait until terminating CRDs are gone, then create the missing CRDs and wait until they are served.
+
+    To unblock the deletion, wdrip's finalizer is removed from each NodePool that has a stored copy.
+    """
     wait_for(
         "the deleted CRDs to be gone",
         lambda: _finish_deletion(api, stored),

@@ -137,7 +137,7 @@ class MachineSteps:
     def reboot(self, task: StepCall) -> str:
         """Force a reboot, since the machine's fault may prevent a clean shutdown.
 
-        Succeeds once the machine is running, even if it does not respond: then the reboot had no effect.
+        Succeeds once the machine is running. If it still does not respond, the reboot counts as ineffective.
         """
         ecs, instance_id = self._ecs(task), task.act.target.instance_id
         if self._require_machine(task).status == "Stopped":
@@ -261,6 +261,7 @@ class MachineSteps:
                 raise PermanentError(str(error)) from error
 
     def _release_held(self, task: StepCall) -> str:
+        """Delete a held machine if it no longer has to be kept. Return a note for the history."""
         ecs, target = self._ecs(task), task.act.target
         for machine in find_retired(ecs, task.record, [target.instance_id]):
             if machine.hold:

@@ -186,7 +186,7 @@ def read_pods(api: ClusterApi, node: str, *, cached: bool = False) -> list[PodSt
 
 
 def _read_budgets(api: ClusterApi) -> list[BudgetState]:
-    """Return the PodDisruptionBudgets; none on failure. That is safe: the API server enforces them."""
+    """Return the PodDisruptionBudgets, or an empty list on failure: the API server enforces them anyway."""
     try:
         return [budget_state(budget) for budget in api.list_budgets()]
     except UnreachableError:
@@ -203,7 +203,10 @@ def write_evicted(api: ClusterApi, pool: str, evicted: EvictedWorkloads | None) 
 
 
 def record_ready_counts(api: ClusterApi, name: str, expected: Mapping[str, int]) -> Mapping[str, int]:
-    """Store the expected Ready counts on a master's Node, with those of a resumed drain, and return them."""
+    """Store each workload's expected number of Ready pods on a master's Node, and return the numbers.
+
+    If the drain is being resumed, they are merged with the numbers that are already stored.
+    """
     node = api.node_object(name)
     if node is None:
         return expected

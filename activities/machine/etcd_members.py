@@ -89,14 +89,15 @@ def query_masters(
 ) -> MasterReports:
     """Ask the masters for etcd's members.
 
-    The oldest is asked first: a joining master has no etcd yet, or a learner, which takes seconds to reject a
-    query. The others are asked if it reports no quorum (it may be isolated) or several leaders (one may lead
-    its own cluster). The machines of unhealthy members are checked for their data directory.
+    The oldest master is asked first, because a joining master has no etcd yet, or only a learner that takes
+    seconds to reject a query. The other masters are asked if the oldest reports no quorum (it may be
+    isolated) or several leaders (etcd may be split). The machines of unhealthy members are also checked for
+    their data directory.
 
     also: instance ids of masters to query in any case, e.g. for certificates.
-    joined: those that once had a Node; if the oldest lists no member for two of them, they may have their own
-        quorum.
-    at_once: query all in parallel, because one is probably isolated and each report then takes seconds.
+    joined: instance ids of masters that once had a Node. If the first report omits two of them, all masters
+    are asked, because those two may have their own quorum.
+    at_once: query all masters in parallel. Use it if a master may be isolated, which slows every query.
     """
     running = [
         machine for machine in machines if machine.role == names.ROLE_MASTER and machine.status == "Running"
@@ -143,7 +144,7 @@ def query_masters(
 def read_members(ecs: EcsClient, machines: Sequence[MachineState]) -> tuple[EtcdMember, ...] | None:
     """Return the members from the most reliable report; None if no master lists them.
 
-    Raises TemporaryError if none reports a quorum and the cloud rejected a query.
+    Raises TemporaryError if no master reports a quorum and the cloud rejected a query.
     """
     reports = query_masters(ecs, machines)
     if reports.refused and not has_quorum(reports.members or ()):

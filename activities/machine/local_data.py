@@ -65,7 +65,7 @@ def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:
 
 
 def check_local_volumes(api: ClusterApi, machine: MachineState, *, ordered: bool) -> str:
-    """Raise MachineHeldError if the machine has local volumes and no consent. Otherwise describe them.
+    """Describe the machine's local volumes. Raises MachineHeldError if their loss lacks a user's consent.
 
     Call it immediately before the machine or its system disk is deleted. ordered: see `Target.ordered`.
     """

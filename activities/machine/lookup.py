@@ -62,7 +62,7 @@ def list_instances(ecs: EcsClient, record: ClusterRecord) -> list[Instance]:
 
 
 def machines_in_service(ecs: EcsClient, record: ClusterRecord) -> tuple[MachineState, ...]:
-    """Return the listed machines, plus those in the record that have lost their tags."""
+    """Return the cluster's active machines, including recorded machines that have lost their tags."""
     listed = listed_machines(ecs, record)
     known = {machine.instance_id for machine in listed}
     missing = [machine for machine in record.machines if machine.instance_id not in known]
@@ -216,6 +216,7 @@ def _is_foreign(instance: Instance, record: ClusterRecord) -> bool:
 
 
 def _classify(found: Sequence[Instance], record: ClusterRecord) -> LookupResult:
+    """Sort instances into those in service and all others, and list the cluster's retired machines."""
     return LookupResult(
         found=_select_in_service(found, record),
         foreign=frozenset(instance.instance_id for instance in found if not _is_in_service(instance, record)),
@@ -236,6 +237,7 @@ def _select_in_service(found: Sequence[Instance], record: ClusterRecord) -> tupl
 
 
 def _is_in_service(instance: Instance, record: ClusterRecord) -> bool:
+    """True unless the instance is retired, is still being built by a recovery, or is another cluster's."""
     in_recovery = instance.tags.get(names.TAG_ROLE) in (names.ROLE_COMING, names.ROLE_RETIRED)
     return not in_recovery and not _is_foreign(instance, record)
 

@@ -82,8 +82,8 @@ def run_operation(
 ) -> str:
     """Run `operation` on the machine, or attach to it if it is running, and return its output when it ends.
 
-    start_within: how long after the activity was scheduled to give up on a machine that starts no command;
-    None: at the activity's deadline.
+    start_within: how long after the activity was scheduled to wait for the machine to start a command.
+    With None, wait until the activity's deadline.
 
     Raises PermanentError if the script fails (with its reason and the command that prints its log), no
     command starts, or the deadline passes. Raises TemporaryError if the machine or Cloud Assistant does not
@@ -215,7 +215,7 @@ def _check_deadline(operation: NodeOperation, instance_id: str, log: str) -> Non
 
 
 def describe_with_log(message: str, subject: str, log: str) -> str:
-    """Return the message, the log's end, and the command that prints it. subject: part of the log's ID."""
+    """Store the log under `subject`. Return the message, the log's end and the command to print the log."""
     return with_stored_log(f"{message}: {log_tail(log)}", subject, log)
 
 

@@ -27,9 +27,10 @@ def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for
 def hold_if_needed(
     ecs: EcsClient, api: ClusterApi, machine: RetiredMachine, *, ordered: bool
 ) -> RetiredMachine:
-    """Return the machine with its current Node and volumes, and tag it as held if it must not be deleted.
+    """Read a retired machine's Node and volumes, and tag the machine as held if it must not be deleted.
 
-    ordered: True if a missing Node means that a user deleted it. Raises the client's errors.
+    ordered: True to treat a missing Node as deleted by a user, rather than lost.
+    Returns the updated machine. Raises the client's errors.
     """
     if not machine.node_name:
         raise PermanentError(f"ECS shows no address of {machine.instance_id}, so its volumes are unknown")

@@ -93,7 +93,7 @@ class MasterSteps:
 
     @attempt_activity("promote_member")
     def promote_member(self, task: StepCall) -> None:
-        """Promote a learner to a voter. etcd itself rejects one that is behind."""
+        """Promote an etcd learner to a voter. etcd rejects a learner that has not caught up."""
         ecs, members = self._read_etcd(task)
         member_id = _member_id(task, members)
         operation = etcd.promote_etcd_member(member_id, _PROMOTION_SECONDS)
@@ -301,6 +301,7 @@ def _await_working_master(ecs: EcsClient, record: ClusterRecord, instance_id: st
 
 
 def _find_problems(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> dict[str, str]:
+    """Test a master's components and its access to Services. Return the problem of each failed check."""
     run = partial(run_operation, ecs, instance_id)
     own, services = run_both(
         partial(run, change_operations.check_master()),

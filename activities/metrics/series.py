@@ -76,7 +76,7 @@ def render_page(
 
 
 def _drop_obsolete(page: str, managed: Collection[str], observed: Collection[str]) -> Iterator[str]:
-    """Yield the SDK's lines without the series of deleted or unobserved clusters, which it never drops."""
+    """Filter out the series of deleted or unobserved clusters, because the SDK never removes a series."""
     for line in page.splitlines():
         found = _OF_A_CLUSTER.match(line)
         if not found or found["cluster"] in (observed if found["etcd"] else managed):

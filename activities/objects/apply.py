@@ -136,7 +136,7 @@ def _list_refused_claims(results: list[RestoredObject]) -> set[Key]:
 
 
 def _check_claims(step: RestoreStep, refused: set[Key]) -> RestoreStep:
-    """Return the step, changed to a refusal if it creates a StatefulSet whose claim was rejected."""
+    """Mark the step as refused if it creates a StatefulSet whose PVC was rejected. Return the step."""
     is_new = step.resource == STATEFUL_SETS and step.planned.action is Action.CREATE
     if is_new and (problem := describe_missing_claim(step.content, refused)):
         planned = step.planned.model_copy(update={"action": Action.REFUSE, "message": problem})

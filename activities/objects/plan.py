@@ -90,6 +90,7 @@ class RestorePlans(ActivityGroup):
             bucket.delete(found.key)
 
     def _source_answers(self, request: RestoreRequest, entry: BackupEntry) -> bool:
+        """True if the API server of the cluster that took the backup still responds."""
         source = read_backup_record(self._clients, request.provider, entry)
         return is_responding(
             self._clients, source, read_backup_secrets(self._clients, request.provider, entry)
@@ -181,6 +182,7 @@ class _PlanBuilder:
                     yield ref, found
 
     def _list_autoscaled(self) -> set[tuple[str, Key]]:
+        """Return the workloads that HorizontalPodAutoscalers target; empty unless the restore overwrites."""
         items = self._list(_AUTOSCALERS, self._request.target_namespace) if self._request.overwrite else ()
         targets = ((kinds.key_of(item)[0], item["spec"]["scaleTargetRef"]) for item in items)
         return {(target["kind"], (namespace, target["name"])) for namespace, target in targets}

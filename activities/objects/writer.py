@@ -88,7 +88,7 @@ class ObjectWriter:
         return result.model_copy(update={"message": "; ".join(filter(None, (result.message, *notes)))})
 
     def _create(self, step: RestoreStep) -> Json:
-        """Create the object and return it. One that an earlier attempt created counts as restored."""
+        """Create the object and return it. An object from an earlier attempt counts as restored."""
         if step.binding and self._api.read(step.path) is None:
             self._reserve_volume(step, step.binding)
         if step.account:
@@ -110,13 +110,19 @@ class ObjectWriter:
         return live
 
     def _await_account(self, step: RestoreStep) -> None:
-        """Skip a token Secret without its ServiceAccount. Wait for `default`, which a controller creates."""
+        """Skip a token Secret if its ServiceAccount does not exist.
+
+        For the ServiceAccount `default`, first wait for its controller to create it.
+        """
         path = f"/api/v1/namespaces/{step.planned.namespace}/{kinds.ACCOUNTS}/{quote(step.account, safe='')}"
         if not (self._await(path, bool) if step.account == "default" else self._api.read(path)):
             raise _NotRestoredError(Outcome.SKIPPED, f"its ServiceAccount {step.account} does not exist")
 
     def _complete_spec(self, step: RestoreStep) -> None:
-        """Write the real spec once the controller has observed `first_spec`, unless a retry finds it done."""
+        """Replace the temporary `first_spec` with the real spec once the controller has observed it.
+
+        Nothing is written if an earlier attempt has already replaced the spec.
+        """
         live = self._await(step.path, lambda found: found["spec"]["replicas"] or kinds.is_observed(found))
         if live is None:
             problem = "it has no replicas, because its controller did not act; restore it again"
@@ -125,7 +131,7 @@ class ObjectWriter:
             self._api.replace(step.path, build_replacement(step.resource, step.content, live))
 
     def _await(self, path: str, is_done: Callable[[Json], bool]) -> Json | None:
-        """Return the object once `is_done`; None at the timeout, after which the batch stops waiting."""
+        """Poll the object until `is_done`, and return it. Return None on timeout, and skip later waits."""
         started = time.monotonic()
         while not ((found := self._api.read(path)) and is_done(found)):
             if time.monotonic() - started >= self._controller_timeout:
@@ -188,7 +194,7 @@ class ObjectWriter:
                 content = give_up(content, rejected)
 
     def _reserve_volume(self, step: RestoreStep, binding: Binding) -> None:
-        """Point the volume's claimRef at the new claim, which could not bind while it has the old uid."""
+        """Point the volume's claimRef at the new claim. The old claim's uid would prevent the binding."""
         found, claim = self._api.read(binding.path), kinds.key_of(step.content)
         if found is None:
             raise _NotRestoredError(

@@ -67,7 +67,10 @@ def _check_config_map(config_map: dict[str, Any] | None, key: str, kind: str) ->
 
 
 def _check_permissions(api: ClusterApi, kubelet: str) -> dict[str, str]:
-    """Return the missing permissions. Access reviews also find those granted by other bindings."""
+    """Return the role bindings whose permissions a joining machine lacks.
+
+    It uses access reviews, so a permission that another binding grants counts too.
+    """
     read = {"verb": "get", "resource": "configmaps", "namespace": SYSTEM}
     needed = {
         "ClusterRoleBinding kubeadm:kubelet-bootstrap": _CSR,

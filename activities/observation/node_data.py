@@ -64,6 +64,7 @@ def with_node_data(clients: Clients, record: ClusterRecord, memory: Memory, obse
 def _read_wait(
     api: ClusterApi, plane: ControlPlane, pool: NodePoolState, evicted: EvictedWorkloads
 ) -> WorkloadWait | None:
+    """Return the evicted workload that the pool must still wait for; None if all workloads are Ready."""
     nodes = {node.name for node in plane.nodes.values() if node.is_ready and node not in plane.orphaned_nodes}
     unready = read_unready(api, evicted.ready, nodes)
     return with_deadline(plane, pool, evicted, unready) if unready else None

@@ -71,7 +71,7 @@ def list_suitable_types(ecs: EcsClient, config: ClusterConfig, pool: NodePoolSta
 
 
 def _find_spec_change(memory: Memory, pool: NodePoolState, now: datetime) -> datetime | None:
-    """Return when the pool's spec last changed; None if it has not since the first observation."""
+    """Return when the pool's spec last changed; None if it is unchanged since the first observation."""
     if memory.pools is None:
         return None
     previous = memory.pools.get(pool.name)

@@ -53,7 +53,7 @@ _Result = TypeVar("_Result")
 _log = getLogger(__name__)
 
 MAX_EXAMINED = 2 * MAX_REMOVALS
-"""How many healthy Nodes per pool have their pods read: more than a step removes, as some have bare pods."""
+"""How many healthy Nodes per pool have their pods read. The margin allows for Nodes with bare pods."""
 
 
 class ApiReads:
@@ -250,6 +250,7 @@ def _with_pods(api: ClusterApi, reads: ApiReads, view: ApiView) -> ApiView:
 def _with_control_plane(
     api: ClusterApi, reads: ApiReads, view: ApiView, machines: Sequence[MachineState], *, check_joins: bool
 ) -> ApiView:
+    """Add the leader leases to the view and, where needed, join problems and API server addresses."""
     problems, addresses = None, None
     if check_joins or _may_need_joins(view, machines):
         problems = reads.get(ApiRead.JOIN, lambda: find_join_problems(api))
@@ -262,7 +263,7 @@ def _with_control_plane(
 
 
 def _may_need_joins(view: ApiView, machines: Sequence[MachineState]) -> bool:
-    """True if a machine may be added or replaced soon. Always checking would cost 3 MB a day."""
+    """True if a machine may join soon. Checking the join configuration in every pass costs 3 MB a day."""
     ready = {node.name for node in view.nodes or () if node.is_ready}
     counts = Counter(machine.node_pool for machine in machines)
     desired = {pool.name: pool.desired for pool in view.node_pools or ()}
@@ -308,6 +309,7 @@ def was_deleted_with_earlier_crd(crds: Sequence[CrdState], pool: Mapping[str, An
 def _objects_to_store(
     cluster_uid: str, crds: Sequence[CrdState], master_set: Json | None, pools: Sequence[Json]
 ) -> StoredObjects | None:
+    """Build the bucket's copy of MasterSet and NodePools; None without a MasterSet and usable CRDs."""
     if master_set is None or not all(crd.is_usable for crd in crds):
         return None
     leftovers = [pool["metadata"]["name"] for pool in pools if was_deleted_with_earlier_crd(crds, pool)]

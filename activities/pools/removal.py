@@ -72,7 +72,10 @@ def begin_batch(clients: Clients, task: StepCall, pool: NodePoolState) -> Batch:
 
 
 def end_batch(clients: Clients, task: StepCall, batch: Batch) -> None:
-    """Start the timeout for the evicted workloads. If the write fails, their new pods' age is used."""
+    """Record when the drain ended, which starts the timeout for the evicted workloads to become Ready.
+
+    If the write fails, the timeout is measured from the age of their new pods.
+    """
     if batch.evicted:
         with suppress(WdripError), cluster_api(clients, task.record) as api:
             write_evicted(
@@ -147,6 +150,7 @@ class _Removal:
 
     @property
     def _replacement(self) -> str:
+        """The name of the Node that replaces this machine; empty if there is none."""
         target = self.task.act.target
         return dict(zip(target.instance_ids, target.heirs, strict=False)).get(self.machine.instance_id, "")
 
@@ -174,7 +178,10 @@ class _Removal:
         )
 
     def _may_override_budget(self) -> bool:
-        """True if overriding a budget deletes no last Ready replica. Replicas can fail during a drain."""
+        """True if ignoring PodDisruptionBudgets would still spare each workload's last Ready replica.
+
+        The pods are read again, because replicas can fail during a drain.
+        """
         if not self.batch.evicted:
             return True
         cost = assess_removal(read_workload(self.api), self.batch.evicted.nodes)
@@ -193,6 +200,7 @@ class _Removal:
                 pause(LOAD_BALANCER_SECONDS)
 
     def _finish(self, last: DrainRound, volumes: str) -> Attempt | None:
+        """Delete or keep the machine after its drain. Return None if a later step must continue."""
         instance_id, keep = self.machine.instance_id, self.batch.keep
         if last.outcome is DrainOutcome.GAVE_UP:
             budget = last.blocked[0].budget if last.blocked else ""
@@ -238,6 +246,7 @@ class _Removal:
         return self._attempt(Outcome.DONE, detail, vacated_zone=machine.zone_id if is_vacated else "")
 
     def _abandon(self, attempt: Attempt) -> Attempt:
+        """Give up the removal: uncordon the Node, and remove the labels copied to its replacement."""
         _uncordon(self.api, self.machine)
         if self._replacement:
             with ignore_refusal():
@@ -254,6 +263,7 @@ class _Removal:
 
 
 def _recheck_removals(clients: Clients, task: StepCall, api: ClusterApi) -> tuple[str, ...]:
+    """Observe the pool again, and return the ids of the step's machines that must still be removed."""
     # Another workflow may have taken over the cluster during the drain.
     record = read_record(clients, task.cluster, fresh=True)
     view = read_api(api, task.record.uid)
@@ -315,6 +325,7 @@ def ignore_refusal() -> Iterator[None]:
 
 
 def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: NodePoolState) -> Batch:
+    """Read the workload, and decide which of the step's Nodes can be drained together."""
     target, workload = task.act.target, read_workload(api)
     by_instance = {instance_of(node.name): node for node in workload.nodes}
     nodes = {one: by_instance[one] for one in target.instance_ids if one in by_instance}

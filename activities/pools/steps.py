@@ -83,9 +83,9 @@ class PoolSteps:
     def shrink_pool(self, task: StepCall) -> StepResult:
         """Lower `desiredCapacity` if the step has a size, then drain and delete the machines in parallel.
 
-        The size is raised again for each machine that stays, so that no machine in use is removed instead.
+        For each failed removal the size is raised again, or a machine in use would be removed instead.
         An unfinished removal records no attempt, and the next step resumes it. That happens if a drain is
-        still blocked when another one is done, or if the evicted pods are not Ready again yet.
+        still blocked when another drain is done, or if the evicted pods are not Ready again yet.
         """
         target, resize = task.act.target, None
         pool = self._read_pools(task, {target.node_pool}).get(target.node_pool)
@@ -153,6 +153,7 @@ class PoolSteps:
     def _add_machine(
         self, task: StepCall, launch: Launch, number: int, pool: NodePoolState, outputs: InfrastructureOutputs
     ) -> Attempt:
+        """Launch a machine, or resume its launch, and join it to the pool. Return the attempt."""
         ecs, subject, group = self._clients.ecs(task.record.provider), launch.zone_id, pool_group(pool.name)
         try:
             subject = launch.instance_id or _launch_machine(ecs, task, launch, number, pool, outputs)

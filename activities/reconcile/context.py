@@ -200,14 +200,14 @@ def begin_pass(access: Access, task: Task) -> PassContext:
 
 
 def _prepare_memory(loaded: LoadedMemory, task: Task, notes: list[str]) -> Memory:
-    """Return the memory from which the pass starts: the stored one, plus the workflow's recent attempts."""
+    """Return the stored memory of earlier passes, with the workflow's recent attempts added."""
     stored = loaded.document
     memory = stored.memory if stored else task.seed or Memory()
     if stored is None and task.memory_version:
         notes.append("the cluster's memory is gone from the bucket; all grace periods restart")
     elif stored is not None and stored.version < task.memory_version:
         if not loaded.fresh:
-            # Another Temporal worker may have cached the current one; this one would lose attempts.
+            # Another Temporal worker may have cached the current memory; this copy would lose attempts.
             raise TemporaryError(
                 "the cluster's memory cannot be read, and this worker's cached copy is stale"
             )

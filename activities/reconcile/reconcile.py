@@ -107,7 +107,10 @@ def reconcile(access: Access, task: PassTask) -> Pass:
 
 
 def watch(access: Access, task: StepWatchTask, wait: Callable[[float], None]) -> StepPreemption:
-    """Observe until the step must be preempted. wait: sleeps that many seconds; raises to end the watch."""
+    """Observe the cluster until the running step must be preempted.
+
+    `wait` sleeps between observations for the given seconds, and may raise to end the watch.
+    """
     for seconds in itertools.chain((0, *WATCH_SECONDS), itertools.repeat(LATER_SECONDS)):
         wait(seconds)
         try:
@@ -142,7 +145,7 @@ def _check_preemption(access: Access, task: StepWatchTask) -> str:
 
 
 def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
-    """Decide, and record in the memory which steps are being repeated."""
+    """Decide on the next step, and record in the memory which steps are being repeated."""
     last = task.last_step
     context.memory = count_repeat(context.memory, last.key, last.repeated, context.observed.observation.at)
     released = last.key if is_backoff_over(context.memory, last.key, last.quiet) else ""
@@ -167,6 +170,7 @@ def _remember_actions_needed(context: PassContext, plan: Plan) -> None:
 
 
 def _decide(context: PassContext, released: str = "", *, ignore_specs: bool = False) -> Plan:
+    """Run the planners. Return a wait if they fail, or if restoring the CRDs now would lose objects."""
     inputs = context.observed, context.memory, context.record.config, context.objects, released
     try:
         plan = decide(*inputs, previous=context.previous, ignore_specs=ignore_specs, record=context.record)

@@ -341,7 +341,7 @@ def _build_object_event(event: Event, pool: str, uids: Mapping[tuple[str, str], 
 
 
 def _build_pod_events(scaling: Mapping[str, ScalingDecision], now: datetime) -> list[Json]:
-    """Return an Event on each pod that no pool can help. A hash in its name prevents duplicates."""
+    """Build an Event for each pending pod that no new machine would fit. Hashed names prevent duplicates."""
     reasons: dict[tuple[str, str, str], list[str]] = {}
     for pool, decision in sorted(scaling.items()):
         for pod in decision.unplaced:

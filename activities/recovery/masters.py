@@ -169,7 +169,7 @@ class RecoveryMasters(ActivityGroup):
         return {machine.instance_id: machine for machine in found}
 
     def _find_live_machines(self, task: StageCall, nodes: Sequence[str]) -> dict[str, str]:
-        """Return the private address by instance id of these Nodes' machines that are still in service.
+        """Map instance id to private address for each Node's machine that is still in service.
 
         The address is empty if ECS did not say whether the machine exists. Machines are looked up by id,
         because a live worker node may have lost its tags.

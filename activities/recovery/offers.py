@@ -189,6 +189,7 @@ class RecoveryOffers(ActivityGroup):
         return "" if found is None else parse_uid(found)
 
     def _require_transfer_target(self, record: ClusterRecord, backup: BackupEntry) -> None:
+        """Raise InvalidInput unless another cluster's backup can be restored onto this cluster."""
         free = max(0, record.config.iaas.disk.gigabytes - SYSTEM_GIGABYTES) * 1024**3
         require_transfer_target(record.name, str(record.phase), free_bytes=free, snapshot_bytes=backup.size)
         with_network_of(record, read_backup_record(self._clients, record.provider, backup))

@@ -84,7 +84,7 @@ class OldMachines(ActivityGroup):
     def restart_old_machines(self, task: StageCall) -> None:
         """Roll back `stop_old_machines`: restore the machines' roles, then start them.
 
-        Raises PermanentError if one cannot be started. Its role is restored, so healing starts it later.
+        Raises PermanentError if a machine does not start. Its role is restored, so healing starts it later.
         """
         ecs, record = self._clients.ecs(task.record.provider), task.record
         others = _list_other_machines(ecs, task)
@@ -161,8 +161,11 @@ def _require_quorum_lost(clients: Clients, record: ClusterRecord) -> None:
 
 
 def _is_newer_than_backup(api: ClusterApi, machine: RetiredMachine) -> bool:
-    """True if the backup has no Node for the machine, and the cluster may have local volumes. A recovery
-    deletes no Node of such a cluster, so the machine joined later and its volumes are unknown."""
+    """True if the machine joined after the backup, and may have local volumes that the backup lacks.
+
+    A recovery deletes no Node of a cluster that may have local volumes. In such a cluster, a missing Node
+    therefore means that the machine joined later.
+    """
     if not machine.node_name or api.node(machine.node_name) is not None:
         return False
     return any(volume.storage != "network" for volume in volume_states(api.list_volumes(), ()))
@@ -178,7 +181,10 @@ def _is_retired_by(instance: Instance, attempt_id: str) -> bool:
 
 
 def _lacks_tag_room(instance: Instance) -> bool:
-    """True for a worker node with no room for a recovery's two tags. Its pool tag shows its former role."""
+    """True if a worker node has too many ECS tags to get the two tags of a recovery.
+
+    Its pool tag still shows that it was a worker node.
+    """
     keys = {*instance.tags, names.TAG_RECOVERY, names.TAG_FORMER_ROLE}
     return names.TAG_NODE_POOL in keys and len(keys) > _MAX_TAGS
 

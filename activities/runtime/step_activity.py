@@ -64,7 +64,7 @@ def step_activity(
 def attempt_activity(
     name: str,
 ) -> Callable[[Callable[[Owner, StepCall], str | None]], Callable[[Owner, StepTask], StepResult]]:
-    """Like `step_activity`, but the method's result or error is returned as an attempt, see `run_attempt`."""
+    """Register a method as a step's activity, and convert its result or error to an `Attempt`."""
 
     def decorate(method: Callable[[Owner, StepCall], str | None]) -> Callable[[Owner, StepTask], StepResult]:
         def run(self: Owner, task: StepCall) -> StepResult:
@@ -97,7 +97,7 @@ def run_attempt(task: StepCall, work: Callable[[], str | None]) -> StepResult:
 
 
 def run_attempt_on(task: StepCall, subject: str, work: Callable[[], str | None]) -> Attempt:
-    """Like `run_attempt`, for one of the step's subjects."""
+    """Call `work`, and return its outcome as an attempt on `subject`. For errors, see `run_attempt`."""
     try:
         detail = work() or ""
     except WdripError as error:

@@ -157,8 +157,10 @@ def require_network(record: ClusterRecord) -> None:
 
 
 def connect(clients: Clients, cluster: ClusterKey, instance_id: str) -> EcsClient:
-    """Return the ECS client for commands on the machine. On a retry, raise PermanentError if the machine is
-    not running, because the commands would otherwise be retried until the activity's timeout."""
+    """Return the ECS client. On a retry, first check that the sandbox's machine is still running.
+
+    Raises PermanentError if it is not, or its commands would be retried until the activity's timeout.
+    """
     ecs = clients.ecs(cluster.provider)
     if activity.info().attempt > 1:
         found = ecs.instance(instance_id)

@@ -89,7 +89,10 @@ def hashes_to_pin(clients: Clients, record: ClusterRecord) -> tuple[str, ...]:
 
 
 def read_pinned_hashes(clients: Clients, record: ClusterRecord) -> tuple[str, ...] | None:
-    """Return the cluster's pinned package hashes; None if its secrets are lost, which a recovery allows."""
+    """Return the package hashes in the cluster's secrets; None if the secrets are lost.
+
+    Lost secrets are not an error here, because a recovery must work without them.
+    """
     try:
         return read_bundle(clients, record).packages
     except ForbiddenError:

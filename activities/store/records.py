@@ -143,7 +143,7 @@ def read_record(clients: Clients, cluster: ClusterKey, *, fresh: bool = False) -
 
 
 def require_owner(epoch: int, cluster: ClusterKey | ClusterRecord) -> None:
-    """Raise TakenOverError if `epoch`, the highest known one, shows that the cluster was taken over."""
+    """Raise TakenOverError if the latest ownership `epoch` is higher than the epoch in `cluster`."""
     if epoch > cluster.epoch:
         raise TakenOverError(
             f"another workflow manages {cluster.name} now (epoch {epoch}, not {cluster.epoch}): "

@@ -20,7 +20,7 @@ _REMEDY = "check the stack's events in the ROS console"
 
 
 def get_backends(stack: Stack) -> tuple[str, ...] | None:
-    """Return the instance ids of the backends; None during an update, and after an incomplete one."""
+    """Return the instance ids of the backends; None if a stack update is running or failed halfway."""
     if stack.in_progress or find_incomplete_update(stack) or BACKENDS_PARAMETER not in stack.parameters:
         return None
     return tuple(filter(None, stack.parameters[BACKENDS_PARAMETER].split(",")))

@@ -55,7 +55,7 @@ def check_deadline(what: str, seen: str, remedy: str) -> None:
 def wait_for(what: str, probe: Callable[[], Result | Pending], remedy: str) -> Result:
     """Call `probe` until it returns something other than `Pending`, and return that.
 
-    `what` completes "waits for …". `remedy` tells the user what to do if the deadline passes. Raises
+    `what` names the awaited state. `remedy` tells the user what to do if the deadline passes. Raises
     PermanentError at the deadline, CancelledError on cancellation, and whatever the probe raises.
     """
     since = datetime.now(UTC)

@@ -157,7 +157,7 @@ class ClusterStreams:
         return "; ".join(dict.fromkeys(map(str, self._problems.values())))
 
     def digest(self, now: datetime) -> str:
-        """See `Fingerprint.digest`."""
+        """Return a digest of the watched objects and control plane failures; empty until they are read."""
         objects = self.fingerprint.digest(now, self._problems)
         return objects and objects + self._liveness.digest
 
@@ -220,6 +220,7 @@ class ClusterStreams:
             self.last_response = datetime.now(UTC)
 
     async def _follow_kind(self, stream: ClusterStream, kind: Kind) -> None:
+        """List and watch one kind until cancelled. After an error, back off and list it again."""
         failures = 0
         while True:
             if kind is UNASSIGNED_PODS:

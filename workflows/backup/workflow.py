@@ -70,7 +70,7 @@ class Backup:
         return entry
 
     async def _record(self, request: BackupRequest, subject: str, failure: str = "") -> None:
-        """Add a requested backup to the history. The condition `BackedUp` reports the scheduled ones."""
+        """Add a manual backup to the history. The condition `BackedUp` reports scheduled backups."""
         info, by = workflow.info(), request.requested_by
         if info.parent is None:
             await record_operation(

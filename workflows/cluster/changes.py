@@ -155,7 +155,7 @@ def start_change(
     *,
     ignores_nodes: bool = False,
 ) -> None:
-    """Begin a change, and end the running one if there is one. template: see `begin_change`."""
+    """Begin a change, replacing any running change. For `template`, see `begin_change`."""
     end_change(cluster, f"replaced by another change: {summary}")
     change = Change(
         id=workflow.uuid4().hex[:8],
@@ -177,7 +177,10 @@ def end_change(cluster: ManagedCluster, why: str) -> None:
 
 
 async def is_pass_stale(cluster: ManagedCluster, before: Change | None, *, decided: bool) -> bool:
-    """True if the pass may have decided on an outdated change. before: the change when the pass began."""
+    """True if the pass's decision must be discarded, because the cluster's change may have moved on.
+
+    before: the change when the pass began.
+    """
     if cluster.run.applying and cluster.record.stage_kind is not None:
         # No step may begin: the plan that replaces the running change must still hold when it is accepted.
         await workflow.wait_condition(lambda: not cluster.run.applying)
@@ -298,6 +301,7 @@ async def change_allow_list(cluster: ManagedCluster) -> None:
 
 
 def _ask_to_stop(cluster: ManagedCluster, why: str) -> None:
+    """Store a stop request in the running change, and wake the loop so that a pass handles it."""
     if (change := cluster.record.change) and change.phase is ChangePhase.RUNNING:
         asked = change.model_copy(update={"message": why})
         store(cluster, cluster.record.model_copy(update={"change": asked}))
@@ -305,6 +309,7 @@ def _ask_to_stop(cluster: ManagedCluster, why: str) -> None:
 
 
 def _apply_plan(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRequest) -> None:
+    """Put an approved plan's configuration into the record, and start its stages."""
     by, ignores_nodes = request.requested_by, PreflightCheck.NODES in request.ignored_checks
     cluster.log_operation("apply", approved.summary, describe_requester(by), workflow.now(), by=by)
     record = cluster.record

@@ -77,6 +77,7 @@ class EventPublisher:
     def _observe(
         self, problems: Iterable[Problem], unknown: Collection[EventKind], decision: Decision
     ) -> None:
+        """Open and close alerts to match the current problems, and queue the resulting events."""
         alerts, found = self._stream.alerts, list(problems)
         self._close_approval_if_over()
         if approval := self._find_approval(decision, found):
@@ -140,6 +141,7 @@ class EventPublisher:
             self._due, self._changed = workflow.now(), True
 
     async def _run(self) -> None:
+        """Publish queued events whenever they are due, until `finish` ends the loop."""
         alerts = self._stream.alerts
         while True:
             self._close_approval_if_over()

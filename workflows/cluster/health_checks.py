@@ -49,7 +49,7 @@ async def check_backups_during_change(cluster: ManagedCluster) -> None:
 
 
 def on_new_backup(cluster: ManagedCluster) -> None:
-    """Check the backups at once, unless they were already healthy."""
+    """Make the next health check of the backups due now, unless they were already healthy."""
     state = cluster.state.reconcile
     if state.backups is None or not state.backups.ok or state.backups.last_good is None:
         state.backups_seen = None

@@ -60,7 +60,7 @@ async def ensure_adopted(cluster: ManagedCluster, *, take_over: bool = False) ->
 
 
 async def wait_for_adoption(cluster: ManagedCluster) -> str | None:
-    """Wait until an update has adopted the cluster. If none does, return the workflow's result."""
+    """Wait until an update adopts the cluster. Return None then, or else the workflow's final result."""
     run = cluster.run
     if _is_adopted(cluster):
         return None
@@ -110,6 +110,7 @@ def _is_adopted(cluster: ManagedCluster) -> bool:
 
 
 async def _acquire(cluster: ManagedCluster, *, take_over: bool) -> ClusterRecord:
+    """Record this workflow as the cluster's owner in the bucket, and return the updated record."""
     run_id = workflow.info().first_execution_run_id
     task = OwnershipTask(cluster=cluster.record.key, run=run_id, take_over=take_over)
     try:

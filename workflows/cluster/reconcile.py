@@ -105,9 +105,9 @@ class Reconciler:
         await cluster.wakeup.wait(until, idle, interrupted, pause.until if pause else None)
 
     async def _run_pass(self, sizes_failure: str, unsaved: str) -> tuple[Pass | None, Decision]:
-        """Return the result of a pass and what to do next. After a failed pass, these are None and a wait.
+        """Return the result of a pass and what to do next. If the pass fails, return None and a wait.
 
-        unsaved: why the record could not be written. The pass may then read an earlier one.
+        unsaved: why the record could not be written. The pass may then read an older record.
         """
         cluster, state = self._cluster, self._state.reconcile
         task = PassTask(
@@ -211,7 +211,7 @@ class Reconciler:
 
 
 def _hold_unless_harmless(result: Pass, change: Change | None, unsaved: str) -> Pass:
-    """Add the unsaved record to the pass's problems, and turn its decision into a wait unless it heals."""
+    """Report that the record could not be saved, and replace any decision except healing with a wait."""
     decision, reason = result.decision, Reason.RECORD_NOT_WRITTEN
     # Setting the backends writes the whole stack, which would get the earlier zones and allow-list again.
     updates_stack = change is not None and any(

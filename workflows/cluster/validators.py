@@ -18,7 +18,7 @@ from workflows.common.failures import invalid_request, reject_if
 
 
 def require_same_cluster(cluster: ManagedCluster, request: ClusterRef) -> None:
-    """Reject a request that is for another cluster of this name, or does not say which one it is for."""
+    """Reject a request unless it identifies this cluster, and not merely a cluster of the same name."""
     if cluster.state.record is None:
         raise invalid_request("name", f"there is no cluster {cluster.name}", "see `wdrip get`")
     reject_if(find_missing_field(cluster.name, request) or find_mismatch(cluster.name, request, cluster.ref))
@@ -39,7 +39,7 @@ def require_running(cluster: ManagedCluster) -> None:
 
 
 def require_replaceable(cluster: ManagedCluster, request: RecoverRequest) -> None:
-    """Reject recovering another cluster onto a protected one: that destroys it as a delete would."""
+    """Reject restoring another cluster's backup onto a protected cluster, whose data would be destroyed."""
     name = cluster.name
     if request.source and cluster.record.config.deletion_protection:
         raise invalid_request(

@@ -85,7 +85,7 @@ class Wakeup:
         """Wait for a change, a request or the timer.
 
         settled: the last pass found nothing to wait for.
-        latest: ends the wait even then.
+        latest: the latest end of the wait, even if `settled` is True.
         """
         watch = self._watch
         timeout = IDLE if settled and watch is not None else self._get_backoff(until)
@@ -117,7 +117,10 @@ class Wakeup:
         return max(timedelta(seconds=_BACKOFF_SECONDS[0]), min(backoff, until - workflow.now()))
 
     async def _read_baseline(self, cluster: ClusterKey) -> None:
-        """Read the state before the pass. A watch's own first read could come after it, and miss a change."""
+        """Read the digest with which the watch compares the cluster.
+
+        This must precede the pass: the watch's own first read could come after the pass, and miss a change.
+        """
         task, summary = WatchTask(cluster=cluster, until=workflow.now()), "Read the baseline for the watch"
         try:
             change = await run_activity(

@@ -329,6 +329,7 @@ class Cluster:
         return result
 
     def _on_cancellation(self) -> None:
+        """Cancel a running create. Once the cluster exists, record the cancellation as rejected instead."""
         reason, run = workflow.cancellation_reason(), self._cluster.run
         # Without a reason, the SDK is evicting the workflow from its cache, which also cancels every task.
         if reason is None or run.cancellation_rejected:

@@ -41,7 +41,7 @@ def unwrap(error: FailureError) -> ApplicationError:
 
 
 def _find_root_cause(error: BaseException) -> BaseException:
-    """Return the activity's own error, not "Activity task failed"; for a timeout, the last attempt's."""
+    """Return the error inside Temporal's wrappers. For a timeout, that is the last attempt's error."""
     wrappers = (ActivityError, ChildWorkflowError, exceptions.TimeoutError)
     while isinstance(error, wrappers) and error.cause is not None:
         error = error.cause

@@ -144,7 +144,7 @@ class ProgressTracker:
         return next(iter([*failed, *cancelled]), "")
 
     def show(self) -> None:
-        """Publish the progress. The wait shown is the running step's, else a child's, else any other."""
+        """Publish the progress. It shows the wait of the running step, a child or the loop, in that order."""
         wait: tuple[str, datetime | None, datetime | None, str] = self._wait or ("", None, None, "")
         if info := self.running_step:
             since = self._find_or_add(info).started or workflow.now()

@@ -83,7 +83,7 @@ async def run_check(
     summary: str,
     deadline: timedelta = SHORT_DEADLINE,
 ) -> Result:
-    """Like `run_activity`, for a short read that is safe to abandon."""
+    """Run a short activity that is safe to abandon: a cancellation does not wait for it to end."""
     return await run_activity(method, argument, summary, deadline, Queue.PASSES, ABANDON)
 
 

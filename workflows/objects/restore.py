@@ -116,7 +116,7 @@ class RestoreObjects:
         return self._run.state
 
     def _validate(self, decision: RestoreDecision, *, approved: bool) -> None:
-        """Reject a decision about another plan, or a late one. Repeating a decision is allowed."""
+        """Reject a decision that is late or is about another plan. Repeating a decision is allowed."""
         name, state = self._request.cluster, self._run.state
         reject_if(find_missing_field(name, decision) or find_mismatch(name, decision, self._request))
         if state.plan is None or decision.plan != state.plan.id:

@@ -88,7 +88,7 @@ class Sandbox:
         await run_shielded(self._close([failure] if failure else []), lambda: None)
 
     async def _serve(self) -> ApplicationError | None:
-        """Answer requests until it is time to close. Return the failure of the current one, if any."""
+        """Answer requests until the sandbox must close. Return the last request's error, if it failed."""
         ends = workflow.now() + machine.MAX_AGE
         while await self._await_request() and workflow.now() < ends:
             job, reused = self._jobs[0], bool(self._dumps)

@@ -99,7 +99,7 @@ class Rehearse:
         return RehearsalReport(**dict(report) | await self._try_rollback(report))
 
     async def _take_backup(self) -> BackupEntry:
-        """Take a new backup. An existing one may have an older version, or objects that were just deleted."""
+        """Take a new backup, because an existing backup may have an older version or deleted objects."""
         self._show("taking a backup")
         ends = workflow.now() + _BUSY_DEADLINE
         while True:

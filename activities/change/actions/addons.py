@@ -46,7 +46,7 @@ def update_addons(clients: Clients, record: ClusterRecord) -> list[str]:
     notes: list[str] = []
     with cluster_api(clients, record) as api:
         if record.software is not None and (changed := list_changed_images(record)):
-            # Load the images on machines that joined during LoadImages. The others download nothing.
+            # Load the images on machines that joined during LoadImages. Other machines skip the download.
             notes += distribute_images(clients, record, record.software)
             for name in changed:
                 notes += _update_image(clients, record, api, name, record.software)
@@ -146,6 +146,7 @@ def _await_rollout(clients: Clients, record: ClusterRecord, api: ClusterApi, kin
 
 
 def _list_held_nodes(clients: Clients, record: ClusterRecord, api: ClusterApi) -> set[str]:
+    """Return the Node names of the machines that are kept only for their local volumes."""
     held = read_held_machines(clients, record)
     nodes = (node["metadata"]["name"] for node in api.list_node_summaries())
     return {name for name in nodes if instance_of(name) in held}
@@ -161,6 +162,7 @@ def _replace_next_pod(api: ClusterApi, daemon_set: Json, held: set[str]) -> tupl
 
 
 def _install(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: OptionalAddon) -> None:
+    """Create an optional add-on and wait for its pods. Remove it and raise if the rollout stalls."""
     objects, manifests = OwnObjectsApi.sharing(api), render_addon(clients, record, addon)
     for manifest in manifests:
         if (found := objects.find(manifest)) and is_ours(found) is False:

@@ -77,10 +77,10 @@ def configure_machines(clients: Clients, record: ClusterRecord) -> list[str]:
 def run_on_machines(
     clients: Clients, record: ClusterRecord, what: str, call: Callable[[NodeTask], object]
 ) -> list[str]:
-    """Run `call` for every machine that has joined. what: what the machines receive, for messages.
+    """Run `call` for every machine that has joined. Other machines get the same update when they join.
 
-    Other machines receive it when they join. Returns notes about unmanaged Nodes and failed held machines. If
-    any other machine fails, raises PermanentError after all have been tried.
+    `what` names that update in messages. Returns notes about unmanaged Nodes and held machines that failed.
+    If any other machine fails, raises PermanentError after all machines have been tried.
     """
     ecs = clients.ecs(record.provider)
     with cluster_api(clients, record) as api:

@@ -123,6 +123,7 @@ def check_pool_gates(reads: Reads) -> Iterable[Finding]:
 
 
 def check_edited_flags(reads: Reads) -> Iterator[Finding]:
+    """Check the arguments that users added to kubeadm-config against each package of the change."""
     edits = reads.kubeadm_edits()
     yield from arguments.check_files(edits)
     for package in reads.scope.packages:
@@ -149,6 +150,7 @@ def check_static_pods(reads: Reads) -> Iterable[Finding]:
 
 
 def check_requests(reads: Reads) -> Iterator[Finding]:
+    """Find requests for APIs that the new version removes, using the API servers' metrics."""
     yield from apis.check_requests(
         list(filter(None, reads.metrics().values())), reads.scope.version, clock.now()
     )
@@ -189,6 +191,7 @@ def check_admission(reads: Reads) -> Iterator[Finding]:
 
 
 def check_webhooks(reads: Reads) -> Iterator[Finding]:
+    """Check whether the fail-closed webhooks keep a backend while Nodes are replaced."""
     fail_closed = [
         hook for found in reads.webhook_configurations() for hook in objects.fail_closed_webhooks(*found)
     ]
@@ -201,6 +204,7 @@ def check_webhooks(reads: Reads) -> Iterator[Finding]:
 
 
 def check_ca_bundles(reads: Reads) -> Iterable[Finding]:
+    """Find weak signatures in the CA bundles of webhooks, CRDs and APIServices."""
     clients = [
         *(
             (f'webhook "{webhook["name"]}"', webhook["clientConfig"])

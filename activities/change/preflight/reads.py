@@ -59,7 +59,7 @@ _Read = TypeVar("_Read", bound=Callable[..., Any])
 
 
 def _once(read: _Read) -> _Read:
-    """Share a read's result or error among the checks, which run in parallel."""
+    """Decorate a read so that it runs once, and the parallel checks share its result or error."""
 
     @wraps(read)
     def shared(self: "Reads", *arguments: str) -> Any:
@@ -119,6 +119,7 @@ class Reads(ExitStack):
 
     @_once
     def nodes(self) -> list[NodeFacts]:
+        """Return the facts about each Node, including whether the change replaces it."""
         machines = {machine.node_name: machine for machine in self.machines()}
         rollouts, specs = self.scope.rollouts, {pool.name: pool.spec for pool in self.replaced_pools()}
         held = read_held_machines(self.clients, self.record)

@@ -142,7 +142,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         self.state.reach(Phase.RUNNING)
 
     def _settle_change(self) -> None:
-        """End a running change, and start one that brings the restored data up to date if that is needed."""
+        """End any running change. If needed, start a change that brings the restored data up to date."""
         plan, cluster = self._offer.plan, self.cluster
         if (change := cluster.record.change) is not None and change.is_active:
             why = f"the cluster was recovered from backup {plan.backup.date}; request the change again"
@@ -160,6 +160,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
                 cluster.update_record(change=change.model_copy(update={"origin": plan.settings.written}))
 
     async def _on_failure(self, started: datetime, error: FailureError) -> None:
+        """Record a failed recovery and return to Running. If the backup was bad, offer the next backup."""
         self.tracker.skip_pending()
         failure = describe_failure(error)
         self._log(started, failure)

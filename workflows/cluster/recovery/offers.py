@@ -50,7 +50,7 @@ class Offers:
 
     @property
     def _change_position(self) -> str:
-        """The running change's position. A new one makes an offer stale, as it may need another package."""
+        """The running change's position. If it moves, an offer is stale: it may need another package."""
         change = self._cluster.record.change
         return change.position if change else ""
 
@@ -96,15 +96,15 @@ class Offers:
         self._cluster.events.close_approval(approver)
 
     def withdraw(self, request: WithdrawRequest) -> None:
-        """Withdraw the offer that the user saw, unless it is approved. A lost quorum leads to a new one."""
+        """Withdraw the offer that the user saw, unless approved. A lost quorum causes a new offer later."""
         offer = self._state.offer
         if not self.is_approved and (offer is None or request.offered in (None, offer.at)):
             self._state.offer, self.next_automatic_offer = None, workflow.now() + OFFER_INTERVAL
 
     async def offer_next_backup(self, failed: Offer) -> str:
-        """Offer the next good backup after one that did not restore, and return a message for the user.
+        """Offer the next good backup after a failed restore, and return a message for the user.
 
-        That loses more data, so the approval carries over only if the user had named no backup.
+        An older backup loses more data, so the approval carries over only if the user had named no backup.
         """
         named = failed.request.date is not None
         # A user who named a backup wants data that is at least that old.

@@ -30,8 +30,10 @@ class QuorumLossHandler:
         self._offer_failure = ""
 
     async def handle(self, decision: Decision) -> Decision:
-        """Turn `QuorumLost` into a wait for the recovery, and return any other decision unchanged. So the
-        policy approves nothing while too little is known to declare the quorum lost."""
+        """Turn `QuorumLost` into a wait for the recovery, and return any other decision unchanged.
+
+        The policy can therefore approve a recovery only after a pass has declared the quorum lost.
+        """
         if not isinstance(decision, QuorumLost):
             self._clear_if_quorum_returned()
             return decision
@@ -52,6 +54,7 @@ class QuorumLossHandler:
         return await self._ask_policy(decision, offer, since)
 
     async def _ask_policy(self, decision: QuorumLost, offer: Offer, since: datetime) -> Wait:
+        """Approve the recovery if the `quorumLoss` policy allows it now. Return what to wait for."""
         state, offers = self._state, self._offers
         task = PolicyApprovalTask(
             cluster=self._cluster.record.key,

@@ -70,7 +70,7 @@ def command(config_file: Path, write: str | None, merge: bool) -> int:
 
 
 def _choose_kubeconfig(name: str, written: str | None) -> Path:
-    """Return the kubeconfig's path. Raises InvalidInput if it is unusable, before anything is bought."""
+    """Return the path for the kubeconfig. Raises InvalidInput if a file cannot be written there."""
     if written is None:
         return Path.home() / ".kube" / f"{name}.kubeconfig"
     path = Path(os.path.expanduser(written))  # noqa: PTH111 - Path.expanduser raises for an unknown user
@@ -83,7 +83,7 @@ def _choose_kubeconfig(name: str, written: str | None) -> Path:
 
 
 def _is_already_requested(config: "WdripConfig", file: "ClusterFile") -> bool:
-    """True if an earlier run has requested the cluster. Early in a create, only its workflow shows that."""
+    """True if the cluster has an index entry or, early in a create, only a running workflow."""
     from starters.client.management import is_open, workflow_status
     from starters.client.session import cluster_ref, find_record, open_bucket
     from starters.client.temporal import translate_rpc_errors
@@ -107,6 +107,7 @@ def _is_already_requested(config: "WdripConfig", file: "ClusterFile") -> bool:
 
 
 def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
+    """Raise InvalidInput if the cluster failed or is being deleted. Warn if it differs from the file."""
     from wdrip.models.cluster.record import Phase
 
     if record.phase in (Phase.FAILED, Phase.DELETING, Phase.DELETED):

@@ -96,7 +96,7 @@ def _build_addon(name: str, upload: bool) -> int:
 
 
 def upload_packages(version: str | None, addons: Sequence[OptionalAddon], bucket: "Bucket") -> None:
-    """Build and upload the package of a Kubernetes version, if one is given, and those of add-ons."""
+    """Build and upload the add-ons' packages, and the Kubernetes package if `version` is given."""
     from wdrip.package import build_package
     from wdrip.package.addons import build_addon
     from wdrip.package.extract import with_arguments
@@ -119,6 +119,7 @@ def _open_checked_bucket() -> "Bucket":
 
 
 def _upload(package: "BuiltPackage | BuiltAddon", bucket: "Bucket") -> None:
+    """Upload the package and its archives to the bucket, and sign them."""
     from wdrip.package.build import BuiltPackage
     from wdrip.package.publish import publish, publish_images_archive, publish_worker_archive
     from wdrip.store.keys.master_key import resolve_key_index
@@ -132,7 +133,7 @@ def _upload(package: "BuiltPackage | BuiltAddon", bucket: "Bucket") -> None:
         for entry in (package.entry, *parts):
             sign_package(bucket.provider, bucket, entry)
     except InvalidInput as error:
-        # A new bucket has no key until its first cluster is created, which trusts the existing packages.
+        # A new bucket has no key. The first create generates the key and trusts the existing packages.
         if bucket.provider.require_signed_packages or resolve_key_index(bucket) is not None:
             log(f"warning: the package is not signed, so clusters may reject it: {error}")
 

@@ -299,7 +299,10 @@ def _open_bucket() -> tuple["WdripConfig", "Provider", "Bucket"]:
 
 
 def _suggest_create(error: InvalidInput, path: Path) -> InvalidInput:
-    """If the file is missing and the bucket has no key, suggest creating one instead of restoring it."""
+    """Return `error`, with `wdrip key create` as its remedy if the key file is missing.
+
+    Use it only for a bucket that has no key yet.
+    """
     from wdrip.security.key_file import is_missing
 
     if not is_missing(path):
@@ -326,7 +329,7 @@ def _list_workers(config: "WdripConfig") -> dict[str, bool]:
 
     async def list_workers() -> dict[str, bool]:
         queue, now = await describe_queue(await connect_service(config)), datetime.now(UTC)
-        # In order of time: an identity may be listed once for each version that it ran.
+        # A worker may be listed once for each version that it ran. Sort so that its latest entry wins.
         return {
             worker.identity: worker.until > now
             for worker in sorted(queue.workers, key=lambda seen: seen.until)

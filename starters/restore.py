@@ -165,6 +165,7 @@ def _show_plan(
 
 
 def _ask(run: "ObjectsRun[RestoreResult]", request: "RestoreRequest", plan: "RestorePlan") -> bool:
+    """Ask the user to confirm the plan, send the decision to the workflow, and return True if approved."""
     from wdrip.models.objects.requests import UPDATE_APPROVE, UPDATE_WITHDRAW, RestoreDecision
 
     cluster = run.cluster.model_dump(exclude={"epoch"})

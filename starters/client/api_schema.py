@@ -22,7 +22,7 @@ _Json = dict[str, Any]
 
 
 def find_workflows() -> dict[str, "workflow._Definition"]:
-    """Return the definitions in the package `workflows` by name. The SDK has no public way to read one."""
+    """Return all workflow definitions by name, through a private API: the SDK has no public equivalent."""
     modules = pkgutil.walk_packages(workflows.__path__, f"{workflows.__name__}.")
     members = (member for module in modules for member in vars(import_module(module.name)).values())
     definitions = (workflow._Definition.from_class(member) for member in members if inspect.isclass(member))
@@ -30,7 +30,7 @@ def find_workflows() -> dict[str, "workflow._Definition"]:
 
 
 def build_api_schema() -> _Json:
-    """Return one document, in which each `input` and `result` is a schema that refers to `$defs`."""
+    """Return the JSON Schema of all workflows. Each `input` and `result` in it refers to `$defs`."""
     builder, described = _Builder(), {}
     for name, definition in sorted(find_workflows().items()):
         described[name] = {
@@ -61,6 +61,7 @@ class _Builder:
         }
 
     def describe(self, description: str | None, arguments: Sequence[Any] | None, result: Any) -> _Json:
+        """Describe a workflow or handler. `finish` later fills in its `input` and `result` schemas."""
         described: _Json = {"description": description or ""}
         if arguments:
             (argument,) = arguments
@@ -90,6 +91,7 @@ def _is_request(model: type) -> bool:
 
 class _Generator(GenerateJsonSchema):
     def model_schema(self, schema: core_schema.ModelSchema) -> JsonSchemaValue:
+        """Return the model's schema, with each field's docstring as its description."""
         generated, model = super().model_schema(schema), schema["cls"]
         docstrings = {
             name: text for base in reversed(model.__mro__) for name, text in _document(base).items()

@@ -140,6 +140,7 @@ def _job(
 
 
 async def _run(client: Client, job: Job[_Result], request: BackupRequest) -> _Result:
+    """Start or join the job's workflow, and return its result after checking the cluster's uid."""
     with job.translate_errors():
         run, uid_checked = await _start_or_join(client, job, request)
         result = await run.result()
@@ -152,9 +153,9 @@ async def _run(client: Client, job: Job[_Result], request: BackupRequest) -> _Re
 async def _start_or_join(
     client: Client, job: Job[_Result], request: BackupRequest
 ) -> tuple[Run[_Result], bool]:
-    """Return the job's run, and True if its memo names this cluster (a joined run may have no memo).
+    """Start or join the job's workflow. Return the run, and whether its memo confirms the cluster's uid.
 
-    Raises InvalidInput if the memo names another cluster of the same name.
+    A joined run may have no memo. Raises InvalidInput if the memo names another cluster of the same name.
     """
     while True:
         run = await job.start_or_join(client, request)
@@ -163,7 +164,7 @@ async def _start_or_join(
             _require_uid(uid, job.id, request)
         if not memo.get(MEMO_FIRST_BACKUP):
             return run, bool(uid)
-        # A script that creates a cluster, fills it and backs it up must not get the empty cluster's backup.
+        # Let a new cluster's first backup end, then take another: the first may lack the user's new objects.
         with suppress(WorkflowFailureError):
             await run.result()
 

@@ -85,6 +85,7 @@ def require_backup(bucket: "Bucket", cluster: str, date: str) -> None:
 
 
 def _check_size(entry: BackupEntry, size: int | None) -> BackupEntry:
+    """Return the entry, marked bad if its object is missing or has the wrong size and has no copy."""
     mismatch = entry.describe_mismatch(size)
     if not mismatch:
         return entry
@@ -99,7 +100,7 @@ def _check_size(entry: BackupEntry, size: int | None) -> BackupEntry:
 
 
 def warn_of_bucket_settings(bucket: "Bucket") -> None:
-    """Warn of a bucket with backups that is public or has versioning."""
+    """Warn if a backup bucket is public or has versioning enabled."""
     with suppress(WdripError):
         # Only the bucket's owner can read its settings; other users can still list backups.
         settings = bucket.settings()

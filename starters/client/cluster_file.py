@@ -44,6 +44,7 @@ def read_cluster_config(path: Path) -> ClusterConfig:
 
 
 def _read_config(path: Path) -> tuple[ClusterConfig, tuple[str, ...]]:
+    """Return the cluster's configuration, including its audit policy, and the warnings that were logged."""
     source = _read_standard_input() if str(path) == "-" else _read(path, "--config", SETTINGS)
     cluster, warnings = read_with_warnings(ClusterConfig, source)
     lines = format_warnings(warnings)
@@ -58,7 +59,7 @@ def _read_config(path: Path) -> tuple[ClusterConfig, tuple[str, ...]]:
 
 @contextmanager
 def _without_collector() -> Iterator[None]:
-    """Disable the garbage collector: it slows down the parsing of large files, which creates no cycles."""
+    """Disable garbage collection in this block, to parse large files faster. Parsing creates no cycles."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:
@@ -70,6 +71,7 @@ def _without_collector() -> Iterator[None]:
 
 @_without_collector()
 def _pack(files: dict[str, str], folder: Path) -> bytes | None:
+    """Parse the manifest files and pack them for upload; None if they contain no objects."""
     manifests = (
         manifest
         for field, name in files.items()
@@ -91,6 +93,7 @@ def _read_standard_input() -> Source:
 
 
 def _read_named(field: str, name: str, folder: Path, limits: Limits) -> Source:
+    """Read the file that a configuration field names, relative to `folder`."""
     # A path that was typed on Windows has backslashes.
     path = folder / name
     return _read(

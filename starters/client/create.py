@@ -51,7 +51,7 @@ def check_config(provider: Provider, cluster: ClusterConfig) -> None:
 
 def _check_key(provider: Provider, bucket: Bucket) -> None:
     """Raise InvalidInput if this user's key file is damaged or belongs to another bucket. Without a key file,
-    the worker's is used."""
+    nothing is checked, because the worker uses its own key."""
     if os.access(provider.encryption_key_file, os.R_OK):
         require_key(provider, bucket)
 

@@ -251,7 +251,7 @@ def _build_masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
 
 
 def _find_version(record: ClusterRecord, outdated_spec: str | None) -> str:
-    """Return a master's version of Kubernetes. During an upgrade, an outdated master's may differ."""
+    """Return a master's Kubernetes version. `outdated_spec` is its spec digest, or None if up to date."""
     rollback = record.way_back
     for release in (rollback.old, rollback.new) if rollback and outdated_spec is not None else ():
         if runs_package(record, outdated_spec or "", names.ROLE_MASTER, release.software):

@@ -36,7 +36,7 @@ class LastSeen:
 
 
 def read_memory(bucket: "Bucket", record: ClusterRecord) -> StoredMemory | None:
-    """Return the stored memory of the cluster's reconcile passes; None if there is none."""
+    """Return the state that the cluster's reconcile loop last stored; None if there is none."""
     key = names.memory_key(record.name)
     content = bucket.get(key)
     memory = None if content is None else read_stored(StoredMemory, content, key)
@@ -60,6 +60,7 @@ def assess_freshness(
 
 
 def _read_symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
+    """Return when the API server went down (None if it is up), and the stopped or missing machines."""
     if not memory.first_seen:
         return None, {}
     # The planners are slow to import, and a healthy cluster does not need them.

@@ -17,7 +17,7 @@ VOLUME_TAG = ("k8s.aliyun.com", "true")
 
 
 def describe_leftovers(provider: Provider, record: ClusterRecord) -> list[str]:
-    """Return a line for the load balancers and one for the disks, if any exist or the lookup fails."""
+    """Describe the load balancers and disks that a delete leaves behind, or why they cannot be listed."""
     lines = []
     kinds: dict[str, Callable[[Provider, ClusterRecord], list[str]]] = {
         "load balancers of Services": _find_balancers,

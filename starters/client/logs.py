@@ -62,6 +62,7 @@ def find_logs(
 def _find_operation_logs(
     config: WdripConfig, bucket: "Bucket", cluster: str, logs: "Sequence[ObjectInfo]", operation: str
 ) -> "list[ObjectInfo]":
+    """Return the logs of the most recent operation of this kind (e.g. `create`) that stored any."""
     record = find_record(bucket, cluster)
     if record is None or record.phase in (Phase.CREATING, Phase.FAILED):
         return list(logs) if operation == "create" else []

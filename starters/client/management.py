@@ -169,6 +169,7 @@ async def observe_management(
 def _management_state(
     record: ClusterRecord, workflow: WorkflowExecutionInfo | None, live: Sequence[LiveWorker]
 ) -> ManagementState:
+    """Decide whether the cluster is managed: it needs a running workflow and a worker of its version."""
     builds = {worker.build_id for worker in live}
     if workflow is None or not is_open(workflow.status):
         why = describe_unmanaged(record.name, record.phase, workflow.status if workflow else None)

@@ -128,7 +128,7 @@ async def _terminate_legacy_backups(client: Client, cluster: str) -> None:
 
 
 def read_legacy_state(events: Iterable[HistoryEvent], now: datetime) -> ClusterState | None:
-    """Return the state to continue with; None if this version wrote the history.
+    """Rebuild the cluster's state from a workflow history of wdrip 0.2.0; None for a newer history.
 
     A recovery offer is dropped: it is planned again on request, or when the quorum is lost. Raises ValueError
     if this is not the history of a `Cluster` workflow.
@@ -218,6 +218,7 @@ class _History:
             self._delete = DeleteRequest.model_validate(_read_json(given))
 
     def state(self, run_id: str, now: datetime) -> ClusterState:
+        """Return the reconstructed state as the new workflow's input, with the migration recorded."""
         phase = Phase.DELETING if self._delete else self._record.phase if self._record else Phase.PENDING
         migration = Operation(
             what="migrate",

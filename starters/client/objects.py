@@ -49,8 +49,10 @@ class ObjectsSession:
     def start(
         self, workflow: str, verb: str, request: DiffRequest, result: type[Result], *, running: bool = True
     ) -> "ObjectsRun[Result]":
-        """Start a workflow for the request's cluster. Raises InvalidInput if there is no worker or no such
-        cluster, or if it must be `running` and is not."""
+        """Start a workflow for the request's cluster.
+
+        Raises InvalidInput if the worker or cluster is missing. With `running`, the cluster must be Running.
+        """
         record = (require_running if running else require_record)(self.bucket, request.cluster)
         client = self._runner.run(connect_with_worker(self._config))
         owned = self._runner.run(read_owned_ref(client, self.provider, record))
@@ -138,7 +140,10 @@ class ObjectsRun(Generic[Result]):
 
 
 def _id_suffix(request: DiffRequest) -> str:
-    """Return the workflow ID's suffix: a hash for `restore --yes`, so that a repeat joins; else random."""
+    """Return the suffix of the workflow ID, which is normally random.
+
+    For `restore --yes` it is a hash of the request, so that a repeated command joins the running restore.
+    """
     if isinstance(request, RestoreRequest) and request.consented and not request.dry_run:
         return hashlib.sha256(request.model_dump_json(exclude={"requested_by"}).encode()).hexdigest()[:12]
     return uuid.uuid4().hex[:12]

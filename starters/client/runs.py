@@ -125,7 +125,7 @@ class Run(Generic[Result]):
                 raise PermanentError(
                     f"{job.id} has not ended after {format_duration(job.timeout)}; {job.describe()}"
                 )
-            # Poll in the end even if no worker has picked the run up: the query's timeout then ends the wait.
+            # After PREFLIGHT_SECONDS, poll even without a worker, so that the query's timeout ends the wait.
             if poll and (picked_up or waited > PREFLIGHT_SECONDS) and (found := await poll()) is not None:
                 return found
             await asyncio.sleep(_POLL_SECONDS)

@@ -103,7 +103,7 @@ def list_backed_up_clusters(bucket: "Bucket") -> list[str]:
 
 
 def list_records(bucket: "Bucket") -> tuple[list[ClusterRecord], dict[str, str]]:
-    """Return all readable index entries, and by cluster name why the others are unreadable."""
+    """Return the readable index entries, and a map from cluster name to error for the unreadable entries."""
     records, not_understood = list[ClusterRecord](), dict[str, str]()
     for info in bucket.list(names.CLUSTERS_PREFIX):
         content = bucket.get(info.key)

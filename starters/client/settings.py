@@ -50,7 +50,7 @@ def apply_policy_changes(policy: BackupPolicy, changes: Iterable[str]) -> Backup
 
 
 async def read_requested_policy(record: ClusterRecord) -> BackupPolicy:
-    """Return the last requested policy. The index entry gets it only after the running step has ended."""
+    """Return the latest requested backup policy. Ask the workflow, since the index lags during a step."""
     client = await connect_with_worker(load_config())
     with translate_rpc_errors(record.name):
         if is_open(await workflow_status(client, record.name, record.uid)):

@@ -70,8 +70,7 @@ async def connect_with_worker(config: WdripConfig) -> "Client":
 
 
 async def require_worker(client: "Client") -> None:
-    """Wait briefly for a worker that gets new workflows. Raises InvalidInput without one, or without the
-    namespace."""
+    """Wait briefly for an active worker. Raises InvalidInput if the worker or the namespace is missing."""
     clock, deadline = asyncio.get_running_loop().time, None
     with translate_rpc_errors(), _translate_missing_namespace(client):
         while not await retry_read(lambda: list_active_workers(client)):

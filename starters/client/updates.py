@@ -38,7 +38,7 @@ class Update(Generic[_Answer]):
     def __init__(
         self, client: Client, cluster: str, send: Callable[[str], Awaitable[_Answer]], answer: type[_Answer]
     ) -> None:
-        """`send` executes the update with the given ID."""
+        """Prepare an update of the cluster's workflow. `send` takes an update ID and sends the update."""
         self._client, self._cluster, self._send, self._answer = client, cluster, send, answer
         self._workflow_id = names.cluster_workflow_id(cluster)
         self._id = uuid.uuid4().hex

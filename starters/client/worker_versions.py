@@ -148,7 +148,10 @@ async def _require_features(client: Client, moving: Sequence[OpenWorkflow], buil
 async def _find_blockers(
     client: Client, workflows: Sequence[OpenWorkflow], build: str, force: bool
 ) -> dict[str, str]:
-    """Return why workflows must not move to `build`, by cluster. `force` ignores unreadable features."""
+    """Return, by cluster, why its workflows must not move to `build`.
+
+    `force` ignores clusters whose features cannot be read.
+    """
     from wdrip.store.features import read_stored_clusters
 
     moving = [workflow for workflow in workflows if workflow.build_id != build]
@@ -201,7 +204,7 @@ async def rescue(client: Client, *, force: bool = False) -> tuple[str, list[Resc
 
 
 async def _try_move(client: Client, workflow: OpenWorkflow, build: str) -> bool:
-    """Return True if the workflow continues on `build`; otherwise it still waits for its own version."""
+    """Move the workflow to `build`. Return False if that fails; the workflow then keeps its version."""
     await move_workflow(client, workflow.id, build)
     # Temporal backs off between the attempts of a failing workflow task.
     timeout = _PROPAGATION_SECONDS * (4 if workflow.failing else 1)
@@ -253,7 +256,7 @@ async def _change_deployment(client: Client, change: Callable[[Deployment], Awai
 
 
 async def _signal_clusters(client: Client) -> None:
-    """Signal the clusters; otherwise each notices the change in its next pass, within five minutes."""
+    """Signal a version change to all clusters, which would otherwise take up to five minutes to notice."""
     with translate_rpc_errors():
         workflows = await open_workflows(client)
     clusters = [workflow for workflow in workflows if workflow.type == CLUSTER and workflow.build_id]

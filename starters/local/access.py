@@ -119,7 +119,7 @@ def _replace(document: dict[str, Any], section: str, name: str, entry: dict[str,
 
 
 def _write(config: Path, document: dict[str, Any]) -> None:
-    """Change only what differs, so that comments stay."""
+    """Write `document` to the configuration file. Only changed values are rewritten, so comments stay."""
     content = rewrite(_read(config), document, _read_node)
     try:
         config.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -143,7 +143,10 @@ def _start_time(pid: int) -> str | None:
 
 
 def load_or_assign_ports(state_dir: Path, wanted: Mapping[str, int]) -> dict[str, int]:
-    """Return a port for each name: the stored one, else the wanted one if it is free (0: any), else any."""
+    """Return the stack's stored ports by name, or assign and store them on the first call.
+
+    A free port is chosen where the wanted port is 0 or in use.
+    """
     path = ports_file(state_dir)
     if path.exists():
         return {name: int(port) for name, port in json.loads(path.read_text(encoding="utf-8")).items()}
@@ -158,8 +161,7 @@ def ports_file(state_dir: Path) -> Path:
 
 
 def _free_ports(state_dir: Path) -> Iterator[int]:
-    """Yield free ports from an offset that depends on the directory: two stacks may start at the same
-    time."""
+    """Yield free ports. The first depends on `state_dir`, so stacks that start together rarely collide."""
     offset = int(hashlib.sha256(str(state_dir).encode()).hexdigest(), 16)
     return (port for step in range(_COUNT) if _is_free(port := _FIRST + (offset + step) % _COUNT))
 

@@ -54,7 +54,7 @@ class LocalStack:
 
     @property
     def name(self) -> str:
-        """The context's name: `local`, with six hex digits of the path when it is not the default one."""
+        """The context's name: `local`, plus a hash of the state directory if that is not the default."""
         if self._is_default:
             return "local"
         return "local-" + hashlib.sha256(str(self.state_dir).encode()).hexdigest()[:6]
@@ -288,7 +288,7 @@ def _has_worker(use: VersionUse, pid: int | None) -> bool:
 
 
 def _worker_polls(address: str, pid: int | None) -> bool:
-    """True if this worker process polls Temporal (an earlier one stays listed for some minutes)."""
+    """True if the worker with this PID polls Temporal, which also lists recently stopped workers."""
 
     async def list_identities() -> list[str]:
         # Use the address directly: the user's environment may name another server.

@@ -25,7 +25,7 @@ def count_columns(text: str) -> int:
 
 
 def wrap_columns(text: str, width: int, **options: Any) -> list[str]:
-    """Like `textwrap.wrap`, for a width in columns and a text whose control characters are escaped."""
+    """Like `textwrap.wrap`, but `width` counts terminal columns. Escape control characters first."""
     filled = _fill(text)
     # A long word may be broken between a character and its filler.
     is_tight = filled != text and len(filled) + len(options.get("initial_indent", "")) > width > 1

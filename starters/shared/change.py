@@ -138,6 +138,7 @@ async def rehearse_upgrade(name: str, request: ChangeRequest, options: ChangeOpt
 
 
 async def _begin(target: _Target, request: ChangeRequest, plan: ChangePlan) -> None:
+    """Ask the cluster's workflow to apply the plan that the user has approved."""
     if plan.config and plan.config.backup.copy_to != target.record.config.backup.copy_to:
         await asyncio.to_thread(require_second_bucket, target.provider, plan.config.backup)
     approved = request.model_copy(update={"premises": plan.premises})
@@ -149,6 +150,7 @@ async def _begin(target: _Target, request: ChangeRequest, plan: ChangePlan) -> N
 
 
 async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
+    """Show the change's progress until it ends, print its rehearsal reports, and return the exit code."""
     name, on_stderr = plan.cluster, output not in TABLES
     rehearsals = sum(stage.kind is StageKind.REHEARSE for stage in plan.stages)
     earlier = await read_rehearsals(target.client, name, target.record.uid, rehearsals)
@@ -168,7 +170,7 @@ async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
 
 
 async def _offer_control_plane_rollback(name: str, date: str, *, ask: bool, wait: bool, output: str) -> int:
-    """Offer the recovery from the backup of that date. Unless `ask`, leave the offer for `wdrip approve`."""
+    """Offer a recovery from the backup of `date`. If `ask` is False, it waits for `wdrip approve`."""
     log("the worker nodes run the old version; the control plane can be rolled back only from a backup")
     request = RecoverRequest(date=date, requested_by=getpass.getuser())
     return await run_recovery(name, request, wait, output, ask=ask)

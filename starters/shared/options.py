@@ -231,7 +231,7 @@ def selection_options(function: _Function) -> _Function:
 
 
 def require_value(option: str, value: str | None) -> str:
-    """Return an option's value, if given. Reject a blank one, or an unset shell variable would select all."""
+    """Return the option's value. Reject a blank value: an unset shell variable would select everything."""
     if value is not None and not value.strip():
         raise InvalidInput(option, "is empty", "give it a value, or leave it out")
     return value or ""

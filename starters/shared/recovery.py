@@ -20,7 +20,7 @@ async def run_recovery(
 ) -> int:
     """Offer the recovery, ask for its approval, and follow it. Return the exit code.
 
-    ask: if False, an offer that the request does not approve is left for `wdrip approve`.
+    ask: if False, do not prompt. A recovery that still needs approval waits for `wdrip approve`.
     """
     config = load_config()
     provider = config.provider()

@@ -30,7 +30,7 @@ def present_config(record: ClusterRecord) -> ClusterConfig:
 
 
 def format_config(config: ClusterConfig, output: str = "yaml") -> str:
-    """Return the configuration as `yaml` or `json`: with defaults, without secrets, and in one order."""
+    """Return the configuration as `yaml` or `json`, with defaults, without secrets, in a fixed key order."""
     document = _canonical(config, config.model_dump(mode="json", by_alias=True))
     return to_json(document, indent=2) if output == "json" else to_yaml(document).removesuffix("\n")
 

@@ -92,6 +92,7 @@ def print_result(
 def _print_rows(
     column: str, objects: Sequence[tuple[ListedObject, str, bool]], output: str, file: TextIO
 ) -> None:
+    """Print a table of (object, state, is routine) rows. Many routine rows are only counted, unless wide."""
     routine = sum(is_routine for _, _, is_routine in objects)
     hide = routine > _MAX_ROUTINE_ROWS and output != "wide"
     rows = [

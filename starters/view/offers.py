@@ -120,7 +120,7 @@ def describe_differences(plan: RecoveryPlan) -> list[str]:
 
 
 def _describe_poolless_machines(plan: RecoveryPlan, sizes: Sizes) -> list[str]:
-    """Describe machines whose pool is not in the backup: wdrip deletes no machine without a NodePool."""
+    """Say that machines remain if the backup lacks their pool; wdrip deletes them only through a NodePool."""
     new = [name for name, size in sizes.pools.items() if size.at_backup is None and size.now]
     if not (plan.in_place and sizes.recorded and new):
         return []

@@ -162,6 +162,7 @@ def _add_masters(root: Tree, status: ClusterStatus, now: datetime, *, wide: bool
 
 
 def _describe_master(master: MasterStatus, *, known: bool, current: bool) -> Text:
+    """Describe a master. `known`: etcd's member list is available. `current`: that list is not stale."""
     mark, style = _MEMBERS[master.health] if known else ("·", "dim")
     parts = [f"{master.private_ip}.{master.instance_id}", master.zone_id]
     if master.machine:

@@ -114,7 +114,7 @@ class OffersClient(EcsSdk):
         return None
 
     def dry_run(self, config: ClusterConfig, network: LaunchNetwork | None, tags: Mapping[str, str]) -> None:
-        """Launch the first master as a dry run, without its RAM role, which does not exist yet."""
+        """Dry-run the first master's launch. The RAM role is omitted, because it does not exist yet."""
         models, iaas = self._models, config.iaas
         request = models.RunInstancesRequest(
             dry_run=True,
@@ -145,6 +145,7 @@ class OffersClient(EcsSdk):
             return SimpleNamespace(body=None)
 
     def _available(self, resource: str, type_id: str, zone_id: str | None) -> dict[str, dict[str, bool]]:
+        """Return, by zone, whether each instance type or disk category (`resource`) is in stock."""
         request = self._models.DescribeAvailableResourceRequest(
             region_id=self._region,
             zone_id=zone_id,

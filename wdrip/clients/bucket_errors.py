@@ -69,6 +69,7 @@ def _explain(error: Any, bucket: str, action: str) -> WdripError:
 
 
 def _find_cause(details: dict[str, str], bucket: str) -> tuple[str, str, str]:
+    """Return the configuration field, problem and remedy for the details of an OSS AccessDenied error."""
     needed, message = details.get("AuthAction"), details.get("Message") or ""
     if endpoint := details.get("Endpoint"):
         remedy = f"write that region if the bucket is yours, or else {CHOOSE_ANOTHER_NAME}"

@@ -275,7 +275,7 @@ class EcsClient(AssistantClient):
         self._call(self._ecs.reboot_instance, request, f"restart machine {instance_id}")
 
     def delete_instance(self, instance_id: str) -> None:
-        """Delete a machine with its system disk, running or not; one that is gone counts as deleted."""
+        """Delete a machine and its system disk, even while it runs. A missing machine is ignored."""
         request = self._models.DeleteInstanceRequest(instance_id=instance_id, force=True)
         with suppress(NotFoundError):
             self._call(self._ecs.delete_instance, request, f"delete machine {instance_id}")
@@ -405,7 +405,7 @@ def _parse_image(entry: Any) -> Image:
 
 
 def _parse_instance_type(entry: Any) -> InstanceType:
-    # The only other GPU vendor, e.g. `AMD S7150`.
+    # Count only NVIDIA GPUs. The only other vendor is AMD, e.g. `AMD S7150`.
     is_amd = "AMD" in (entry.gpuspec or "")
     return InstanceType(
         entry.instance_type_id,

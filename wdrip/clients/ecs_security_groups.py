@@ -65,7 +65,7 @@ class SecurityGroupClient:
         self._call(self._ecs.authorize_security_group_egress, request, f"add outbound rules to {group_id}")
 
     def delete(self, group_id: str) -> None:
-        """Delete a group; one that is gone counts as deleted. Raises TemporaryError while it is in use."""
+        """Delete a security group if it exists. Raises TemporaryError while it is in use."""
         request = self._models.DeleteSecurityGroupRequest(region_id=self._region, security_group_id=group_id)
         with suppress(NotFoundError):
             self._call(self._ecs.delete_security_group, request, f"delete security group {group_id}")

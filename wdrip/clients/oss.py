@@ -100,7 +100,7 @@ class Bucket:
             return etag
 
     def create(self, key: str, content: bytes) -> bool:
-        """Write an object only if none of that key exists; False when one does. Atomic.
+        """Atomically create an object. Return False if the key already exists.
 
         In a bucket with versioning, OSS ignores the condition. There the oldest version since the last
         deletion counts, and the writer of a later one deletes it again. Raises InvalidInput when versioning
@@ -168,7 +168,7 @@ class Bucket:
         return ObjectInfo(key, head.content_length, modified, head.headers.get(_SHA256, ""))
 
     def delete(self, key: str) -> None:
-        """Delete an object; a missing one counts as deleted."""
+        """Delete an object if it exists."""
         with suppress(NotFoundError), self._calling(f"delete {self._url(key)}"):
             self._oss.delete_object(key)
 
@@ -239,7 +239,7 @@ class Bucket:
             self._oss.complete_multipart_upload(key, upload_id, parts)
 
     def abort_parts(self, key: str, upload_id: str) -> None:
-        """Discard the parts of an upload; a missing one counts as discarded."""
+        """Abort a multipart upload, if it exists, and discard its parts."""
         with suppress(NotFoundError), self._calling(f"abort the upload to {self._url(key)}"):
             self._oss.abort_multipart_upload(key, upload_id)
 
@@ -368,8 +368,11 @@ def _is_address(endpoint: str) -> bool:
 
 
 def _has_fast_crc() -> bool:
-    """True if crcmod has its C extension. In Python it does about 2 MB/s, so oss2's check of a transfer would
-    take minutes for a package; lengths are always checked, and sha256 where the content matters."""
+    """True if crcmod has its C extension, so that oss2 can check the CRC of a transfer quickly.
+
+    Pure Python does about 2 MB/s, or minutes for a package. Lengths are always checked, and sha256 where the
+    content matters.
+    """
     return find_spec("crcmod._crcfunext") is not None
 
 

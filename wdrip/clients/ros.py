@@ -111,7 +111,7 @@ class RosClient:
         *,
         may_replace: bool = False,
     ) -> None:
-        """Start an update. Give every parameter: it is not clear which earlier value ROS uses for others.
+        """Start a stack update. Pass every parameter: the value that ROS uses for others is unclear.
 
         may_replace: lets ROS delete and create a resource whose change is not possible in place.
         Raises NothingToChangeError when the stack already has these values, TemporaryError while another
@@ -208,7 +208,7 @@ class RosClient:
         return [f"{event.name} ({event.type}): {event.reason}" for event in reversed(resources or failed)]
 
     def delete_stack(self, stack_id: str) -> None:
-        """Start the deletion of a stack and all its resources; one that is gone counts as deleted."""
+        """Start deleting a stack and all its resources. A missing stack is ignored."""
         request = self._models.DeleteStackRequest(region_id=self._region, stack_id=stack_id)
         with suppress(NotFoundError):
             self._call(self._ros.delete_stack, request, f"delete stack {stack_id}")

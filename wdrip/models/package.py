@@ -125,7 +125,7 @@ class PackageEntry(_Entry):
         return self.key.removesuffix(".tar.gz") + "-images.tar"
 
     def for_part(self, key: str, size: int, sha256: str) -> "PackageEntry":
-        """Return a partial archive's entry. It has the package's name, and so its signing rules."""
+        """Return the entry of a partial archive. It keeps the package's name, which signing rules match."""
         return self.model_copy(update={"key": key, "size": size, "sha256": sha256})
 
     def for_workers(self, size: int, sha256: str) -> "PackageEntry":

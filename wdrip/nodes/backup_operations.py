@@ -60,7 +60,7 @@ def take_snapshot(
 
     quorum: False for a surviving member that cannot write; no marker is written then, and live keys are not
         counted. A full etcd gets no marker either.
-    encrypt: with the cluster's backup key, which only masters have.
+    encrypt: encrypt the snapshot with the cluster's backup key, which only masters have.
     urls: pre-signed URLs by part number; those beyond the end of the file are ignored.
 
     Parts are uploaded while the snapshot is written, or afterwards if it is encrypted. A failed part is no
@@ -148,9 +148,9 @@ def verify_snapshot(entry: BackupEntry, url: str, *, keep: bool = False) -> Node
     """Download a backup and verify that it restores, on any machine with the package installed.
 
     Checks size, both hashes, structure and revision. Then restores it into a temporary etcd that only root
-    can reach, and checks revision, key count and marker. keep: leave a good file for `restore_etcd`. An
-    encrypted backup needs a master's secrets. Fails with DOWNLOAD_FAILED, NO_SPACE, NOT_IN_TIME,
-    MACHINE_FAILED or WRONG_KEY; none of these makes the backup bad.
+    can reach, and checks revision, key count and marker. An encrypted backup needs a master's secrets.
+    keep: leave a good file for `restore_etcd`.
+    Fails with DOWNLOAD_FAILED, NO_SPACE, NOT_IN_TIME, MACHINE_FAILED or WRONG_KEY; none makes the backup bad.
     """
     return render(
         "verify-snapshot",

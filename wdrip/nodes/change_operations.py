@@ -89,8 +89,9 @@ def rehearse_version(side: Side, package: str, ip: str, size: int) -> NodeOperat
     """Start one version's components on the restored backup, and list the objects. Run `old` first.
 
     package: an installed package's sha256.
-    size: the backup's bytes. Needs `version_files` and `shared_files` from `receive_secrets`. Fails with
-        NOT_IN_TIME or MACHINE_FAILED if the API server stops answering.
+    size: the backup's size in bytes.
+    Needs `version_files` and `shared_files` from `receive_secrets`. Fails with NOT_IN_TIME or MACHINE_FAILED
+    if the API server stops answering.
     """
     parameters = {"SIDE": side, "PACKAGE": package, "IP": ip, "SIZE": str(size)}
     parts = ("isolation", "snapshot", "reasons", "listing")

@@ -228,6 +228,7 @@ def _cluster_configuration(settings: KubeadmInput, version: str) -> _Document:
 
 
 def _api_server_component(settings: KubeadmInput, version: str) -> _Document:
+    """Return the API server's `extraArgs`, including all token issuers that a transition still accepts."""
     arguments = api_server_arguments(settings.kubernetes, settings.transition)
     accepted = settings.transition.accepted_issuers if settings.transition else []
     # Older formats cannot repeat an argument.
@@ -266,7 +267,7 @@ def _proxy_configuration(settings: KubeadmInput) -> _Document:
 
 
 def kubelet_may_set(label: str) -> bool:
-    """True if a kubelet may set this label on its own Node; with any other it would not start.
+    """True if a kubelet may set this label on its own Node. A forbidden label stops it from starting.
 
     Only some labels under kubernetes.io and k8s.io are allowed; see the reference of `--node-labels`.
     """

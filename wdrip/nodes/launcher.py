@@ -126,7 +126,7 @@ def launch(operation: NodeOperation, wait_seconds: int) -> str:
 
 
 def _self_extracting(script: str) -> str:
-    """Wrap a script in a self-extracting gzip, in which a token that several URLs repeat is stored once."""
+    """Wrap a script in a self-extracting gzip, which also shrinks a token that several URLs repeat."""
     compressed = base64.b64encode(gzip.compress(script.encode(), mtime=0)).decode()
     # printf is a builtin: the URLs appear in no process's arguments.
     return (

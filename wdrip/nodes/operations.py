@@ -36,12 +36,12 @@ def install_package(
 ) -> NodeOperation:
     """Download, verify and install the package, start containerd, and import the container images.
 
-    url: pre-signed.
-    sha256: of the package file, in hex.
-    version: of Kubernetes, for the log.
+    url: the package's pre-signed URL.
+    sha256: the package's hash, in hex.
+    version: the Kubernetes version, for the log.
     image_repository: the prefix under which kubeadm looks for images.
-    control_plane: False skips the control plane's images, which are most of the package. Fails with
-        PACKAGE_CORRUPTED or DOWNLOAD_FAILED.
+    control_plane: False skips the control plane's images, which are most of the package.
+    Fails with PACKAGE_CORRUPTED or DOWNLOAD_FAILED.
     """
     return render(
         "install-package",
@@ -71,7 +71,7 @@ def install_addon(url: str, sha256: str, image: str) -> NodeOperation:
 def receive_secrets(url: str, digest: str) -> NodeOperation:
     """Download the secrets archive, decrypt it, and install its files (owned by root, mode 0600).
 
-    url: pre-signed, of a CMS EnvelopedData (DER) for this machine's certificate.
+    url: the pre-signed URL of a CMS EnvelopedData (DER) for this machine's certificate.
     digest: sha256 (hex) of the tar archive inside, which authenticates it. Paths other than those in
         `wdrip.nodes.secret_files` are rejected. Fails with SECRETS_CORRUPTED or DOWNLOAD_FAILED.
     """
@@ -79,7 +79,7 @@ def receive_secrets(url: str, digest: str) -> NodeOperation:
 
 
 def set_endpoint_address(endpoint_name: str, address: str) -> NodeOperation:
-    """Resolve the API server's name to `address` in /etc/hosts: a master's own address, a worker's VIP."""
+    """Map the API server's name to `address` in /etc/hosts (a master's own IP, or the VIP on a worker)."""
     parameters = {"ENDPOINT_NAME": endpoint_name, "ADDRESS": address}
     return render("set-endpoint-address", parameters, parts=("endpoint",))
 
@@ -138,8 +138,10 @@ def configure_pod_network(
     """Start the pod network service, and wait for its first success. Fails with NOT_IN_TIME.
 
     The service writes the bridge CNI configuration from the Node's podCIDR, and maintains a VXLAN route to
-    every other node. pod_cidr: the cluster's range. node_mask: prefix length of one node's range; given for
-    the first node, which then takes the first range without waiting for the controller manager.
+    every other node.
+    pod_cidr: the cluster's pod range.
+    node_mask: the prefix length of a node's range. Pass it for the first node, which then takes the first
+        range without waiting for the controller manager.
     deadline_seconds: 0 does not wait, for a machine that has not joined yet.
     """
     first = ""
@@ -203,7 +205,7 @@ def restart_services() -> NodeOperation:
 
 
 def renew_certificates() -> NodeOperation:
-    """On a master: renew kubeadm's certificates, restart their users, and wait for the API server.
+    """On a master: renew kubeadm's certificates, restart the components, and wait for the API server.
 
     Restarts nothing if `lacks_kubelet_certificate`. Fails with NOT_IN_TIME.
     """

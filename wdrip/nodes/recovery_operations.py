@@ -40,7 +40,7 @@ def clean_after_restore(
     gone: those Nodes' names.
     all_others: delete every Node but `node_name`, and point kube-proxy to `endpoint_name`, for a recovery
         onto another cluster. The Nodes' pods, leases and volume attachments are deleted too. So is every
-        bootstrap token but this machine's: one revoked after the backup would be valid again.
+        bootstrap token but this machine's: a token revoked after the backup would be valid again.
 
     stopped: Nodes that count as gone only if the cluster has no PersistentVolumes. Otherwise they are
     cordoned, and only their pods without claims are deleted.
@@ -64,8 +64,8 @@ def clean_after_restore(
 def start_restored(node_name: str, endpoint_name: str, ip: str, *, own_network: bool) -> NodeOperation:
     """Wait until the Node is Ready, then replace the private API server with the real control plane.
 
-    The restored admission rules apply from then on. own_network: False for a custom pod network, with which
-    the Node is not Ready until its pods run. Fails with NOT_IN_TIME.
+    The restored admission rules apply from then on. Fails with NOT_IN_TIME.
+    own_network: False for a custom pod network. The Node is then not Ready until that network's pods run.
     """
     return render(
         "start-restored",

@@ -51,7 +51,8 @@ def install_sandbox(
 ) -> NodeOperation:
     """Install the binaries that `open_backup` needs from a package. Several versions can be installed.
 
-    rehearsal: also those that `rehearse_version` needs. Fails with PACKAGE_CORRUPTED or DOWNLOAD_FAILED.
+    rehearsal: also install the binaries that `rehearse_version` needs.
+    Fails with PACKAGE_CORRUPTED or DOWNLOAD_FAILED.
     """
     binaries = ["etcd", "etcdctl", "kubectl", *(["etcdutl"] if minor(etcd_version) >= (3, 5) else [])]
     images = ["kube-apiserver"]
@@ -68,7 +69,7 @@ def install_sandbox(
 
 
 def sandbox_arguments(config: ClusterConfig, ip: str, transition: Transition | None = None) -> list[str]:
-    """Return the sandbox API server's arguments, including the cluster's that affect reading objects."""
+    """Return the sandbox API server's flags. It inherits those cluster flags that affect reading objects."""
     configured = api_server_arguments(config.kubernetes, transition)
     arguments = {
         "service-account-issuer": default_issuer(config.network.domain),
@@ -109,7 +110,7 @@ def dump_objects(
 ) -> NodeOperation:
     """List objects, encrypt them with the backup's key, and upload them to `url` as the only part.
 
-    package: as for `open_backup`; empty for the control plane of a full drill. The others are those of
+    package: as for `open_backup`; empty for the control plane of a full drill. For the other parameters, see
     `DumpRequest`. Prints what `parse_ciphertext_facts` and `parse_uploaded_parts` read. Fails with
     UPLOAD_FAILED, NOT_IN_TIME, or MACHINE_FAILED if the API server stops.
     """

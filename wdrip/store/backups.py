@@ -33,7 +33,7 @@ _MAX_REWRITES = 5
 
 class BackupStore:
     def __init__(self, bucket: Bucket, cluster: str, *, indexed: bool = True) -> None:
-        """Open a cluster's backups. A bucket of second copies is never overwritten, so is not `indexed`."""
+        """Open a cluster's backups. `indexed` is False for second copies, which are never overwritten."""
         self._bucket = bucket
         self._cluster = cluster
         self.indexed = indexed
@@ -56,7 +56,7 @@ class BackupStore:
         return self._refresh_index(self._read_index()[0], (), self._entry_dates())
 
     def unreadable_dates(self) -> tuple[str, ...]:
-        """Return the dates, newest first, whose entry this version cannot parse, ignoring the index."""
+        """Return the dates of the entries that this version cannot parse, newest first. Ignores the index."""
         return tuple(date for date in reversed(self._entry_dates()) if not self._is_readable(date))
 
     def sizes(self) -> dict[str, int]:
@@ -187,7 +187,7 @@ class BackupStore:
         self._bucket.put(names.backup_claim_key(self._cluster, date), _serialize_claim(claim))
 
     def sizes_and_busy_dates(self, now: datetime) -> tuple[dict[str, int], set[str]]:
-        """Return `sizes()`, and the dates that were recently held, or claimed and have no entry yet.
+        """Return `sizes()`, and the dates of backups that were recently held or are still being taken.
 
         Both come from one listing: a backup that starts between two listings would look like garbage.
         """
@@ -204,7 +204,7 @@ class BackupStore:
         return sizes, {date for marker, date in recent if is_used(marker, date)}
 
     def finishing_dates(self, now: datetime) -> list[str]:
-        """Return the dates of uploaded backups without an entry yet, which may be copying the secrets."""
+        """Return the dates of backups that are uploaded but have no entry: they may be copying secrets."""
         sizes, dates = self.sizes_and_busy_dates(now)
         open_dates = (
             date for date in sorted(dates) if names.backup_entry_key(self._cluster, date) not in sizes
@@ -212,8 +212,10 @@ class BackupStore:
         return [date for date in open_dates if (claim := self._read_claim(date)) and claim.sent]
 
     def require_complete(self, keys: Collection[str], index: BackupIndex, in_flight: Collection[str]) -> None:
-        """Raise TemporaryError if the listing `keys` omits an existing snapshot or entry, so that a backup
-        would count as lost or incomplete. `index` must come from `scan_entries`."""
+        """Raise TemporaryError if the bucket listing `keys` omits a snapshot or entry that exists.
+
+        Such a backup would wrongly count as lost or incomplete. `index` must come from `scan_entries`.
+        """
         expected = {entry.path for entry in index.entries if not entry.is_copied}
         dates = {self._date(key) for key in keys} - {"", *in_flight}
         expected |= {names.backup_entry_key(self._cluster, date) for date in dates}

@@ -96,6 +96,7 @@ class Session:
         return keys if keys is not None and (keys.expires or math.inf) > time.time() else None
 
     def _renew(self) -> None:
+        """Fetch new credentials, and schedule the next renewal. On failure, keep the previous credentials."""
         try:
             keys = self._source.fetch()
         except CredentialsError as error:

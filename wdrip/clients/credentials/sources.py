@@ -102,6 +102,7 @@ class Source:
             )
 
     def _fetch_first(self) -> Keys:
+        """Fetch the credentials from the configured source, before any `assumeRole` is applied."""
         credentials = self.credentials
         if credentials.profile is not None:
             return self._from_profile(credentials.profile)
@@ -135,6 +136,7 @@ class Source:
             return _ask(provider)
 
     def _from_profile(self, name: str, via: tuple[str, ...] = ()) -> Keys:
+        """Return the credentials of an Alibaba CLI profile. `via` lists the chain so far, to find cycles."""
         path = self.credentials.profile_file
         try:
             profile = read_profile(path, name)

@@ -177,8 +177,10 @@ class ClusterApi(ApiTransport):
         return self._list(NODES, "list the cluster's nodes")
 
     def list_node_summaries(self) -> list[Json]:
-        """Like `list_nodes`, but a Node that is Ready and not cordoned may have only its metadata and that
-        condition. This is much smaller, since most of a Node is its list of images."""
+        """Like `list_nodes`, but a Ready, uncordoned Node may have only metadata and the Ready condition.
+
+        The response is much smaller, since most of a Node is its list of images.
+        """
         rows = self._rows(NODES, "list the cluster's nodes", "includeObject=Metadata")
         not_ready = [row["Name"] for row in rows if row["Status"] != "Ready"]
         if len(not_ready) > _MAX_SINGLE_NODE_READS:
@@ -357,16 +359,16 @@ class ClusterApi(ApiTransport):
             self._patch(f"{NODE_POOLS}/{metadata['name']}", body, f"mark node pool {metadata['name']}")
 
     def delete_node_pool(self, name: str) -> None:
-        """Delete a NodePool; one that is gone counts as deleted."""
+        """Delete a NodePool if it exists."""
         with suppress(NotFoundError):
             self._call("DELETE", f"{NODE_POOLS}/{name}", f"delete node pool {name}")
 
     def label_node(self, node: str, labels: Mapping[str, str]) -> None:
-        """Add labels to a Node; one that is gone is ignored."""
+        """Add labels to a Node if it exists."""
         self.change_node(node, {"metadata": {"labels": dict(labels)}})
 
     def change_node(self, node: str, changes: Json) -> None:
-        """Merge labels, annotations or taints into a Node; one that is gone is ignored."""
+        """Merge labels, annotations or taints into a Node if it exists."""
         with suppress(NotFoundError):
             self._patch(f"{NODES}/{node}", changes, f"label {node}")
 
@@ -422,13 +424,13 @@ class ClusterApi(ApiTransport):
             )
 
     def force_delete_pod(self, namespace: str, name: str) -> None:
-        """Delete a pod without waiting for a kubelet; one that is gone counts as deleted."""
+        """Delete a pod, if it exists, without waiting for its kubelet."""
         path = f"/api/v1/namespaces/{namespace}/pods/{name}?gracePeriodSeconds=0"
         with suppress(NotFoundError):
             self._call("DELETE", path, f"delete pod {namespace}/{name}")
 
     def delete_node(self, name: str) -> None:
-        """Delete a Node; one that is gone counts as deleted."""
+        """Delete a Node if it exists."""
         with suppress(NotFoundError):
             self._send("DELETE", f"{NODES}/{name}", f"delete node {name}", seconds=WEBHOOK_SECONDS)
 

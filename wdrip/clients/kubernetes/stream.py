@@ -311,6 +311,7 @@ async def _read_lines(response: "ClientResponse") -> AsyncIterator[bytes]:
 
 
 async def _error_from_response(response: "ClientResponse", kind: Kind | None) -> StreamError:
+    """Convert an HTTP error response to a StreamError. An unexpected 404 or 410 counts as unreadable."""
     pause = response.headers.get("Retry-After", "")
     text = (await response.content.read(300)).decode(errors="replace")
     unexpected = (404, 410) if kind is None else () if kind.may_be_unknown else (404,)

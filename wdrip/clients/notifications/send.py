@@ -146,7 +146,7 @@ def _submit(receiver: Receiver, url: str, secret: str, message: Message) -> None
 
 
 def _log_in(server: smtplib.SMTP, user: str, secret: str) -> None:
-    """Authenticate. smtplib sends only ASCII, although the mechanism PLAIN is defined for UTF-8."""
+    """Log in to the SMTP server. Send AUTH PLAIN directly for non-ASCII logins, which smtplib rejects."""
     if (user + secret).isascii():
         server.login(user, secret)
         return

@@ -130,7 +130,7 @@ async def namespace_id(service: HasService) -> str:
 
 
 def is_this_installation(config: WdripConfig, owner: Owner) -> bool:
-    """True if the configuration's Temporal namespace may adopt the owner's cluster without a takeover.
+    """True if `owner` is this Temporal namespace, which may then adopt the cluster without a takeover.
 
     Blocks: call it in a thread. Raises WdripError when Temporal has to be asked and does not answer.
     """

@@ -22,7 +22,7 @@ _TERMINATED = "the sandbox was terminated; repeat the command"
 
 
 async def request_dump(client: Client, request: DumpRequest, task_queue: str) -> ObjectDump:
-    """Ask the cluster's sandbox for a dump, opening one if necessary. Safe to repeat.
+    """Ask the cluster's sandbox for a dump, and open the sandbox if necessary. Safe to repeat.
 
     Raises InvalidInput, PermanentError or RPCError.
     """

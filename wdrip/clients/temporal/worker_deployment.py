@@ -266,7 +266,7 @@ async def open_workflows(client: "Client") -> list[OpenWorkflow]:
 
 
 def pinned_build(workflow: WorkflowExecutionInfo) -> str:
-    """Return the build id of the version that a workflow is pinned to; empty: none, or not yet."""
+    """Return the build ID that the workflow is pinned to; empty if it is not pinned (yet)."""
     return workflow.versioning_info.deployment_version.build_id
 
 

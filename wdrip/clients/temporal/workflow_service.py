@@ -101,7 +101,7 @@ async def query_in_full(
 
 
 async def list_clusters(service: HasService) -> dict[str, ListedCluster | None]:
-    """Return the clusters by name; None for one whose workflow has ended by itself, e.g. after a delete.
+    """Return the clusters by name. The value is None if the workflow ended normally, as after a delete.
 
     The list is a few seconds behind, and can miss a workflow that is just continuing as new. Raises RPCError.
     """

@@ -127,7 +127,7 @@ class NodeMarks(Document):
 
     @property
     def text(self) -> str:
-        """The value of `names.ANNOTATION_LAST_APPLIED`."""
+        """This model as JSON, for the annotation `names.ANNOTATION_LAST_APPLIED`."""
         return json.dumps(self.model_dump(exclude_defaults=True), sort_keys=True, separators=(",", ":"))
 
 

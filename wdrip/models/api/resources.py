@@ -201,7 +201,7 @@ def node_pool_crd() -> dict[str, Any]:
 
 
 def adapt_to_server(crd: dict[str, Any], minor: Callable[[], int]) -> dict[str, Any]:
-    """Return the CRD to apply. minor: fetches the API server's minor version; called only if needed.
+    """Return the CRD adapted to the API server's minor version, which `minor` fetches on demand.
 
     If the server supports it, a CEL rule replaces NodePool's `anyOf`, whose error cannot say what to do.
     """

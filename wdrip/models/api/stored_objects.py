@@ -69,7 +69,7 @@ class StoredObject(_Frozen):
 
     @property
     def desired(self) -> int:
-        """A NodePool's `desiredCapacity`, or else its `autoscaling.min`. An autoscaled one may have more."""
+        """The pool's `desiredCapacity`, or else `autoscaling.min`. Autoscaling may add more machines."""
         return desired_capacity(self.spec)
 
     @property
@@ -138,7 +138,7 @@ class StoredObjects(_Frozen):
         )
 
     def updated_with(self, new: "StoredObjects", ended: Collection[str] = ()) -> "StoredObjects":
-        """Return the copy to store after `new` was observed while all CRDs were established.
+        """Merge the observation `new` into this stored copy. Call it only while all CRDs are established.
 
         A missing pool was deleted by a user, unless the CRD has changed too: then the pool was deleted with
         its CRD, and stays in the copy.
@@ -154,7 +154,7 @@ class StoredObjects(_Frozen):
         return new.model_copy(update={"deleted": tuple(sorted({*new.deleted, *before}))})
 
     def with_terminating(self, terminating: Iterable[StoredObject]) -> "StoredObjects":
-        """Return the copy with the latest specs of NodePools that are terminating because their CRD is.
+        """Return this copy updated with the NodePools that are terminating because their CRD was deleted.
 
         A pool that does not fit into MAX_BYTES is not stored.
         """

@@ -160,7 +160,7 @@ class BackupEntry(SnapshotFacts):
         return self.ciphertext or self
 
     def describe_mismatch(self, size: int | None) -> str:
-        """Return why an object of `size` bytes (None: no object) cannot be this backup; empty if it can."""
+        """Say how a bucket object of `size` bytes (None: missing) differs from this backup; else empty."""
         if size is None:
             return "its object is missing from the bucket"
         return "" if size == self.stored.size else f"it has {size} bytes, not {self.stored.size}"

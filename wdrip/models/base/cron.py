@@ -79,7 +79,7 @@ class Cron:
     def first_after(self, moment: datetime) -> datetime:
         """Return the next matching time, in the time zone of `moment`. Raises ValueError if there is none."""
         for found in CronSim(" ".join(self._fields), moment):
-            # In the hour that repeats when clocks go back, cronsim returns times of the first pass. Python
+            # In the hour that repeats when clocks go back, cronsim returns its first occurrence. Python
             # compares times of one zone by their wall clock, so only the timestamps show that.
             if found.timestamp() > moment.timestamp():
                 return found
@@ -106,6 +106,7 @@ def _replace_names(field: str, names: tuple[str, ...], first: int) -> str:
 
 
 def _normalize_weekdays(part: str) -> str:
+    """Rewrite one item of a weekday list as numbers from 0 to 6, e.g. `FRI-SUN` as `0,5,6`."""
     numeric = _replace_names(part, _WEEKDAYS, 0)
     if "-SUN" in part.upper():
         numeric = re.sub(r"(?<=[1-7])-0", "-7", numeric)

@@ -206,8 +206,10 @@ def read_document(model: type[Model], document: Mapping[str, Any]) -> Model:
 
 
 def validate_as_user_input(model: type[BaseModel]) -> Callable[[Any], Any]:
-    """Return a BeforeValidator that checks a document in a request as strictly as a user's file, so that a
-    misspelled key does not result in a default."""
+    """Return a BeforeValidator that checks part of a request as strictly as a user's file.
+
+    Otherwise a misspelled key would be ignored, and the field would silently get its default.
+    """
 
     def read(value: Any) -> Any:
         if not isinstance(value, dict):

@@ -103,7 +103,10 @@ class Refusal:
 
 
 def find_refusal(text: str) -> Refusal | None:
-    """Parse the refusal in `text`, if any. Pass a log line by line: the message runs to the text's end."""
+    """Parse an admission or RBAC denial from `text`, if it has one.
+
+    Pass a log line by line, because the rest of the text is taken as the denial's message.
+    """
     # Structured logs escape the quotes of the error that they contain.
     line = " ".join(re.sub(r'\\+"', '"', REFERENCE.sub("", text)).split())
     matches = [(found, kind) for kind, pattern in _PATTERNS if (found := pattern.search(line))]

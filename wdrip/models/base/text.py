@@ -35,6 +35,7 @@ def truncate(text: str) -> str:
 
 
 def _truncate_around(text: str, start: int, end: int) -> str:
+    """Shorten the text to MAX_FAILURE_BYTES, keeping `text[start:end]` and the quote just before it."""
     if _size(text) <= MAX_FAILURE_BYTES:
         return text
     quote = _encode(text[:start])[-QUOTE_BYTES:].decode(errors="ignore")

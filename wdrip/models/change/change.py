@@ -118,7 +118,7 @@ class Change(Stored):
 
     @property
     def position(self) -> str:
-        """Identifies the change and its progress: a decision for another position is stale."""
+        """The change's ID, stage and phase. A decision is stale if this has changed since it was made."""
         return f"change {self.id}, stage {self.index + 1}, {self.phase}"
 
 

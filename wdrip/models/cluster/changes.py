@@ -12,7 +12,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 
 
 def begin_change(record: ClusterRecord, change: Change, template: Template | None = None) -> ClusterRecord:
-    """Begin a change, replacing the last one in the record. template: applied before the first stage."""
+    """Return the record with `change` started, replacing the last change. `template` is applied first."""
     change = change.model_copy(update={"origin": record.template})
     first_zones = record.first_zones or list(record.config.iaas.all_zones)
     record = record.model_copy(

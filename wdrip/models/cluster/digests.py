@@ -62,7 +62,7 @@ class DesiredSpecs:
 
 
 def master_digest(record: ClusterRecord) -> str:
-    """Return the tag of a master that is launched now."""
+    """Return the spec digest with which a new master is tagged."""
     config, versions = record.config, _versions(record, record.software)
     software = {
         "sans": sorted(set(config.sans)),
@@ -76,7 +76,7 @@ def master_digest(record: ClusterRecord) -> str:
 
 
 def worker_digest(record: ClusterRecord) -> str:
-    """Return the cluster's part of the tag of a worker node that is launched now."""
+    """Return the cluster-wide part of the spec digest with which a new worker node is tagged."""
     versions = _versions(record, record.worker_software or record.software)
     kubelet = record.config.kubernetes.model_dump(mode="json")["kubelet"]
     return _digest([versions.kubernetes, versions.runtime]) + _join_parts(record, kubelet, "")
@@ -97,7 +97,7 @@ def pool_digest(pool: NodePoolSpec) -> str:
 
 
 def worker_tag(record: ClusterRecord, pool: NodePoolSpec) -> str:
-    """Return the tag of a worker node that is launched now."""
+    """Return the spec digest with which a new worker node of this pool is tagged."""
     return f"{worker_digest(record)}.{pool_digest(pool)}"
 
 
@@ -128,7 +128,7 @@ def runs_package(record: ClusterRecord, tag: str, role: str, package: PackageEnt
 
 
 def made_from(record: ClusterRecord, tag: str) -> ClusterRecord:
-    """Return the record as it was when the master with this tag was installed; the current one if unknown."""
+    """Return the record from which the master with this spec tag was installed; `record` if unknown."""
     software = (tag or untagged_specs(record).masters).partition("-")[0]
     change = record.change
     templates = [change.origin, *(stage.template for stage in change.stages)] if change else []
@@ -137,7 +137,7 @@ def made_from(record: ClusterRecord, tag: str) -> ClusterRecord:
 
 
 def _versions(record: ClusterRecord, package: PackageEntry | None) -> Versions:
-    """Return the package's versions, or the record's if it is too old to name a package."""
+    """Return the package's versions. An old record has no package, so its own versions are used."""
     return Versions.of_package(package) if package else record.actual or record.asked
 
 

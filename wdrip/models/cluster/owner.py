@@ -18,7 +18,7 @@ class Installation(str):
     namespace_id: str
 
     def __new__(cls, address: str, namespace_id: str = "") -> Self:
-        """Attach the namespace's id, as Temporal reports it, to the address. It is empty if unknown."""
+        """Create the address, and attach Temporal's ID of the namespace to it (empty if unknown)."""
         installation = super().__new__(cls, address)
         installation.namespace_id = namespace_id
         return installation

@@ -91,8 +91,7 @@ class ChangeProgress(BaseModel):
 
 
 def describe_wait(waiting_for: str, *, of_step: bool) -> str:
-    """Return a wait as a phrase. A step names what it needs (`etcd to be healthy`); any other wait gives its
-    cause (`i-1 is stopped`)."""
+    """Return `waits for etcd to be healthy` for a step's wait, and otherwise `waits: i-1 is stopped`."""
     return f"waits for {waiting_for}" if of_step else f"waits: {waiting_for}"
 
 

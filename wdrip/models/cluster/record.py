@@ -194,7 +194,7 @@ class ClusterRecord(Stored):
         return self.model_copy(update=new)
 
     def _requested_versions(self, template: Template) -> Versions:
-        """Return the requested versions: those that the template's file changes, else its new package's."""
+        """Return the requested versions, updated first from the template's package, then from its config."""
         packaged = Versions.of_package(template.software) if template.software else None
         written = Versions.of_config(template.config) if template.config else None
         asked = self.asked
@@ -218,7 +218,7 @@ class ClusterRecord(Stored):
         )
 
     def pause_at(self, now: datetime) -> Pause | None:
-        """Return the pause unless it has expired. For display: the workflow alone decides when it ends."""
+        """Return the pause unless it has expired. Use it only for display: the workflow ends a pause."""
         return self.pause if self.pause is not None and now < self.pause.until else None
 
     def with_network(self, network: Network | None) -> "ClusterRecord":
@@ -234,7 +234,7 @@ class ClusterRecord(Stored):
         return self.model_copy(update={"machines": masters})
 
     def with_workers_of(self, index: "ClusterRecord") -> "ClusterRecord":
-        """Return this record plus the worker nodes of the stored one: only the index lists them."""
+        """Return this record plus the worker nodes of `index`, the stored record, which alone lists them."""
         own = {machine.instance_id: machine for machine in self.machines}
         merged = [
             own.pop(machine.instance_id, machine)

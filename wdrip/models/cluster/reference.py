@@ -89,7 +89,7 @@ def is_other_context(one: ClusterContext, other: ClusterContext) -> bool:
 
 
 def is_other_cluster(intended: ClusterRef, actual: ClusterRef) -> bool:
-    """True if the two are known to be different clusters: by uid or, if one lacks it, by context."""
+    """True if the references name different clusters. Compare uids, or contexts if a uid is missing."""
     if intended.uid and actual.uid:
         return intended.uid != actual.uid
     return is_other_context(intended, actual)

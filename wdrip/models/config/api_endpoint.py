@@ -60,7 +60,7 @@ class ApiEndpoint(StoredDocument):
     @field_validator("allowed_sources", mode="before")
     @classmethod
     def _reject_null(cls, sources: object) -> object:
-        """Make null an empty list, which is rejected: commenting out entries must not open the port."""
+        """Turn null into an empty list, which is rejected. Commented-out entries must not open the port."""
         return [] if sources is None else sources
 
     @property

@@ -102,14 +102,14 @@ class MaintenanceWindow(StoredDocument):
             return timedelta()
 
     def opens(self, now: datetime) -> datetime:
-        """Return when the window opened if it is open now, and otherwise when it opens next. In UTC."""
+        """Return the start of the open window, or of the next window if none is open, in UTC."""
         earliest = (now.astimezone(UTC) - self.length).astimezone(ZoneInfo(self.time_zone))
         return Cron(self.schedule).first_after(earliest).astimezone(UTC)
 
 
 @lru_cache(maxsize=1024)
 def _check_schedule(schedule: str) -> str:
-    """Return what is wrong with the schedule; empty if nothing is. Cached: every pass reads the record."""
+    """Return the schedule's problem, or an empty string. Cached, because every reconcile pass checks it."""
     try:
         cron = Cron(schedule)
         eves = [datetime(year - 1, 12, 31, 23, 59, 59, tzinfo=UTC) for year in _COMMON_YEARS]

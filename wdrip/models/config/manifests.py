@@ -124,6 +124,7 @@ def unpack_manifests(content: bytes) -> list[Manifest]:
 
 
 def _objects(document: Any) -> Iterator[Any]:
+    """Yield the document's Kubernetes objects: the items if it is a list, and otherwise the document."""
     kind = document.get("kind") if isinstance(document, dict) else None
     is_list = isinstance(kind, str) and kind.endswith("List")
     items = document.get("items", False) if isinstance(document, dict) else False

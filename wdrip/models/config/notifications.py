@@ -107,7 +107,7 @@ class Receiver(Document):
     )
 
     def covers(self, cluster: str) -> bool:
-        """True if `clusters` selects the cluster. A list that only excludes selects all the others."""
+        """True if `clusters` matches the cluster. With only `!` patterns, all other clusters match."""
         excluded = [pattern[1:] for pattern in self.clusters if pattern.startswith("!")]
         included = [pattern for pattern in self.clusters if not pattern.startswith("!")] or ["*"]
         if any(fnmatchcase(cluster, pattern) for pattern in excluded):

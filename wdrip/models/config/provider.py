@@ -84,7 +84,7 @@ class Endpoints(Document):
     metadata: _Url | None = Field(default=None, description="Asked only for `credentials.instanceRole`.")
 
     def shared(self, own: str | None) -> str | None:
-        """Return the endpoint `own`. By default, use a custom `ecs` endpoint as a gateway for all APIs."""
+        """Return an API's endpoint: `own` if set, else a custom `ecs` endpoint as a gateway, else None."""
         return own or (None if re.search(r"\.aliyuncs\.com\b", self.ecs or "") else self.ecs)
 
 
@@ -377,8 +377,7 @@ class WdripConfig:
 
     @property
     def current_provider_key(self) -> str:
-        """The provider key of the current context. Raises InvalidInput if that is not set or does not
-        exist."""
+        """The current context's provider key. Raises InvalidInput if the context is unset or unknown."""
         name, where = self._current()
         known = ", ".join(entry.name for entry in self.file.contexts) or "none"
         for entry in self.file.contexts:

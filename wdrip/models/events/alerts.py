@@ -101,7 +101,10 @@ class Alerts(BaseModel):
     def observe(
         self, problems: Sequence[Problem], unknown: Collection[EventKind], now: datetime
     ) -> list[Event]:
-        """Open and resolve alerts from a pass's problems. unknown: the kinds that it could not check."""
+        """Open and resolve alerts from the problems of a reconcile pass, and return the events to publish.
+
+        unknown: the kinds of problem that the pass could not check.
+        """
         found = {(problem.kind, problem.subject): problem for problem in problems}
         remaining, events = list[Alert](), list[Event]()
         for alert in self.open:
@@ -127,7 +130,10 @@ class Alerts(BaseModel):
         return [*events, *self._announce(now, timedelta())]
 
     def close_approval(self, by: str, now: datetime) -> list[Event]:
-        """Resolve the request for approval. by: who approved; empty if the offer was withdrawn or expired."""
+        """Resolve the alert that requests approval, and return its event.
+
+        by: who approved; empty if the offer was withdrawn or expired.
+        """
         closed = [alert for alert in self.open if alert.problem.kind is EventKind.APPROVAL_NEEDED]
         # After an approval, drop the problems that were not announced yet: the recovery supersedes them.
         self.open = [alert for alert in self.open if alert not in closed and (alert.announced or not by)]
@@ -145,6 +151,7 @@ class Alerts(BaseModel):
         return min(filter(None, times), default=None)
 
     def _announce(self, now: datetime, grace: timedelta) -> list[Event]:
+        """Mark the alerts that are due as announced, and return their events."""
         events = []
         for alert in self.open:
             if self.awaits_approval and alert.problem.kind is EventKind.UNHEALTHY:

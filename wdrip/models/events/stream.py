@@ -135,7 +135,7 @@ class EventStream(BaseModel):
         event = notice.event
         if event.kind is EventKind.OPERATION_DONE:
             return 0
-        # The newest is kept, or a full queue of old problems would silence the receivers that work.
+        # Keep the newest notice. Otherwise a queue full of old problems would block all new notices.
         minor = (event.kind.is_operation or event.reminder) and notice.number != self.count
         return 1 if minor else 2
 

@@ -88,7 +88,7 @@ class MachineState(WorkflowState):
 
     @property
     def is_confirmed(self) -> bool:
-        """True if its tags confirm that it belongs to the cluster. Destructive steps require this."""
+        """True if the machine's tags prove that it is this cluster's. Destructive steps require this."""
         return self.discovery is Discovery.LISTED
 
     @property
@@ -166,7 +166,7 @@ class RetiredMachine(WorkflowState):
 
     @property
     def has_node(self) -> bool:
-        """True if its Node exists and is not being deleted."""
+        """True if the machine's Node exists and is not being deleted."""
         return self.node is not None and self.node.deleted is None
 
 
@@ -212,7 +212,7 @@ class CrdState(WorkflowState):
     """None if it does not exist, or this was not recorded."""
 
     def was_created_after(self, deleted: datetime | None) -> bool:
-        """True if an object with this deletionTimestamp was deleted with an earlier CRD, not by a user.
+        """True if this CRD is newer than an object's deletionTimestamp: an earlier CRD's deletion set it.
 
         Removing the finalizer of a deleted CRD leaves its objects behind, still terminating.
         """
@@ -221,7 +221,7 @@ class CrdState(WorkflowState):
 
     @property
     def is_usable(self) -> bool:
-        """True if it exists and is not being deleted."""
+        """True if the CRD exists and is not being deleted."""
         return bool(self.uid) and not self.terminating
 
 

@@ -112,7 +112,7 @@ class Wait(_Model):
 
     @property
     def reason(self) -> str:
-        """The message, under the name that `Act` and `QuorumLost` have for it."""
+        """An alias of `message`, to match `Act.reason` and `QuorumLost.reason`."""
         return self.message
 
     @property
@@ -149,7 +149,7 @@ Gate = Callable[[Decision], Decision]
 def first_of(decisions: Iterable[Act | Wait | Settled | QuorumLost]) -> Act | Wait | Settled | QuorumLost:
     """Return the first Act or QuorumLost, else the first Wait, else Settled.
 
-    The wait has the message of the first one that is not just a notice, and ends when the earliest one ends.
+    Several waits are merged: the result has the earliest deadline, and the first non-notice message.
     One planner's wait does not block later planners: each checks for itself what must not happen meanwhile.
     """
     waits: list[Wait] = []

@@ -45,7 +45,7 @@ class EtcdMember(WorkflowState):
 
     @property
     def started(self) -> bool:
-        """True if it has ever joined; until then etcd does not know its name."""
+        """True if the member has ever joined. Until then, etcd does not know the member's name."""
         return bool(self.name)
 
 

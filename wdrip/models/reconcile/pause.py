@@ -20,7 +20,7 @@ class Pause(Stored):
 
     @property
     def end(self) -> str:
-        """`until`, for a message."""
+        """The end of the pause, formatted for a message."""
         return f"{self.until.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
 
     def describe(self) -> str:

@@ -32,7 +32,7 @@ class StoredMemory(Stored):
     memory: Memory
 
     def is_due(self, memory: Memory, at: datetime) -> bool:
-        """True if `memory`, observed at `at`, must be written in place of this one."""
+        """True if the stored memory must be overwritten with `memory`, which was observed at `at`."""
         read, was_read = memory.members_read == at, self.memory.members_read == self.at
         # `wdrip status` uses this to tell current members from last known ones.
         if read != was_read and (read or memory.first_seen):

@@ -18,7 +18,7 @@ class SystemEvent(WorkflowState):
 
     @property
     def is_avoidable(self) -> bool:
-        """True if replacing the machine avoids the interruption. An overdue payment affects all machines."""
+        """True if replacing the machine avoids this event's interruption (unlike an overdue payment)."""
         cause, _, action = self.type.partition(".")
         interrupts = action.startswith(("Reboot", "Redeploy", "Stop", "Delete"))
         return cause in ("SystemMaintenance", "SystemFailure") and interrupts

@@ -44,7 +44,7 @@ class EncryptedObject:
 
     @property
     def purpose(self) -> str:
-        """The object key that the ciphertext is bound to. A copy is bound to that of its original."""
+        """The object key that the ciphertext is bound to. For a copy, this is the original's object key."""
         return self.key if self.key.endswith(".staged.sealed") else names.secrets_key(self.cluster)
 
 
@@ -77,7 +77,7 @@ def find_record(bucket: Bucket, cluster: str) -> ClusterRecord | None:
 
 
 def copy_locations(bucket: Bucket, cluster: str) -> Iterable[tuple[str, str]]:
-    """Return name and region of each bucket of second copies that the cluster's policy or backups name."""
+    """Return (name, region) of each bucket for second copies, from the cluster's policy and backups."""
     copies = (entry.second_copy for entry in BackupStore(bucket, cluster).index().entries)
     regions = {copy.bucket: copy.region for copy in copies if copy is not None}
     record = find_record(bucket, cluster)
@@ -137,6 +137,7 @@ def _list_encrypted(bucket: Bucket, prefix: str) -> list[EncryptedObject]:
 def _try_decrypt(
     keys: MasterKey, encrypted: EncryptedObject, content: bytes | None, result: KeyVerification
 ) -> bool:
+    """Return True if the object can be decrypted. Record a missing key or damage in `result`."""
     if content is None:
         # Retention or a recovery has removed it since it was listed.
         return False

@@ -58,6 +58,7 @@ def _has_encrypted_objects(bucket: Bucket) -> bool:
 
 
 def _read_latest(bucket: Bucket) -> tuple[int, KeyIndex | None]:
+    """Return the key index's latest revision number, and its content (None if missing or damaged)."""
     listed = (found.key.removeprefix(names.KEY_INDEX_PREFIX) for found in bucket.list(names.KEY_INDEX_PREFIX))
     revision = max((int(name) for name in listed if name.isdecimal()), default=0)
     key = names.key_index_key(revision)

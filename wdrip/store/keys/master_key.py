@@ -45,7 +45,7 @@ def derive_index(bucket: Bucket) -> KeyIndex | None:
 
 
 def record_index(bucket: Bucket, index: KeyIndex) -> KeyIndex:
-    """Store the bucket's first index unless it has one. Return the index that it has now."""
+    """Store `index` if the bucket has no key index yet, and return the bucket's current index."""
     try:
         return update_index(bucket, lambda latest: latest or index)
     except NotUnderstoodError:

@@ -50,7 +50,7 @@ def read_signed(provider: Provider, bucket: Bucket) -> list[str]:
 
 
 def is_trusted(entry: PackageEntry | AddonEntry, signed: Collection[str], *, unsigned: bool) -> bool:
-    """True if the package is signed, or if `unsigned` is set and no package of its name is signed."""
+    """True if the package is signed. `unsigned` also trusts it if no signed package has the same name."""
     namesakes = [item for item in signed if item.startswith(f"{entry.name}@")]
     return package_hash(entry) in namesakes or (unsigned and not namesakes)
 
@@ -64,7 +64,7 @@ def require_trusted(
 ) -> None:
     """Raise InvalidInput unless a machine may install these packages.
 
-    pinned: the cluster's list, if any.
+    pinned: the hashes of the packages that the cluster already trusts.
     original: the package that the cluster was created with.
     """
     unsigned = not (pinned or provider.require_signed_packages)

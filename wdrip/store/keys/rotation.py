@@ -247,6 +247,7 @@ class Rotation:
         update_index(self.bucket, checked_change)
 
     def _wait(self, subject: str, blockers: Callable[[], list[str]], remedy: str) -> None:
+        """Poll until `blockers` returns nothing, and report changes. Raises PermanentError on timeout."""
         deadline, reported = time.monotonic() + self.timeout, list[str]()
         while found := blockers():
             if time.monotonic() >= deadline:

@@ -49,7 +49,7 @@ class KeyWatch:
         self._threads = ThreadPoolExecutor(thread_name_prefix="keys")
 
     async def require(self) -> None:
-        """Check the keys at startup. Raises PermanentError if one is missing and none is confirmed.
+        """Check the keys at startup. Raises PermanentError for a missing key, unless another key works.
 
         One missing key must not stop the healing of another bucket's clusters. Raises InvalidInput if
         placeholders leave the worker without any provider.
@@ -134,7 +134,7 @@ class KeyWatch:
         return {provider.key: error for provider, error in zip(providers, found, strict=True) if error}
 
     def _check(self, provider: Provider) -> None:
-        """Raise InvalidInput unless the key file has the bucket's active key. Report keys to a rotation."""
+        """Raise InvalidInput unless the key file has the active key. During a rotation, report its keys."""
         bucket, path = _bucket(provider), provider.encryption_key_file
         if not is_missing(path):
             # A damaged file is rejected even if the bucket is unreachable.

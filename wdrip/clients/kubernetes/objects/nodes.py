@@ -98,8 +98,10 @@ def _is_paused(node: Json) -> bool:
 
 
 def _find_wdrip_cordon(node: Json) -> Json:
-    """Return the managedFields entry that shows that wdrip cordoned the Node; empty if it did not. wdrip does
-    not modify an existing cordon, so a user's cordon remains the user's."""
+    """Return the managedFields entry of wdrip's cordon; empty if wdrip did not cordon the Node.
+
+    wdrip never modifies an existing cordon, so it does not become the manager of a user's cordon.
+    """
     entries = (
         get_list(node["metadata"], "managedFields") if get_map(node, "spec").get("unschedulable") else []
     )

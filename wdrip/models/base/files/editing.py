@@ -33,6 +33,7 @@ class _Dumper(yaml.SafeDumper):
 
 
 def _represent_text(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
+    """Represent a string in YAML: as a `|` block if it has several lines, in quotes if it is ambiguous."""
     style = None
     if _LINES.fullmatch(text):
         style = "|"
@@ -138,6 +139,7 @@ class _Editor:
         self._change_entries(node, [(key.start, value.end) for key, value in pairs], kept, added)
 
     def _update_list(self, node: Node, items: list[Any], wanted: list[Any]) -> None:
+        """Edit a list from `items` to `wanted`: keep or update matching items, and remove or add others."""
         remaining, kept, spans = list(wanted), [], []
         previous = self._line_start(node.start)
         for item, current in zip(node.children, items, strict=True):
@@ -176,6 +178,7 @@ class _Editor:
             self.edits.append((position, position, ", " * (last_kept >= 0) + to_json(added)[1:-1]))
 
     def _replace_value(self, parent: Node, key: Node, value: Node, wanted: Any) -> None:
+        """Replace the value of `key` with `wanted`, in the style (block or flow) of its parent mapping."""
         is_block = bool(wanted) and isinstance(wanted, dict | list) and parent.plain
         inline = _format_inline(wanted) if parent.plain else to_json(wanted)
         after_colon = self.text.find(":", key.end) + 1

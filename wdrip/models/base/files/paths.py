@@ -22,7 +22,7 @@ def expand_home(path: str, environment: Mapping[str, str]) -> Path:
 
 
 def expand_path(field: str, text: str, folder: Path, environment: Mapping[str, str]) -> Path:
-    """Expand `~` and variables; a relative path starts at `folder`. Raises InvalidInput if one is not set."""
+    """Expand `~` and variables in a path, relative to `folder`. Raises InvalidInput for unset variables."""
 
     def expand(found: re.Match[str]) -> str:
         name = found[1] or found[2]

@@ -128,6 +128,7 @@ class Shape:
 
 
 def _flatten(annotation: Any, markers: list[object]) -> Iterator[tuple[type, tuple[Any, ...]]]:
+    """Yield each type that the annotation allows, with its arguments. Collect metadata in `markers`."""
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
         markers += arguments[1:]

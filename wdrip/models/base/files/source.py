@@ -77,7 +77,7 @@ class Source:
     @classmethod
     def read_stream(cls, stream: BinaryIO, name: str, limits: Limits = SETTINGS) -> Self:
         pieces, size = [], 0
-        # In pieces, because `read` allocates as much as it is asked for.
+        # Read in chunks, because `read(n)` allocates n bytes even for a small file.
         while size <= limits.size and (piece := stream.read(2**16)):
             pieces.append(piece)
             size += len(piece)
@@ -102,6 +102,7 @@ class Source:
 
 
 def _decode(content: bytes, encoding: str, name: str) -> tuple[str, str]:
+    """Return the text and its encoding. If `encoding` is empty, detect UTF-8, UTF-16 or GBK."""
     declared = bool(encoding)
     if not declared:
         # Like YAML itself, expect a first character that is ASCII.
@@ -132,6 +133,7 @@ def _looks_like_gbk(sample: bytes) -> bool:
 
 
 def _normalize(text: str, name: str) -> str:
+    """Prepare text for the YAML parser: unify line ends, and reject control characters."""
     # Concatenated files have a byte order mark at the start of each. DOS tools end a file with Ctrl-Z.
     text = text.replace("\r\n", "\n").replace("\r", "\n").lstrip("\ufeff").replace("\n\ufeff", "\n")
     text = text.removesuffix("\x1a")

@@ -74,6 +74,7 @@ def _lacks_quote(line: str) -> bool:
 
 
 def _find_cause(written: str) -> Cause | None:
+    """Return the problem and remedy for a common YAML mistake in this line; None if none is recognized."""
     line = _QUOTED.sub("x", written)
     for start, cause in _LINE_STARTS:
         if start.match(line):

@@ -88,7 +88,7 @@ class NodeError(Exception):
 
 
 def parse_documents(source: Source) -> Iterator[Node]:
-    """Yield each document, empty ones too. Raises MarkedYAMLError, NodeError, or InvalidInput for a limit."""
+    """Yield each YAML document, even if empty. Raises MarkedYAMLError, NodeError or InvalidInput (limit)."""
     # Parsing up to the limit takes seconds, so estimate first. A colon stands for a key and its value.
     if sum(map(source.text.count, (":", ":", ",", "[", "{", "- "))) > source.limits.values:
         problem = f"appears to have more than the limit of {source.limits.values:,} values"
@@ -124,7 +124,7 @@ def _check_suspects_first(source: Source) -> None:
 
 
 def parse_document(source: Source, is_public: IsPublic = nothing_is_public) -> Node | None:
-    """Return the only document that is not empty; None if there is none. Raises InvalidInput."""
+    """Return the file's single YAML document, ignoring empty documents; else None. Raises InvalidInput."""
     try:
         documents = [node for node in _parse_leniently(source) if not node.is_null]
     except yaml.MarkedYAMLError as error:

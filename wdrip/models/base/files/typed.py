@@ -158,6 +158,7 @@ class TypedReader:
         return result
 
     def _find_entries(self, node: Node, at: Location) -> dict[str, tuple[Node, Node]]:
+        """Return a mapping's key and value nodes by name, with `<<` merged. Record duplicate keys."""
         merged: dict[str, tuple[Node, Node]] = {}
         own: dict[str, tuple[Node, Node]] = {}
         for key, value in node.pairs():

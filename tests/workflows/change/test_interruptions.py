@@ -125,7 +125,7 @@ async def test_rollback_replaces_an_upgrade_whose_last_old_master_is_being_drain
     assert len(outdated_masters(stage)) == 1
     stage.world.lift_faults()
     change = await until_ended(stage)
-    assert change.phase is ChangePhase.DONE and change.summary.startswith("back")
+    assert change.phase is ChangePhase.DONE and change.summary.startswith("Roll back")
     assert record_of(stage).template == before.template and not outdated_masters(stage)
     assert set(cluster.hosts) == old
 

@@ -1,7 +1,7 @@
 """A cluster's operations: its history in the bucket, and the latest ones from its workflow."""
 
 import asyncio
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from starters.client.cluster import find_expected_ref, require_same_cluster
@@ -10,8 +10,7 @@ from starters.client.temporal import connect_with_worker, translate_rpc_errors
 from starters.runtime.logging import log
 from wdrip import names
 from wdrip.clients.temporal.workflow_service import query_in_full
-from wdrip.errors import InvalidInput, WdripError
-from wdrip.models.base.times import DURATION_EXAMPLES, TIME_EXAMPLES, parse_duration, parse_time
+from wdrip.errors import WdripError
 from wdrip.models.cluster.operation import Operation, Operations
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import WdripConfig
@@ -24,22 +23,6 @@ if TYPE_CHECKING:
 
 QUERY = "operations"
 _QUERY_TIMEOUT = timedelta(seconds=30)
-
-
-def parse_since(text: str, now: datetime) -> datetime:
-    """Parse --since: an age, or a time that is in UTC unless it has an offset. Raises InvalidInput."""
-    try:
-        try:
-            time = now - parse_duration(text)
-        except ValueError:
-            time = parse_time(text)
-        time = time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
-    except (ValueError, OverflowError):
-        remedy = f"write an age such as {DURATION_EXAMPLES}, or a time such as {TIME_EXAMPLES}"
-        raise InvalidInput("--since", f"{text!r} is neither an age nor a time", remedy) from None
-    if time > now:
-        raise InvalidInput("--since", "is in the future", "times without an offset are in UTC")
-    return max(time, datetime.fromtimestamp(0, UTC))
 
 
 def read_operations(

@@ -5,10 +5,11 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from starters.client.logs import logs_by_operation
-from starters.client.operations import parse_since, read_operations
+from starters.client.operations import read_operations
 from starters.client.session import open_bucket
 from starters.runtime.logging import log
 from starters.runtime.terminal import escape_controls
+from starters.runtime.times import parse_since
 from starters.view.backups import format_bytes
 from starters.view.documents import TABLES, format_list
 from starters.view.tables import table

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from starters import get
-from starters.client.operations import parse_since
+from starters.runtime.times import parse_since
 from tests.receivers import T0, event
 from tests.starters.conftest import User
 from tests.starters.errors import assert_invalid, error_line

@@ -6,7 +6,8 @@ import click
 import pytest
 
 from starters.cli import command, main
-from starters.client.operations import parse_since
+from starters.runtime.times import parse_at, parse_since
+from wdrip.errors import InvalidInput
 from wdrip.models.base.times import parse_duration, parse_time
 from wdrip.models.config.maintenance import MaintenanceWindow
 
@@ -68,3 +69,24 @@ def test_other_times_are_rejected(text):
 def test_carriage_return_at_the_end_of_an_argument_is_named(arguments, capsys):
     assert main(arguments) == 2
     assert "argument 3 ends in a carriage return" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "text", ["15m", "15m ago", "2026-12-31T23:45", "2026-12-31 23:45:00 UTC", "2027-01-01T07:45:00+08:00"]
+)
+def test_at_takes_an_age_or_a_time(text):
+    assert parse_at(text, NOW) == NOW - timedelta(minutes=15)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("20261227-1402", "write --backup 20261227-1402"),
+        ("2026-10-25 02:30 Europe/Berlin", "ambiguous"),
+        ("2026-10-25T02:30:00 CST", "ambiguous"),
+        ("", "neither an age nor a time"),
+    ],
+)
+def test_at_rejects_what_is_not_exactly_one_time(text, message):
+    with pytest.raises(InvalidInput, match=message):
+        parse_at(text, NOW)

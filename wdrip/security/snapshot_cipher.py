@@ -1,6 +1,7 @@
 """Decrypts files that a machine encrypted with `openssl enc -aes-256-cbc -md sha256`."""
 
 import hashlib
+import io
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -26,18 +27,27 @@ def read_decrypted(source: Path, password: str) -> Iterator[bytes]:
     content proves that the password was right.
     """
     with source.open("rb") as encrypted:
-        header = encrypted.read(16)
-        if not header.startswith(_MAGIC):
-            raise PermanentError(f"{source} is not an encrypted snapshot")
-        # openssl derives the key and the IV from the password and the salt (EVP_BytesToKey).
-        salted = password.encode() + header[len(_MAGIC) :]
-        key = hashlib.sha256(salted).digest()
-        vector = hashlib.sha256(key + salted).digest()[:16]
-        cipher = Cipher(algorithms.AES256(key), modes.CBC(vector)).decryptor()
-        padding = PKCS7(128).unpadder()
-        while chunk := encrypted.read(_CHUNK):
-            yield padding.update(cipher.update(chunk))
-        try:
-            yield padding.update(cipher.finalize()) + padding.finalize()
-        except ValueError:
-            raise PermanentError(f"{source} cannot be decrypted: it was encrypted with another key") from None
+        yield from _decrypt_stream(encrypted, password, str(source))
+
+
+def decrypt_bytes(content: bytes, password: str) -> Iterator[bytes]:
+    """Yield the decrypted `content`, in chunks. Raises as `read_decrypted` does."""
+    return _decrypt_stream(io.BytesIO(content), password, "the object")
+
+
+def _decrypt_stream(encrypted: io.BufferedIOBase, password: str, source: str) -> Iterator[bytes]:
+    header = encrypted.read(16)
+    if not header.startswith(_MAGIC):
+        raise PermanentError(f"{source} is not an encrypted snapshot")
+    # openssl derives the key and the IV from the password and the salt (EVP_BytesToKey).
+    salted = password.encode() + header[len(_MAGIC) :]
+    key = hashlib.sha256(salted).digest()
+    vector = hashlib.sha256(key + salted).digest()[:16]
+    cipher = Cipher(algorithms.AES256(key), modes.CBC(vector)).decryptor()
+    padding = PKCS7(128).unpadder()
+    while chunk := encrypted.read(_CHUNK):
+        yield padding.update(cipher.update(chunk))
+    try:
+        yield padding.update(cipher.finalize()) + padding.finalize()
+    except ValueError:
+        raise PermanentError(f"{source} cannot be decrypted: it was encrypted with another key") from None

@@ -73,6 +73,8 @@ class SnapshotFacts(ObjectFacts):
     """The value written to MARKER_KEY just before the snapshot; empty if etcd accepted no write."""
     etcd_version: str
     """Without a leading `v`, e.g. `3.4.23`."""
+    history: str = Field("", exclude_if=lambda history: not history)
+    """The `Delta.history` of the deltas that continue this snapshot; empty if an earlier version took it."""
 
 
 class SecondCopy(_Model):

@@ -96,6 +96,12 @@ class BackupPolicy(StoredDocument):
         # Omitted when unset: versions that do not know the key would retain more backups.
         exclude_if=lambda target: target is None,
     )
+    continuous: Annotated[bool, Strict()] | None = Field(
+        None,
+        description="Record etcd's changes between snapshots, for point-in-time recovery. If omitted, "
+        "`wdrip apply` leaves it unchanged.",
+        exclude_if=lambda continuous: continuous is None,
+    )
 
     @model_validator(mode="after")
     def _validate(self) -> Self:

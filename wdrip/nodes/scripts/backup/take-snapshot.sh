@@ -73,7 +73,7 @@ sending=()
 rm "$growing"
 version=$(sed -n 's/.*"version":"\([0-9.]*\)".*/\1/p' <<<"$status")
 print_parts
-printf 'wdrip-result {"sha256":"%s","size":%s,"revision":%s,"total_keys":%s,"live_keys":%s,"marker":"%s","etcd_version":"%s"}\n' \
+printf 'wdrip-result {"sha256":"%s","size":%s,"revision":%s,"total_keys":%s,"live_keys":%s,"marker":"%s","etcd_version":"%s","history":"%016x"}\n' \
     "$(<"$file.sha256")" "$(stat -c %s "$file")" "$revision" "$(field totalKey <<<"$facts")" \
-    "$live" "$marker" "$version"
+    "$live" "$marker" "$version" "$(field cluster_id <<<"$status")"
 discard_if_sent "$object"

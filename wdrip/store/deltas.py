@@ -1,0 +1,112 @@
+"""Lists and reads the deltas that `recorder.sh` uploads.
+
+An object is `openssl enc` of gzipped lines, followed by 64 hex digits: the HMAC of the object's key and that
+ciphertext. So a delta is valid only under the key that names its cluster, history, revisions and times. Each
+line has the receive time in milliseconds, and etcd's KeyValue as JSON. A deletion has no create revision.
+"""
+
+import base64
+import hashlib
+import hmac
+import json
+import zlib
+from collections.abc import Iterable, Iterator
+
+from wdrip.clients.oss import Bucket
+from wdrip.errors import PermanentError
+from wdrip.models.backup.deltas import Delta, DeltaEvent, deltas_folder, from_milliseconds
+from wdrip.security.snapshot_cipher import decrypt_bytes
+
+_SIGNATURE_BYTES = 64
+_CHUNK_BYTES = 1 << 20
+
+
+class DamagedDeltaError(PermanentError):
+    """A delta is missing, or is not what a master of its cluster wrote under that key."""
+
+    def __init__(self, delta: Delta, problem: str) -> None:
+        revisions = f"{delta.first_revision} to {delta.last_revision}"
+        super().__init__(f"the delta of revisions {revisions} is damaged: {problem}")
+        self.delta = delta
+
+
+def list_deltas(bucket: Bucket, cluster: str, uid: str, history: str = "") -> list[Delta]:
+    """List the deltas of one history, or of all, sorted by history and first revision."""
+    folder = deltas_folder(cluster, uid)
+    listed = bucket.list(f"{folder}{history}/" if history else folder)
+    parsed = (Delta.parse(found.key, found.size, found.modified) for found in listed)
+    return [delta for delta in parsed if delta and delta.key.removeprefix(folder).count("/") == 1]
+
+
+def read_delta(bucket: Bucket, delta: Delta, password: str, sha256: str = "") -> Iterator[DeltaEvent]:
+    """Download a delta, and return its events as `decode_delta` does.
+
+    sha256: the object's recorded hash, if there is one.
+    """
+    content = bucket.get(delta.key)
+    if content is None:
+        raise DamagedDeltaError(delta, "it is missing from the bucket")
+    if sha256 and hashlib.sha256(content).hexdigest() != sha256:
+        raise DamagedDeltaError(delta, "it has changed since its hash was recorded")
+    return decode_delta(delta, content, password)
+
+
+def decode_delta(delta: Delta, content: bytes, password: str) -> Iterator[DeltaEvent]:
+    """Authenticate a delta now, and return an iterator over its events in the order of their revisions.
+
+    password: the `backup_key` in the secrets of a snapshot of the same history. Both the call and the
+    iterator raise DamagedDeltaError.
+    """
+    ciphertext, signature = content[:-_SIGNATURE_BYTES], content[-_SIGNATURE_BYTES:]
+    if not hmac.compare_digest(signature, sign_delta(delta.key, ciphertext, password)):
+        raise DamagedDeltaError(delta, "it is truncated, changed, renamed or from another cluster")
+    return _read_events(delta, ciphertext, password)
+
+
+def sign_delta(key: str, ciphertext: bytes, password: str) -> bytes:
+    """Return the signature with which the object of this bucket key ends."""
+    secret = hashlib.sha256(f"wdrip-delta-1 {password}".encode()).digest()
+    signature = hmac.new(secret, f"{key}\n".encode(), "sha256")
+    signature.update(ciphertext)
+    return signature.hexdigest().encode()
+
+
+def _read_events(delta: Delta, ciphertext: bytes, password: str) -> Iterator[DeltaEvent]:
+    revision = delta.first_revision
+    try:
+        for line in _decompress_lines(decrypt_bytes(ciphertext, password)):
+            event = _parse_event(line, revision, delta.last_revision)
+            revision = event.revision
+            yield event
+    except (PermanentError, ValueError, KeyError, TypeError, OverflowError, zlib.error):
+        # The cause is dropped, because it may quote a value.
+        raise DamagedDeltaError(delta, "its content is not a list of those revisions' events") from None
+
+
+def _decompress_lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the lines of a gzip stream, with about one line in memory. Raises ValueError if it ends early."""
+    stream, rest = zlib.decompressobj(wbits=31), b""
+    for chunk in chunks:
+        pending = chunk
+        while pending and not stream.eof:
+            *lines, rest = (rest + stream.decompress(pending, _CHUNK_BYTES)).split(b"\n")
+            yield from lines
+            pending = stream.unconsumed_tail
+    if rest or not stream.eof:
+        raise ValueError("the end is missing")
+
+
+def _parse_event(line: bytes, min_revision: int, max_revision: int) -> DeltaEvent:
+    time, _, text = line.partition(b" ")
+    fields = dict(json.loads(text))
+    if not min_revision <= fields["mod_revision"] <= max_revision:
+        raise ValueError("a revision is out of order")
+    created = int(fields.get("create_revision", 0))
+    return DeltaEvent(
+        revision=int(fields["mod_revision"]),
+        received_at=from_milliseconds(int(time)),
+        key=base64.b64decode(fields["key"]),
+        value=base64.b64decode(fields.get("value", "")) if created else None,
+        create_revision=created,
+        lease=int(fields.get("lease", 0)),
+    )

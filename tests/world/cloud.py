@@ -97,6 +97,13 @@ class MemoryBucket:
         found = (self.head(key) for key in sorted(self.objects) if key.startswith(prefix))
         return (item for item in found if item is not None)
 
+    def list_after(self, prefix: str, after: str) -> Iterator[ObjectInfo]:
+        return (item for item in self.list(prefix) if item.key > after)
+
+    def delete_many(self, keys: Sequence[str]) -> None:
+        for key in keys:
+            self.delete(key)
+
     def begin_parts(self, key: str) -> str:
         upload_id = f"upload-{uuid4().hex}"
         self.uploads[upload_id] = {}

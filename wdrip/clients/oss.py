@@ -1,7 +1,7 @@
 """The bucket with index, packages, secrets and backups: a typed interface to the OSS SDK."""
 
 import hashlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -23,6 +23,9 @@ TIMEOUT_SECONDS = (5, 30)
 
 PART_BYTES = 8 * 1024 * 1024
 """Part size of multipart uploads; OSS allows 100 KB to 5 GB and 10 000 parts: files of up to 80 GB."""
+
+MAX_KEYS = 1000
+"""The most objects that one request can list or delete."""
 
 _SHA256 = "x-oss-meta-sha256"
 
@@ -172,20 +175,35 @@ class Bucket:
         with suppress(NotFoundError), self._calling(f"delete {self._url(key)}"):
             self._oss.delete_object(key)
 
+    def delete_many(self, keys: Sequence[str]) -> None:
+        """Delete objects, a thousand with each request; missing ones count as deleted."""
+        for start in range(0, len(keys), MAX_KEYS):
+            with suppress(NotFoundError), self._calling(f"delete {self._url(keys[start])} and others"):
+                self._oss.batch_delete_objects([*keys[start : start + MAX_KEYS]])
+
     def list(self, prefix: str) -> Iterator[ObjectInfo]:
         """List the objects whose key starts with `prefix`, in order. Empty if there is no bucket."""
+        return self._list(prefix, "", MAX_KEYS)
+
+    def list_after(self, prefix: str, after: str) -> Iterator[ObjectInfo]:
+        """Like `list`, for the keys after `after`. The first pages are small, so stopping early is cheap."""
+        return self._list(prefix, after, 20)
+
+    def _list(self, prefix: str, after: str, limit: int) -> Iterator[ObjectInfo]:
         token = ""
         while True:
             try:
                 with self._calling(f"list {self._url(prefix)}"):
-                    page = self._oss.list_objects_v2(prefix=prefix, continuation_token=token, max_keys=1000)
+                    page = self._oss.list_objects_v2(
+                        prefix=prefix, continuation_token=token, start_after=after, max_keys=limit
+                    )
             except NotFoundError:
                 return
             for entry in page.object_list:
                 yield ObjectInfo(entry.key, entry.size, datetime.fromtimestamp(entry.last_modified, UTC))
             if not page.is_truncated:
                 return
-            token = page.next_continuation_token
+            token, after, limit = page.next_continuation_token, "", min(10 * limit, MAX_KEYS)
 
     def upload(self, key: str, path: Path) -> ObjectInfo:
         """Write a file of any size, with its sha256 as metadata; larger ones in parts.

@@ -1,0 +1,263 @@
+"""Works out which times and revisions can be recovered from a cluster's snapshots and deltas.
+
+Revisions decide the order of changes, and whether any are missing. Times only select a revision, so a wrong
+clock can make a time unavailable, but never loses a change.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from functools import cached_property
+from itertools import groupby
+
+from wdrip.errors import InvalidInput
+from wdrip.models.backup.deltas import Delta
+from wdrip.models.backup.index import BackupEntry
+from wdrip.models.backup.timeline import PointInTime, Span
+
+CLOCK_TOLERANCE = timedelta(seconds=10)
+"""How far a delta's time may differ from the bucket's."""
+
+_ALMOST_A_SECOND = timedelta(microseconds=999_999)
+
+
+@dataclass(frozen=True)
+class Range:
+    """A period in which every time can be recovered."""
+
+    history: str
+    start: datetime
+    end: datetime
+
+    @property
+    def first_second(self) -> datetime:
+        """The start, rounded up, so that `--at` accepts the time that a user is shown."""
+        return (self.start + _ALMOST_A_SECOND).replace(microsecond=0)
+
+    def __str__(self) -> str:
+        return f"{format_time(self.first_second)} to {format_time(self.end)}"
+
+
+@dataclass(frozen=True)
+class Chain:
+    """A snapshot and the deltas that follow it without a gap. Each of its revisions can be recovered."""
+
+    bases: tuple[BackupEntry, ...]
+    """The good snapshots within it, oldest first."""
+    spans: tuple[Span, ...]
+
+    @property
+    def history(self) -> str:
+        return self.bases[0].history
+
+    @property
+    def first_revision(self) -> int:
+        """The revision of the oldest snapshot. The recorded changes begin after it."""
+        return self.bases[0].revision
+
+    @property
+    def last_revision(self) -> int:
+        return self.spans[-1].last_revision
+
+    @property
+    def end(self) -> datetime:
+        return self.spans[-1].end
+
+    @property
+    def ranges(self) -> list[Range]:
+        """Its periods, without those in which a master's clock was wrong."""
+        # A snapshot has the state of some time between `taken_at` and `uploaded_at`.
+        earliest, ranges = self.bases[0].uploaded_at, []
+        for position, (timed, group) in enumerate(groupby(self.spans, lambda span: span.timed)):
+            spans = list(group)
+            period = Range(
+                self.history, max(earliest, spans[0].start) if position else earliest, spans[-1].end
+            )
+            if timed and period.first_second <= period.end:
+                ranges.append(period)
+        return ranges
+
+    def point_at(self, revision: int, time: datetime, warning: str = "") -> PointInTime:
+        """Return the point of one of its revisions, based on the last snapshot before it."""
+        base = next(base for base in reversed(self.bases) if base.revision <= revision)
+        return PointInTime(
+            date=base.date,
+            history=self.history,
+            revision=revision,
+            time=time.astimezone(UTC),
+            warning=warning,
+        )
+
+
+@dataclass(frozen=True)
+class Timeline:
+    """The snapshots and deltas of one cluster, in all its histories."""
+
+    snapshots: tuple[BackupEntry, ...] = ()
+    """The good ones, newest first."""
+    spans: tuple[Span, ...] = ()
+    damaged: tuple[Span, ...] = ()
+    """What is known to be damaged. It is not among `spans`."""
+
+    @cached_property
+    def chains(self) -> list[Chain]:
+        """The chains of all histories, oldest first."""
+        chains = []
+        for spans in group_consecutive(self.spans):
+            first, last = spans[0].first_revision - 1, spans[-1].last_revision
+            own = (entry for entry in reversed(self.snapshots) if entry.history == spans[0].history)
+            bases = sorted((e for e in own if first <= e.revision <= last), key=lambda entry: entry.revision)
+            if bases and bases[0].revision < last:
+                following = (span for span in spans if span.last_revision > bases[0].revision)
+                chains.append(Chain(tuple(bases), tuple(following)))
+        return sorted(chains, key=lambda chain: chain.bases[0].date)
+
+    @property
+    def ranges(self) -> list[Range]:
+        """The recoverable periods, oldest first."""
+        return [period for chain in self.chains for period in chain.ranges]
+
+    def find_chain(self, history: str, revision: int) -> Chain | None:
+        """Return the chain from which this revision can be recovered, if any."""
+        own = (chain for chain in self.chains if chain.history == history)
+        return next((chain for chain in own if chain.first_revision <= revision <= chain.last_revision), None)
+
+    def list_after(self, history: str, revision: int) -> list[Span]:
+        """Return the spans, damaged or not, that have later revisions of this history."""
+        spans = (*self.spans, *self.damaged)
+        return [span for span in spans if span.history == history and span.last_revision > revision]
+
+    def describe_gap(self, history: str, revision: int) -> str:
+        """Say why the changes that directly follow this revision cannot be recovered."""
+        for span in self.damaged:
+            if span.history == history and span.overlaps(revision + 1, revision + 1):
+                return f"the delta of revisions {span.first_revision} to {span.last_revision} is damaged"
+        return f"the delta that follows revision {revision} is missing"
+
+
+def format_time(time: datetime) -> str:
+    """Format a time as `--at` accepts it: in UTC, rounded down to the second."""
+    return time.astimezone(UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
+
+
+def group_consecutive(spans: Iterable[Span]) -> list[list[Span]]:
+    """Sort spans into groups without a gap. A span that only repeats revisions is left out."""
+    groups: list[list[Span]] = []
+    for span in sorted(spans, key=lambda span: (span.history, span.first_revision, span.end)):
+        last = groups[-1][-1] if groups else None
+        if last is None or last.history != span.history or span.first_revision > last.last_revision + 1:
+            groups.append([span])
+        elif span.last_revision > last.last_revision:
+            groups[-1].append(span)
+    return groups
+
+
+def place_deltas(
+    deltas: Iterable[Delta], previous: Span | None, following: Span | None, snapshots: Sequence[BackupEntry]
+) -> list[Span]:
+    """Return the spans that unrecorded deltas of one history add between two recorded ones.
+
+    Revisions that are recorded already are left out, so a new delta can never replace them.
+    """
+    spans = []
+    for delta in sorted(deltas, key=lambda delta: (delta.first_revision, delta.ended_at)):
+        first = max(delta.first_revision, previous.last_revision + 1 if previous else 0)
+        last = min(delta.last_revision, following.first_revision - 1) if following else delta.last_revision
+        if first > last:
+            continue
+        timed = _is_clock_right(delta, previous, snapshots)
+        end = delta.ended_at if timed else delta.uploaded_at
+        end = min(end, following.end) if following else end
+        # The first delta after a correction of the clock began while it was still wrong.
+        start = min(delta.started_at, end) if timed and (previous is None or previous.timed) else end
+        previous = Span(delta.key, delta.history, first, last, start, end, delta.size, timed)
+        spans.append(previous)
+    return spans
+
+
+def _is_clock_right(delta: Delta, previous: Span | None, snapshots: Sequence[BackupEntry]) -> bool:
+    delay = delta.uploaded_at - delta.ended_at
+    if delay <= CLOCK_TOLERANCE:
+        return delay >= -CLOCK_TOLERANCE
+    # Either the clock is behind, or the bucket was unreachable. Only in the second case does the time agree
+    # with everything that has an earlier revision. The recorder's time stands still after a jump backwards.
+    earlier = [
+        e.taken_at for e in snapshots if e.history == delta.history and e.revision < delta.last_revision
+    ]
+    if previous is not None:
+        if not previous.timed or delta.started_at == delta.ended_at == previous.end:
+            return False
+        earlier.append(previous.end)
+    return all(time <= delta.ended_at + CLOCK_TOLERANCE for time in earlier)
+
+
+def resolve_newest(timeline: Timeline, base: BackupEntry) -> PointInTime | None:
+    """Return the newest state that follows this snapshot without a gap; None if no delta is newer than it."""
+    if not timeline.list_after(base.history, base.revision):
+        return None
+    chain = replace(timeline, snapshots=(base,)).find_chain(base.history, base.revision)
+    revision, time = (chain.last_revision, chain.end) if chain else (base.revision, base.taken_at)
+    warning = ""
+    if lost := timeline.list_after(base.history, revision):
+        period = f"{format_time(time)} to {format_time(max(time, *(span.end for span in lost)))}"
+        warning = f"the changes from {period} are lost: {timeline.describe_gap(base.history, revision)}"
+    return PointInTime(date=base.date, history=base.history, revision=revision, time=time, warning=warning)
+
+
+def locate_revision(timeline: Timeline, history: str, revision: int) -> Chain:
+    """Return the chain that has this revision. Raises InvalidInput if none has."""
+    chain = timeline.find_chain(history, revision)
+    if chain is not None:
+        return chain
+    reached = [(chain.history, chain.last_revision, chain.end) for chain in timeline.chains]
+    reached += [(entry.history, entry.revision, entry.uploaded_at) for entry in timeline.snapshots]
+    before = max((found for found in reached if found[0] == history and found[1] < revision), default=None)
+    cause = timeline.describe_gap(history, before[1]) if before else "no earlier snapshot is retained"
+    near = before[2] if before else datetime.min.replace(tzinfo=UTC)
+    raise InvalidInput("--at", f"revision {revision} cannot be recovered: {cause}", _suggest(timeline, near))
+
+
+def locate_time(timeline: Timeline, at: datetime, now: datetime) -> Chain:
+    """Return the chain that has this time. Raises InvalidInput, with the nearest times, if none has.
+
+    If an old master went on recording after a recovery, the newer history counts.
+    """
+    for chain in reversed(timeline.chains):
+        if any(period.start <= at <= period.end for period in chain.ranges):
+            return chain
+    raise InvalidInput("--at", f"{format_time(at)} {_explain(timeline, at, now)}", _suggest(timeline, at))
+
+
+def _explain(timeline: Timeline, at: datetime, now: datetime) -> str:
+    """Say why a time is in no range."""
+    if at > now:
+        return "is in the future"
+    if any(chain.bases[0].uploaded_at <= at <= chain.end for chain in timeline.chains):
+        return "cannot be recovered: the clock of the recording master was wrong then"
+    if not timeline.spans and not timeline.damaged:
+        return "cannot be recovered: no changes are recorded (see `backup.continuous`)"
+    base = next((entry for entry in timeline.snapshots if entry.uploaded_at <= at), None)
+    if base is None or all(at < span.start for span in (*timeline.spans, *timeline.damaged)):
+        return "is before the recoverable range"
+    chain = timeline.find_chain(base.history, base.revision)
+    reached = chain.last_revision if chain else base.revision
+    if timeline.list_after(base.history, reached):
+        return f"is in a gap: {timeline.describe_gap(base.history, reached)}"
+    if any(at < period.start for period in timeline.ranges):
+        return "is in a gap: nothing was recorded then"
+    return "is after the newest delta"
+
+
+def _suggest(timeline: Timeline, at: datetime) -> str:
+    """Name the recoverable times on both sides of `at`, and a snapshot if it is nearer."""
+    before = max((period.end for period in timeline.ranges if period.end <= at), default=None)
+    after = min((period.first_second for period in timeline.ranges if period.start > at), default=None)
+    times = [time for time in (before, after) if time is not None]
+    choices = []
+    if times:
+        verb = "time is" if len(times) == 1 else "times are"
+        choices.append(f"the nearest recoverable {verb} {' and '.join(map(format_time, times))}")
+    snapshot = min(timeline.snapshots, key=lambda entry: abs(entry.uploaded_at - at), default=None)
+    if snapshot and all(abs(snapshot.uploaded_at - at) + CLOCK_TOLERANCE < abs(time - at) for time in times):
+        choices.append(f"`--backup {snapshot.date}` selects the snapshot of {format_time(snapshot.taken_at)}")
+    return "; ".join(choices) or "there is no good snapshot either; see `wdrip get -r backup`"

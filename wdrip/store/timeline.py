@@ -1,0 +1,347 @@
+"""Reads a cluster's timeline from the bucket, and the verified changes within it.
+
+A day can have over 15,000 deltas. The worker sums them up in one manifest for each backup, so loading the
+timeline lists only the manifests, and the deltas that no manifest has yet.
+"""
+
+import hashlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from itertools import takewhile
+from typing import TypeVar
+
+from wdrip import names
+from wdrip.clients.oss import Bucket
+from wdrip.errors import PermanentError
+from wdrip.models.backup.deltas import Delta, DeltaEvent, deltas_folder
+from wdrip.models.backup.index import BackupEntry, BackupIndex
+from wdrip.models.backup.timeline import DeltaManifest, PointInTime, Span, timeline_folder
+from wdrip.models.base.stored import NotUnderstoodError, read_stored
+from wdrip.planning.backup.timeline import (
+    CLOCK_TOLERANCE,
+    Chain,
+    Timeline,
+    format_time,
+    group_consecutive,
+    locate_revision,
+    locate_time,
+    place_deltas,
+    resolve_newest,
+)
+from wdrip.security.bundle import SecretsBundle
+from wdrip.security.encryption import decrypt_object, load_key
+from wdrip.store.backups import BackupStore
+from wdrip.store.deltas import DamagedDeltaError, decode_delta
+
+PARALLEL_REQUESTS = 8
+_READ_AHEAD_DELTAS = 32
+_READ_AHEAD_BYTES = 8 << 20
+
+_OPEN_GAPS = 2
+"""How many of a history's newest gaps are searched for deltas that a master has uploaded late."""
+_MAX_OVERLAP = timedelta(minutes=10)
+"""How far back a recorder that takes over can begin: the API server compacts older revisions."""
+_DAMAGED = ".damaged"
+
+_Object = TypeVar("_Object", Span, Delta)
+_Point = TypeVar("_Point", bound=PointInTime | None)
+
+
+@dataclass(frozen=True)
+class Unrecorded:
+    """Deltas of one history that no manifest has, with the manifests before and after them."""
+
+    deltas: list[Delta]
+    previous: Span | None
+    following: Span | None
+
+
+class TimelineStore:
+    """The timeline of the cluster with this name and uid. It lists the bucket once, until `refresh`."""
+
+    def __init__(
+        self,
+        bucket: Bucket,
+        cluster: str,
+        uid: str,
+        index: BackupIndex | None = None,
+        password: Callable[[BackupEntry], str] | None = None,
+    ) -> None:
+        """index: the snapshots that may be bases. password: returns a snapshot's `backup_key`.
+
+        By default both are read from the bucket, the password with the key file of the bucket's provider.
+        """
+        self.bucket = bucket
+        self.folder = timeline_folder(cluster, uid)
+        self.deltas_folder = deltas_folder(cluster, uid)
+        self.index = (BackupStore(bucket, cluster).index() if index is None else index).of_cluster(uid)
+        self._read_password = password or self._read_backup_key
+        self._passwords: dict[str, str] = {}
+        self._damaged: dict[str, Span] = {}
+        self._verified: set[str] = set()
+        self._manifests: list[Span] | None = None
+        self._unrecorded: list[Unrecorded] | None = None
+
+    def refresh(self) -> None:
+        self._manifests = self._unrecorded = None
+
+    def load(self) -> Timeline:
+        """Return the timeline without the deltas that are known to be damaged. It needs no key."""
+        if not any(entry.history for entry in self.index.entries):
+            return Timeline(self._list_snapshots())
+        spans = [span for manifest in self.list_manifests() for span in self._without_damage(manifest)]
+        for found in self.list_unrecorded():
+            spans += place_deltas(found.deltas, found.previous, found.following, self.index.entries)
+        return Timeline(self._list_snapshots(), tuple(spans), tuple(self._damaged.values()))
+
+    def resolve_time(self, at: datetime, now: datetime) -> PointInTime:
+        """Return the verified state at a time. Raises InvalidInput with the nearest recoverable times."""
+        return self._resolve(lambda timeline: self._find_time(locate_time(timeline, at, now), at))
+
+    def resolve_revision(self, history: str, revision: int) -> PointInTime:
+        """Return the verified state at a revision. Raises InvalidInput if it cannot be recovered."""
+        return self._resolve(
+            lambda timeline: self._find_revision(locate_revision(timeline, history, revision), revision)
+        )
+
+    def resolve_newest(self, base: BackupEntry) -> PointInTime | None:
+        """Return the newest verified state after this snapshot; None if no delta is newer than the snapshot.
+
+        If a delta is damaged or missing, this is the state before it, and its warning says what is lost.
+        """
+        return self._resolve(lambda timeline: resolve_newest(timeline, base))
+
+    def events(
+        self, history: str, after: int, until: int, since: datetime | None = None
+    ) -> Iterator[DeltaEvent]:
+        """Yield each change with `after < revision <= until` once, in order, with bounded memory.
+
+        since: skip the deltas that ended earlier. Raises DamagedDeltaError, or PermanentError at a gap.
+        """
+        return self.read_events(self.list_deltas(history, after, until, since))
+
+    def list_deltas(self, history: str, after: int, until: int, since: datetime | None = None) -> list[Span]:
+        """Return the deltas of `events`, in order, each limited to the revisions that it contributes."""
+        timeline, deltas = self.load(), []
+        own = (span for span in timeline.spans if span.history == history and span.overlaps(after + 1, until))
+        for span in next(iter(group_consecutive(own)), []):
+            if span.first_revision > after + 1:
+                break
+            if since is None or span.end >= since:
+                deltas += [
+                    replace(
+                        delta,
+                        first_revision=max(delta.first_revision, after + 1),
+                        last_revision=min(delta.last_revision, until),
+                    )
+                    for delta in self.expand(span)
+                    if delta.overlaps(after + 1, until) and (since is None or delta.end >= since)
+                ]
+            after = span.last_revision
+        if after < until:
+            raise PermanentError(f"the recorded changes have a gap: {timeline.describe_gap(history, after)}")
+        return deltas
+
+    def read_events(self, deltas: Iterable[Span]) -> Iterator[DeltaEvent]:
+        """Yield the changes of deltas from `list_deltas`. Raises DamagedDeltaError."""
+        for delta, content in self.download(deltas):
+            for event in self._decode(delta, content):
+                if delta.first_revision <= event.revision <= delta.last_revision:
+                    yield event
+
+    def list_manifests(self) -> list[Span]:
+        if self._manifests is None:
+            manifests = []
+            for found in self.bucket.list(self.folder):
+                key = self.deltas_folder + found.key.removeprefix(self.folder).removesuffix(_DAMAGED)
+                if manifest := Span.parse_manifest_key(found.key):
+                    manifests.append(manifest)
+                elif delta := Delta.parse(key, 0, found.modified):
+                    self._exclude(delta)
+            self._manifests = manifests
+        return self._manifests
+
+    def list_unrecorded(self) -> list[Unrecorded]:
+        """List the deltas after the last manifest of each history that has a snapshot, and in its gaps."""
+        if self._unrecorded is None:
+            recorded, unrecorded = group_consecutive(self.list_manifests()), []
+            for history in dict.fromkeys(entry.history for entry in self.index.entries if entry.history):
+                groups = [group for group in recorded if group[0].history == history]
+                gaps = list(zip([[], *groups], [*(group[0] for group in groups), None], strict=True))
+                for before, following in gaps[-_OPEN_GAPS - 1 :]:
+                    unrecorded.append(self._list_between(history, before, following))
+            self._unrecorded = unrecorded
+        return [
+            replace(found, deltas=[delta for delta in found.deltas if delta.key not in self._damaged])
+            for found in self._unrecorded
+        ]
+
+    def expand(self, span: Span) -> Sequence[Span]:
+        """Return the deltas of a manifest, or the delta itself. Raises DamagedDeltaError."""
+        if not span.is_manifest:
+            return [span]
+        try:
+            manifest = read_stored(DeltaManifest, self.bucket.get(span.key) or b"", span.key)
+        except NotUnderstoodError:
+            raise DamagedDeltaError(_to_delta(span), "its manifest cannot be read") from None
+        if manifest.key_in(self.folder) != span.key or len(group_consecutive(manifest.deltas)) != 1:
+            raise DamagedDeltaError(_to_delta(span), "its manifest has changed")
+        return manifest.deltas
+
+    def download(self, deltas: Iterable[_Object]) -> Iterator[tuple[_Object, bytes | None]]:
+        """Yield each delta with its content, in order, while reading a few ahead."""
+        with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
+            group: list[_Object] = []
+            for delta in deltas:
+                group.append(delta)
+                if len(group) == _READ_AHEAD_DELTAS or sum(one.size for one in group) >= _READ_AHEAD_BYTES:
+                    yield from zip(group, pool.map(self.bucket.get, [one.key for one in group]), strict=True)
+                    group = []
+            yield from zip(group, pool.map(self.bucket.get, [one.key for one in group]), strict=True)
+
+    def password(self, history: str) -> str:
+        """Return the key of a history's deltas. Raises PermanentError if none of its snapshots has it."""
+        problem = PermanentError(f"no snapshot of history {history} is retained")
+        for entry in self.index.entries:
+            if entry.history == history and history not in self._passwords:
+                try:
+                    self._passwords[history] = self._read_password(entry)
+                except PermanentError as error:
+                    problem = error
+        if history not in self._passwords:
+            raise problem
+        return self._passwords[history]
+
+    def mark_damaged(self, error: DamagedDeltaError) -> None:
+        """Record in the bucket that a delta is damaged, so that its time is no longer offered."""
+        self._exclude(error.delta)
+        if error.delta.key.startswith(self.deltas_folder):
+            name = error.delta.key.removeprefix(self.deltas_folder)
+            self.bucket.put(f"{self.folder}{name}{_DAMAGED}", str(error).encode())
+
+    def _resolve(self, choose: Callable[[Timeline], _Point]) -> _Point:
+        """Choose a point and verify its deltas. After each damaged one, choose again without it."""
+        while True:
+            try:
+                point = choose(self.load())
+                if point is not None:
+                    self._verify(point)
+            except DamagedDeltaError as error:
+                if error.delta.key in self._damaged:
+                    raise
+                self._exclude(error.delta)
+            else:
+                return point
+
+    def _verify(self, point: PointInTime) -> None:
+        base = self.index.find_entry(point.date)
+        if base is None:
+            raise PermanentError(f"backup {point.date} is no longer retained")
+        deltas = self.list_deltas(point.history, base.revision, point.revision)
+        for delta, content in self.download(delta for delta in deltas if delta.key not in self._verified):
+            events = self._decode(delta, content)
+            # A recorded delta was parsed before its hash was recorded.
+            for _ in () if delta.sha256 else events:
+                pass
+            self._verified.add(delta.key)
+
+    def _find_time(self, chain: Chain, at: datetime) -> PointInTime:
+        base = next(base for base in reversed(chain.bases) if base.uploaded_at <= at)
+        revision, known = base.revision, base.uploaded_at
+        for span in chain.spans:
+            if span.last_revision <= revision:
+                continue
+            for delta in [span] if span.end <= at else self.expand(span):
+                if delta.end <= at or delta.last_revision <= revision:
+                    revision, known = max(revision, delta.last_revision), max(known, min(delta.end, at))
+                elif delta.timed and delta.start <= at:
+                    events = takewhile(lambda event: event.received_at <= at, self.read_events([delta]))
+                    return chain.point_at(max(revision, max((e.revision for e in events), default=0)), at)
+                elif at - known <= CLOCK_TOLERANCE:
+                    return chain.point_at(revision, at)
+                else:
+                    period = f"{format_time(known)} to {format_time(delta.start)}"
+                    warning = f"no recorder ran from {period}, so this is the state before that period"
+                    return chain.point_at(revision, known, warning)
+        return chain.point_at(revision, at)
+
+    def _find_revision(self, chain: Chain, revision: int) -> PointInTime:
+        """Return the point of a revision, with the last time at which it was the current one."""
+        span = next((span for span in chain.spans if span.last_revision > revision), None)
+        if span is None:
+            return chain.point_at(revision, chain.end)
+        delta = next(delta for delta in self.expand(span) if delta.last_revision > revision)
+        later = next((event for event in self.read_events([delta]) if event.revision > revision), None)
+        time = later.received_at - timedelta(milliseconds=1) if later and delta.timed else delta.end
+        return chain.point_at(revision, time)
+
+    def _decode(self, span: Span, content: bytes | None) -> Iterator[DeltaEvent]:
+        return decode_delta(_to_delta(span), require_unchanged(span, content), self.password(span.history))
+
+    def _list_between(self, history: str, before: list[Span], following: Span | None) -> Unrecorded:
+        wanted = before[-1].last_revision + 1 if before else 0
+        deltas = self._list_from(history, wanted, following)
+        if before and not any(d.first_revision == wanted and d.key not in self._damaged for d in deltas):
+            # After a takeover, the next delta begins among the recorded revisions.
+            start = next(span for span in before if span.end >= before[-1].end - _MAX_OVERLAP)
+            deltas = self._list_from(history, start.first_revision, following)
+        new = [delta for delta in deltas if delta.last_revision >= wanted]
+        return Unrecorded(new, before[-1] if before else None, following)
+
+    def _list_from(self, history: str, revision: int, following: Span | None) -> list[Delta]:
+        folder, deltas = f"{self.deltas_folder}{history}/", []
+        for found in self.bucket.list_after(folder, f"{folder}{revision:019d}"):
+            delta = Delta.parse(found.key, found.size, found.modified)
+            if delta is None or "/" in found.key.removeprefix(folder):
+                continue
+            if following is not None and delta.first_revision >= following.first_revision:
+                break
+            deltas.append(delta)
+        return deltas
+
+    def _without_damage(self, manifest: Span) -> list[Span]:
+        revisions = manifest.first_revision, manifest.last_revision
+        if not any(s.history == manifest.history and s.overlaps(*revisions) for s in self._damaged.values()):
+            return [manifest]
+        try:
+            return [delta for delta in self.expand(manifest) if delta.key not in self._damaged]
+        except DamagedDeltaError as error:
+            self._exclude(error.delta)
+            return []
+
+    def _exclude(self, delta: Delta) -> None:
+        # The key of a forged delta can name any time.
+        end = min(delta.ended_at, delta.uploaded_at)
+        revisions = delta.first_revision, delta.last_revision
+        self._damaged[delta.key] = Span(
+            delta.key, delta.history, *revisions, min(delta.started_at, end), end, 0
+        )
+
+    def _list_snapshots(self) -> tuple[BackupEntry, ...]:
+        return tuple(entry for entry in self.index.entries if entry.good)
+
+    def _read_backup_key(self, entry: BackupEntry) -> str:
+        key = names.backup_secrets_key(entry.name, entry.date)
+        encrypted = self.bucket.get(key)
+        if encrypted is None:
+            raise PermanentError(f"{key} is missing from the bucket")
+        secrets = decrypt_object(encrypted, load_key(self.bucket.provider), names.secrets_key(entry.name))
+        return SecretsBundle.from_bytes(secrets).backup_key
+
+
+def require_unchanged(delta: Span, content: bytes | None) -> bytes:
+    """Return a delta's content. Raises DamagedDeltaError if it is missing or lacks its recorded hash."""
+    if content is None:
+        raise DamagedDeltaError(_to_delta(delta), "it is missing from the bucket")
+    if delta.sha256 and hashlib.sha256(content).hexdigest() != delta.sha256:
+        raise DamagedDeltaError(_to_delta(delta), "it has changed since its hash was recorded")
+    return content
+
+
+def _to_delta(span: Span) -> Delta:
+    """Return the whole delta of which the span may be a part. A manifest is described as one delta."""
+    revisions = span.first_revision, span.last_revision
+    whole = Delta.parse(span.key, span.size, span.end)
+    return whole or Delta(span.key, span.history, *revisions, span.start, span.end, span.size, span.end)

@@ -17,6 +17,7 @@ _ACTIONS = {
     "GetObjectMeta": "GetObject",
     "DeleteMultipleObjects": "DeleteObject",
     "AppendObject": "PutObject",
+    "PostObject": "PutObject",
     "CopyObject": "PutObject",
     "InitiateMultipartUpload": "PutObject",
     "UploadPart": "PutObject",

@@ -15,9 +15,10 @@ from localcloud.core.request_log import log_request
 from localcloud.oss.access import require_allowed
 from localcloud.oss.call import Call, Operation, authorize
 from localcloud.oss.errors import OssError
+from localcloud.oss.forms import Form, read_form
 from localcloud.oss.operations import find_operation
 from localcloud.oss.request import OssRequest, parse_request
-from localcloud.oss.signatures.verification import verify
+from localcloud.oss.signatures.verification import verify, verify_form
 from localcloud.oss.storage import ObjectStorage
 
 _log = logging.getLogger("localcloud.oss")
@@ -48,8 +49,10 @@ class _Endpoint:
         try:
             request = _parse(http, self._context.accounts.state.oss_domains)
             operation = find_operation(request)
+            form = await read_form(http) if operation.name == "PostObject" else None
+            request = form.apply_to(request) if form else request
             name, params = operation.name, {**request.params, "bucket": request.bucket, "key": request.key}
-            call = self._authenticate(http, request, common)
+            call = self._authenticate(http, request, common, form)
             authorize(call, operation.permission)
             if call.caller is None or call.caller.account.id == self._context.accounts.main.id:
                 require_allowed(call, operation, self._context.accounts.state)
@@ -72,9 +75,11 @@ class _Endpoint:
         log_request("oss", name, status, code, started=started, request_id=request_id)
         return response
 
-    def _authenticate(self, http: web.Request, request: OssRequest, common: Mapping[str, str]) -> Call:
+    def _authenticate(
+        self, http: web.Request, request: OssRequest, common: Mapping[str, str], form: Form | None
+    ) -> Call:
         now = self._context.now()
-        caller = verify(request, self._context.accounts, self._regions, now)
+        caller = (verify_form if form else verify)(request, self._context.accounts, self._regions, now)
         return Call(
             http=http,
             request=request,
@@ -83,6 +88,7 @@ class _Endpoint:
             now=now,
             default_region=self._regions[0],
             common_headers=common,
+            form_file=form.open(request.bucket, now) if form else None,
         )
 
 

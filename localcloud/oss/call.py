@@ -30,6 +30,7 @@ class Call:
 
     default_region: of a new bucket if the signature has no region.
     common_headers: of every answer, for operations that send their headers themselves.
+    form_file: the content of a PostObject.
     """
 
     http: web.Request
@@ -39,6 +40,7 @@ class Call:
     now: datetime
     default_region: str
     common_headers: Mapping[str, str]
+    form_file: AsyncIterator[bytes] | None = None
 
     @property
     def bucket(self) -> Bucket:
@@ -74,6 +76,8 @@ class Call:
 
     def body(self) -> AsyncIterator[bytes]:
         """The request's body as a stream. Raises MissingContentLength (411) when its length is unknown."""
+        if self.form_file is not None:
+            return self.form_file
         chunked = "chunked" in self.request.header("transfer-encoding").lower()
         if not chunked and not self.request.header("content-length"):
             raise OssError(411, "MissingContentLength", "You must provide the Content-Length HTTP header.")

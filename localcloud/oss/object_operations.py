@@ -49,6 +49,13 @@ async def put_object(call: Call) -> web.Response:
     return web.Response(headers={**write_response_headers(stored), **content_md5})
 
 
+async def post_object(call: Call) -> web.Response:
+    """Store the file of a form; see `forms.py`."""
+    response = await put_object(call)
+    response.set_status(204)
+    return response
+
+
 async def receive(call: Call) -> Blob:
     """Return the body as a blob. Raises InvalidDigest (400) when it does not match Content-MD5."""
     claimed = call.request.header("content-md5")

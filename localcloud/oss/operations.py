@@ -27,6 +27,7 @@ _BUCKET = {
     ("POST", "wormId"): Operation("CompleteBucketWorm", "owner", buckets.complete_bucket_worm),
     ("GET", "versions"): Operation("ListObjectVersions", "list", buckets.list_object_versions),
     ("GET", "uploads"): Operation("ListMultipartUploads", "owner", multipart.list_multipart_uploads),
+    ("POST", ""): Operation("PostObject", "write", objects.post_object),
     ("POST", "delete"): Operation("DeleteMultipleObjects", "write", objects.delete_multiple_objects),
 }
 

@@ -81,6 +81,25 @@ def verify_url(request: OssRequest, accounts: Accounts, regions: Collection[str]
     return _verify(request, account, signed, params["x-oss-signature"], credential["region"])
 
 
+def verify_policy(request: OssRequest, accounts: Accounts, regions: Collection[str], now: datetime) -> Caller:
+    """Return the caller who signed the policy of a form. Raises OssError."""
+    if request.header("x-oss-signature-version") != ALGORITHM:
+        raise malformed_authorization()
+    date, policy = request.header("x-oss-date"), request.header("policy")
+    start = _parse_time(date)
+    if now > (end := start + timedelta(seconds=_MAX_EXPIRY_SECONDS)):
+        raise expired(end, now)
+    if start > now:
+        check_skew(start, now)
+    credential = _credential(request.header("x-oss-credential"), date, regions)
+    account = find_account(accounts, credential["key"])
+    expected = _hmac(_signing_key(account.access_key_secret, credential["scope"]), policy).hex()
+    check_signature(
+        expected, request.header("x-oss-signature"), policy, {"OSSAccessKeyId": account.access_key_id}
+    )
+    return Caller(account, credential["region"])
+
+
 def _verify(request: OssRequest, account: Account, signed: _Signed, signature: str, region: str) -> Caller:
     canonical = _canonical_request(request, signed)
     digest = hashlib.sha256(canonical.encode()).hexdigest()

@@ -12,7 +12,19 @@ from localcloud.oss.signatures.caller import Caller, malformed_authorization
 
 def verify(request: OssRequest, accounts: Accounts, regions: Collection[str], now: datetime) -> Caller | None:
     """Return the caller, or None for a request without a signature. Raises OssError when it is not valid."""
-    caller, params = _verify_signature(request, accounts, regions, now), request.params
+    return _check_token(request, _verify_signature(request, accounts, regions, now), now)
+
+
+def verify_form(
+    request: OssRequest, accounts: Accounts, regions: Collection[str], now: datetime
+) -> Caller | None:
+    """Like `verify`, for a request whose headers are the fields of a form."""
+    caller = v4.verify_policy(request, accounts, regions, now) if request.header("policy") else None
+    return _check_token(request, caller, now)
+
+
+def _check_token(request: OssRequest, caller: Caller | None, now: datetime) -> Caller | None:
+    params = request.params
     in_url = params.get("x-oss-security-token") or params.get("security-token", "")
     if (request.header("x-oss-security-token") or in_url) != (
         caller.account.security_token if caller else ""

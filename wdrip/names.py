@@ -115,6 +115,9 @@ TAG_SPEC = "wdrip/spec"
 TAG_SANDBOX = "wdrip/sandbox"
 """The purpose of a sandbox's machine. Its role is ROLE_COMING, which no version of wdrip reconciles."""
 
+LOCK_RECLAIMED = "recycling"
+"""The lock that ECS puts on a spot instance five minutes before it reclaims it."""
+
 API_PORT = 6443
 """Port of the API server on machines and on the load balancer (kubeadm's default)."""
 

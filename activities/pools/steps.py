@@ -1,6 +1,6 @@
 """The steps that grow and shrink node pools."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import timedelta
 from functools import partial
 
@@ -38,7 +38,7 @@ from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from activities.tasks import StepResult
 from wdrip import names
-from wdrip.clients.ecs import EcsClient, is_image_family
+from wdrip.clients.ecs import EcsClient, Instance, is_image_family
 from wdrip.clients.errors import OutOfStockError, QuotaExceededError
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError
@@ -51,6 +51,7 @@ from wdrip.models.reconcile.memory import Attempt, Outcome, Resize, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.pools.batch import Batch
 from wdrip.planning.pools.grow import MAX_LAUNCHES
+from wdrip.planning.pools.offers import Offer, list_offers, list_spot_offers, spread_types
 from wdrip.planning.pools.outdated import why_no_spec_tag
 from wdrip.planning.pools.shrink import MAX_REMOVALS
 
@@ -68,6 +69,10 @@ class PoolSteps:
     @step_activity("grow_pools")
     def grow_pools(self, task: StepCall) -> StepResult:
         """Launch and join the machines in parallel, until each is Ready. One failure delays no others."""
+        return self.add_machines(task)
+
+    def add_machines(self, task: StepCall) -> StepResult:
+        """Run the step's launches, and return an attempt for each."""
         launches = task.act.target.launches
         pools = self._read_pools(task, {launch.node_pool for launch in launches})
         outputs = read_outputs(self._clients, task.record)
@@ -228,20 +233,13 @@ def _launch_machine(
 ) -> str:
     """Launch a machine of the first type and zone that is in stock, and return its instance id."""
     record, infra = task.record, pool.spec.infra
-    key = f"{pool.name}/{task.attempt_id}/{number}"
-    name = names.machine_name(record.name, pool.name, names.client_token(record.uid, key))
+    key, name = _launch_key(task, launch, number), name_machine(task, launch, number)
     instances = ecs.instances(tags=cluster_tags(record))
     for instance in instances:
         if instance.name == name:
             # An earlier try of this attempt launched the machine, perhaps with a different type.
             return instance.instance_id
-    offers = [
-        (choice.type_id, zone)
-        for choice in list_suitable_types(ecs, record.config, pool)
-        for zone in choice.zones
-    ]
-    preferred = [offer for offer in offers if offer[1] == launch.zone_id]
-    fallbacks = [] if launch.only_here else [offer for offer in offers if offer[1] != launch.zone_id]
+    offers = _list_offers(ecs, task, number, pool, instances)
     disk = infra.disk or record.config.iaas.disk
     tags = {**infra.tags, **cluster_tags(record), names.TAG_ROLE: names.ROLE_WORKER}
     if not why_no_spec_tag(pool):
@@ -249,7 +247,7 @@ def _launch_machine(
     used = {one.image_id for one in instances if one.tags.get(names.TAG_NODE_POOL) == pool.name}
     image_id = choose_image(ecs, infra.image_id or record.config.iaas.image, used)
     errors = list[PermanentError]()
-    for type_id, zone in (*preferred, *fallbacks):
+    for type_id, zone, spot in offers:
         try:
             return ecs.run_instance(
                 name=name,
@@ -262,7 +260,10 @@ def _launch_machine(
                 disk_gigabytes=disk.gigabytes,
                 role_name=outputs.worker_role,
                 tags={**tags, names.TAG_NODE_POOL: pool.name},
-                client_token=names.client_token(record.uid, f"{key}/{type_id}/{zone}"),
+                client_token=names.client_token(
+                    record.uid, f"{key}/{type_id}/{zone}{'/spot' if spot else ''}"
+                ),
+                spot=spot,
                 metadata_tokens=record.config.iaas.metadata_tokens,
             )
         except (OutOfStockError, QuotaExceededError) as error:
@@ -270,6 +271,34 @@ def _launch_machine(
             errors.append(error)
     problem = f"{launch.zone_id} does not sell" if launch.only_here else f"no zone of {pool.name} sells"
     raise errors[0] if errors else PermanentError(f"{problem} a suitable machine")
+
+
+def name_machine(task: StepCall, launch: Launch, number: int = 0) -> str:
+    """Return the name of the machine that the step's launch with this number creates."""
+    token = names.client_token(task.record.uid, _launch_key(task, launch, number))
+    return names.machine_name(task.record.name, launch.node_pool, token)
+
+
+def _launch_key(task: StepCall, launch: Launch, number: int) -> str:
+    purpose = f"reclaim/{launch.replaces}" if launch.reclaim else f"{task.attempt_id}/{number}"
+    return f"{launch.node_pool}/{purpose}"
+
+
+def _list_offers(
+    ecs: EcsClient, task: StepCall, number: int, pool: NodePoolState, instances: Sequence[Instance]
+) -> list[Offer]:
+    """Return the offers to try for the step's launch with this number. instances: the cluster's."""
+    choices, launches = list_suitable_types(ecs, task.record.config, pool), task.act.target.launches
+    if pool.spec.infra.spot is None:
+        return list_offers(choices, launches[number])
+    parallel = {name_machine(task, launch, index) for index, launch in enumerate(launches)}
+    own = [one for one in instances if one.tags.get(names.TAG_NODE_POOL) == pool.name]
+    used = [one.type_id for one in own if one.spot and one.name not in parallel]
+    position = sum(launch.node_pool == pool.name for launch in launches[:number])
+    reclaimed = {Offer(one.type_id, one.zone_id) for one in instances if one.lock == names.LOCK_RECLAIMED}
+    return list_spot_offers(
+        spread_types(choices, used, position), launches[number], pool.spec.infra.spot, reclaimed
+    )
 
 
 def choose_image(ecs: EcsClient, wanted: str, used: set[str]) -> str:

@@ -10,10 +10,12 @@ from functools import cached_property
 from time import monotonic
 from typing import Any
 
+from wdrip import names
 from wdrip.clients.alibaba import parse_time, sdk_list
 from wdrip.clients.ecs_assistant import AssistantClient
 from wdrip.clients.ecs_security_groups import SecurityGroupClient
 from wdrip.clients.errors import NotFoundError, TokenUsedUpError
+from wdrip.models.api.node_pool import SpotOptions
 from wdrip.models.config.provider import Provider
 from wdrip.models.reconcile.system_events import SystemEvent
 
@@ -94,6 +96,7 @@ class Instance:
     charge_type: str = "PostPaid"
     """`PrePaid` if someone has converted it to a subscription."""
     expires: datetime | None = None
+    spot: bool = False
 
     def is_subscribed(self, now: datetime) -> bool:
         """True if the machine has an unexpired subscription. ECS does not delete such a machine."""
@@ -196,8 +199,9 @@ class EcsClient(AssistantClient):
         metadata_tokens: str = "optional",
         deployment_set_id: str = "",
         release_at: datetime | None = None,
+        spot: SpotOptions | None = None,
     ) -> str:
-        """Launch one machine, pay-as-you-go, without public address or password; returns its id.
+        """Launch one machine, pay-as-you-go or spot, without public address or password; returns its id.
 
         release_at: when ECS deletes it by itself, at least half an hour from now.
         The same `client_token` returns the same machine. Raises OutOfStockError, QuotaExceededError,
@@ -228,6 +232,10 @@ class EcsClient(AssistantClient):
             tag=[models.RunInstancesRequestTag(key=key, value=value) for key, value in tags.items()],
             client_token=client_token,
         )
+        if spot is not None:
+            request.spot_strategy = "SpotWithPriceLimit" if spot.price_limit else "SpotAsPriceGo"
+            # The protected first hour keeps a machine from being reclaimed while it joins.
+            request.spot_price_limit, request.spot_duration = spot.price_limit, 1
         body = self._call_idempotent(
             self._ecs.run_instances, request, f"start machine {name} ({type_id} in {zone_id})"
         )
@@ -252,6 +260,11 @@ class EcsClient(AssistantClient):
         batches = (ids[start : start + _PAGE_SIZE] for start in range(0, len(ids), _PAGE_SIZE))
         listed = (instance for batch in batches for instance in self._list_instances(batch, {}))
         return [instance for instance in listed if tags.items() <= instance.tags.items()]
+
+    def reclaimed_instances(self) -> list[Instance]:
+        """List all spot instances of the region that ECS is about to reclaim."""
+        found = self._list_instances(None, {}, lock_reason="Recycling")
+        return [instance for instance in found if instance.lock == names.LOCK_RECLAIMED]
 
     def start_instance(self, instance_id: str) -> None:
         request = self._models.StartInstanceRequest(instance_id=instance_id)
@@ -346,12 +359,15 @@ class EcsClient(AssistantClient):
                 request.next_token = body.next_token
         return events
 
-    def _list_instances(self, ids: Sequence[str] | None, tags: Mapping[str, str]) -> Iterator[Instance]:
+    def _list_instances(
+        self, ids: Sequence[str] | None, tags: Mapping[str, str], lock_reason: str | None = None
+    ) -> Iterator[Instance]:
         models = self._models
         token: str | None = None
         while True:
             request = models.DescribeInstancesRequest(
                 region_id=self._region,
+                lock_reason=lock_reason,
                 instance_ids=None if ids is None else json.dumps(list(ids)),
                 tag=[models.DescribeInstancesRequestTag(key=key, value=tags[key]) for key in tags] or None,
                 max_results=_PAGE_SIZE,
@@ -435,6 +451,7 @@ def _parse_instance(entry: Any) -> Instance:
         security_group_ids=tuple(sdk_list(entry.security_group_ids, "security_group_id")),
         charge_type=entry.instance_charge_type or "PostPaid",
         expires=parse_time(entry.expired_time),
+        spot=(entry.spot_strategy or "NoSpot") != "NoSpot",
         lock=min(
             (str(lock.lock_reason).lower() for lock in sdk_list(entry.operation_locks, "lock_reason")),
             default="",

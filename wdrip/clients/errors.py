@@ -181,6 +181,11 @@ _ERROR_CLASSES: tuple[tuple[re.Pattern[str], type[WdripError], str], ...] = (
     (re.compile(r"ConcurrentLimit"), TemporaryError, ""),
     (re.compile(r"^IdempotentFailed$"), TokenUsedUpError, ""),
     (_FULL_SET, DeploymentSetFullError, "spread the masters over more zones with iaas.zones"),
+    (
+        re.compile(r"^InvalidSpotPriceLimit\.LowerThanPublicPrice$"),
+        OutOfStockError,
+        f"raise spec.infra.spot.priceLimit, or {_TRY_ELSEWHERE_REMEDY}",
+    ),
     (_LOCAL_QUOTA, OutOfStockError, f"{_TRY_ELSEWHERE_REMEDY}, or {_QUOTA_REMEDY}"),
     (_TRY_ELSEWHERE, OutOfStockError, _TRY_ELSEWHERE_REMEDY),
     (_QUOTA, QuotaExceededError, f"{_QUOTA_REMEDY} or release resources"),

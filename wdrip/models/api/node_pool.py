@@ -37,6 +37,10 @@ MAX_CPU = 1024
 MAX_MEMORY = 24576
 """GiB: more than the largest instance type has."""
 
+MIN_PRICE = 0.001
+MAX_PRICE = 10000
+"""The bounds of a spot price limit. ECS accepts three decimals."""
+
 MAX_TAINTS = 32
 MAX_LABELS = 64
 MAX_ARGUMENTS = 64
@@ -84,6 +88,17 @@ _BudgetName = Annotated[str, StringConstraints(pattern=anchor(BUDGET_NAME))]
 _Zone = Annotated[str, StringConstraints(pattern=anchor(patterns.REGION_OR_ZONE))]
 
 
+class SpotOptions(Document):
+    """`spec.infra.spot`: buy the pool's machines as spot instances."""
+
+    price_limit: Annotated[float, Strict(), Field(ge=MIN_PRICE, le=MAX_PRICE)] | None = Field(
+        default=None, alias="priceLimit", exclude_if=lambda limit: limit is None
+    )
+    """The highest hourly price of one instance, in the account's currency. None: any market price."""
+    fallback: Annotated[bool, Strict()] = False
+    """If True, pay-as-you-go instances are bought while no spot instance is available."""
+
+
 class PoolInfrastructure(Document):
     """`spec.infra`: the machines of the pool."""
 
@@ -109,6 +124,8 @@ class PoolInfrastructure(Document):
     """The system disk. None: the cluster's disk settings."""
     tags: Annotated[dict[str, _TagValue], Field(max_length=MAX_TAGS)] = Field(default_factory=dict)
     """ECS tags, in addition to wdrip's own."""
+    spot: SpotOptions | None = Field(default=None, exclude_if=lambda spot: spot is None)
+    """None: pay-as-you-go."""
 
 
 class Taint(Document):

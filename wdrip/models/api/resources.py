@@ -31,7 +31,7 @@ POOL_FINALIZER = f"{GROUP}/machines"
 """Blocks the deletion of a NodePool until its machines are gone. Added before the first one is launched."""
 
 REVISION_ANNOTATION = f"{GROUP}/schema-revision"
-REVISION = 3
+REVISION = 4
 """Raise it with every change to a schema: wdrip upgrades the CRDs of a cluster that has a lower revision. A
 reworded description needs no new revision, but then reaches only new clusters."""
 
@@ -262,11 +262,32 @@ def _infrastructure() -> _Schema:
                     },
                 },
             },
+            "spot": _spot(),
             "tags": {
                 "type": "object",
                 "description": "ECS tags of the machines, in addition to wdrip's own.",
                 "maxProperties": node_pool.MAX_TAGS,
                 "additionalProperties": {**_NULLABLE_STRING, "maxLength": node_pool.TAG_VALUE_LENGTH},
+            },
+        },
+    }
+
+
+def _spot() -> _Schema:
+    return {
+        "type": "object",
+        "description": "If set, even to {}, new machines are spot instances, which ECS may reclaim.",
+        "properties": {
+            "priceLimit": {
+                "type": "number",
+                "minimum": node_pool.MIN_PRICE,
+                "maximum": node_pool.MAX_PRICE,
+                "description": "Highest hourly price of one instance, in the account's currency, with up to "
+                "three decimals. By default, any market price is paid.",
+            },
+            "fallback": {
+                "type": "boolean",
+                "description": "If true, pay-as-you-go instances are bought while spot is sold out.",
             },
         },
     }

@@ -90,6 +90,7 @@ def pool_digest(pool: NodePoolSpec) -> str:
         "memory": infra.memory,
         "instanceType": infra.instance_type,
         "imageId": infra.image_id,
+        "spot": infra.spot is not None,
         "disk": infra.disk and [infra.disk.type, infra.disk.gigabytes],
         "kubeletArguments": pool.kubelet_arguments,
     }

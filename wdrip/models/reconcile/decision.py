@@ -32,6 +32,8 @@ class Launch(_Model):
     """True during a rollout: the launch then fails unless a pod on the machine reaches a Service by name."""
     replaces: str = Field("", exclude_if=lambda replaces: not replaces)
     """The instance id of the machine for which this one is launched, and which is removed afterwards."""
+    reclaim: bool = Field(False, exclude_if=lambda reclaim: not reclaim)
+    """True if ECS is reclaiming that machine. It gets one replacement, however often this launch is made."""
 
 
 class Target(_Model):

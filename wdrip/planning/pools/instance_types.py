@@ -7,6 +7,7 @@ is busy). Other architectures than the software package's are never chosen. Type
 disks or bare metal cost many times more, and are used only when named.
 """
 
+import dataclasses
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -75,6 +76,8 @@ class TypeChoice:
     zones: tuple[str, ...]
     """In the order of the pool's zones."""
     gpus: int = 0
+    grade: tuple[float, ...] = dataclasses.field(default=(), compare=False)
+    """Equal for types with the same size and the same kind of vCPUs, dedicated or shared."""
 
 
 def choose_types(
@@ -111,7 +114,7 @@ def choose_types(
     fitting = [offer for offer in eligible if _has_requested_size(offer, infra)]
     fitting.sort(key=lambda offer: (offer.cpu, offer.memory, _rank(offer.type_id)))
     choices = [
-        TypeChoice(offer.type_id, selling)
+        TypeChoice(offer.type_id, selling, grade=_grade(offer))
         for offer in fitting
         if (selling := _zones_selling(offer.type_id, zones, sold))
     ]
@@ -129,6 +132,10 @@ def _is_eligible(offer: TypeOffer) -> bool:
     return offer.architecture in _ARCHITECTURES and bool(
         _DEDICATED.fullmatch(family) or _SHARED.fullmatch(family)
     )
+
+
+def _grade(offer: TypeOffer) -> tuple[float, ...]:
+    return offer.cpu, offer.memory, bool(_DEDICATED.fullmatch(_family(offer.type_id)))
 
 
 def _rank(type_id: str) -> tuple[int, int, int, str]:

@@ -48,6 +48,7 @@ def find_spec_problems(
         *_check_size(spec),
         *_check_bounds(spec),
         *_check_strategy(spec),
+        *_check_price_limit(spec),
     )
 
 
@@ -149,6 +150,14 @@ def _check_strategy(spec: NodePoolSpec) -> list[Finding]:
     if strategy is None or not {strategy.max_surge, strategy.max_unavailable} <= {0, "0%"}:
         return []
     return [Finding("maxSurge and maxUnavailable are both 0", "raise one of them", field="spec.strategy")]
+
+
+def _check_price_limit(spec: NodePoolSpec) -> list[Finding]:
+    limit = spec.infra.spot.price_limit if spec.infra.spot else None
+    if limit is None or limit == round(limit, 3):
+        return []
+    problem = f"{limit} has more than three decimals, which ECS rejects"
+    return [Finding(problem, f"write {limit:.3f}", field="spec.infra.spot.priceLimit")]
 
 
 def _check_bounds(spec: NodePoolSpec) -> list[Finding]:

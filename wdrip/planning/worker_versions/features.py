@@ -84,6 +84,11 @@ def _has_no_size(spec: Mapping[str, object]) -> bool:
     return not isinstance(infra, dict) or infra.get("desiredCapacity") is None
 
 
+def _has_spot(spec: Mapping[str, object]) -> bool:
+    infra = spec.get("infra")
+    return isinstance(infra, dict) and "spot" in infra
+
+
 def _has_workload_settings(spec: Mapping[str, object]) -> bool:
     drain = spec.get("drain")
     fields = {"deleteLocalVolumes", "workloadTimeoutSeconds", "ignoreBudgets"}
@@ -101,6 +106,7 @@ FEATURES: Mapping[str, Feature] = {
     "pool-strategy": Feature(
         "a NodePool with the field strategy", _any_pool(lambda spec: "strategy" in spec)
     ),
+    "pool-spot": Feature("a NodePool with the field infra.spot", _any_pool(_has_spot)),
     "pool-workload-settings": Feature(
         "a NodePool with drain.deleteLocalVolumes, drain.workloadTimeoutSeconds or drain.ignoreBudgets",
         _any_pool(_has_workload_settings),

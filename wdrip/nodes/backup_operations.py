@@ -15,6 +15,7 @@ from pydantic import BaseModel, ConfigDict, TypeAdapter
 from wdrip.models.backup.index import BackupEntry, ObjectFacts, SnapshotFacts, Verification, VerificationKind
 from wdrip.models.recovery.plan import RestoredEtcd
 from wdrip.nodes.launcher import NodeOperation, curl_config, render
+from wdrip.nodes.replay import NO_CHANGES, ReplayFile, render_key_ranges
 
 MARKER_KEY = "/wdrip/backup-marker"
 """An etcd key outside Kubernetes' prefix. Its value identifies the backup that was restored."""
@@ -143,13 +144,22 @@ def discard_snapshot(date: str) -> NodeOperation:
     return render("discard-snapshot", {"DATE": date}, parts=("snapshot",), caches_success=False)
 
 
-def verify_snapshot(entry: BackupEntry, url: str, *, keep: bool = False) -> NodeOperation:
+def verify_snapshot(
+    entry: BackupEntry,
+    url: str,
+    *,
+    keep: bool = False,
+    changes: ReplayFile = NO_CHANGES,
+    hash_keys: bool = False,
+) -> NodeOperation:
     """Download a backup and verify that it restores, on any machine with the package installed.
 
     Checks size, both hashes, structure and revision. Then restores it into a temporary etcd that only root
     can reach, and checks revision, key count and marker. keep: leave a good file for `restore_etcd`. An
     encrypted backup needs a master's secrets. Fails with DOWNLOAD_FAILED, NO_SPACE, NOT_IN_TIME,
     MACHINE_FAILED or WRONG_KEY; none of these makes the backup bad.
+
+    changes: are replayed after the checks. hash_keys: finally print what `find_key_digest` reads.
     """
     return render(
         "verify-snapshot",
@@ -157,15 +167,18 @@ def verify_snapshot(entry: BackupEntry, url: str, *, keep: bool = False) -> Node
             **backup_parameters(entry),
             "LIVE_KEYS": "" if entry.live_keys is None else str(entry.live_keys),
             "KEEP": "yes" if keep else "no",
+            "KEY_RANGES": render_key_ranges() if hash_keys else "",
+            **changes.parameters,
         },
-        parts=("fetch", "snapshot"),
+        parts=("fetch", "snapshot", "replay", "key-digest"),
+        private=changes.private,
         url=url,
         caches_success=False,
     )
 
 
 def restore_etcd(
-    entry: BackupEntry, url: str, member_name: str, ip: str, cluster_token: str
+    entry: BackupEntry, url: str, member_name: str, ip: str, cluster_token: str, last_revision: int = 0
 ) -> NodeOperation:
     """Start a new one-member etcd from a backup. Needs `install_package` and `receive_secrets`.
 
@@ -173,6 +186,8 @@ def restore_etcd(
     tools support that, and the old leader leases are deleted. Other etcd data on the machine is never
     replaced (DATA_IN_THE_WAY). Also fails with NOT_IN_TIME, NO_SPACE, DOWNLOAD_FAILED, WRONG_KEY or
     SNAPSHOT_CORRUPTED.
+
+    last_revision: that of the changes that will be replayed. The revision is raised from there.
     """
     return render(
         "restore-etcd",
@@ -181,7 +196,7 @@ def restore_etcd(
             "MEMBER_NAME": member_name,
             "IP": ip,
             "CLUSTER_TOKEN": cluster_token,
-            "BUMP": str(REVISION_BUMP),
+            "BUMP": str(REVISION_BUMP + max(0, last_revision - entry.revision)),
         },
         parts=("etcd", "etcd-space", "fetch", "snapshot"),
         url=url,

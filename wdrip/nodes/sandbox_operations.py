@@ -11,6 +11,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.nodes.api_server import api_server_arguments, default_issuer
 from wdrip.nodes.backup_operations import backup_parameters, part_url_files, upload_parameters
 from wdrip.nodes.launcher import NodeOperation, read_unit, render, render_standalone
+from wdrip.nodes.replay import NO_CHANGES, ReplayFile
 
 MAX_DUMP_BYTES = 5 * 10**9
 """A dump is uploaded as one part, whose size OSS limits. It is compressed, and etcd holds at most 8 GiB."""
@@ -82,15 +83,23 @@ def sandbox_arguments(config: ClusterConfig, ip: str, transition: Transition | N
     return [" ".join(f"--{name}={value}".splitlines()) for name, value in arguments.items()]
 
 
-def open_backup(entry: BackupEntry, url: str, package: str, arguments: Sequence[str] = ()) -> NodeOperation:
-    """Restore a backup in place of any previous one, and start only etcd and an API server on it.
+def open_backup(
+    entry: BackupEntry,
+    url: str,
+    package: str,
+    arguments: Sequence[str] = (),
+    changes: ReplayFile = NO_CHANGES,
+) -> NodeOperation:
+    """Restore a backup in place of any previous one, replay `changes`, and run only etcd and an API server.
 
     package: the sha256 of an installed package. Needs the backup's keys from `receive_secrets`. Fails with
     DOWNLOAD_FAILED, NO_SPACE, WRONG_KEY, SNAPSHOT_CORRUPTED or NOT_IN_TIME; also see `find_rejection`.
     """
     parameters = {**backup_parameters(entry), "PACKAGE": package, "ARGUMENTS": "\n".join(arguments)}
-    parts = ("isolation", "fetch", "snapshot", "reasons", "listing")
-    return render("open-backup", parameters, parts=parts, url=url)
+    parts = ("isolation", "fetch", "snapshot", "replay", "reasons", "listing")
+    return render(
+        "open-backup", parameters | changes.parameters, parts=parts, url=url, private=changes.private
+    )
 
 
 def find_rejection(output: str) -> str:

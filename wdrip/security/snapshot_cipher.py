@@ -1,8 +1,9 @@
-"""Decrypts files that a machine encrypted with `openssl enc -aes-256-cbc -md sha256`."""
+"""Reads and writes the format of the machines' `openssl enc -aes-256-cbc -md sha256`."""
 
 import hashlib
 import io
-from collections.abc import Iterator
+import os
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
@@ -35,15 +36,28 @@ def decrypt_bytes(content: bytes, password: str) -> Iterator[bytes]:
     return _decrypt_stream(io.BytesIO(content), password, "the object")
 
 
+def encrypt(chunks: Iterable[bytes], password: str) -> Iterator[bytes]:
+    """Yield the encrypted content, in chunks."""
+    salt = os.urandom(8)
+    cipher, padding = _derive_cipher(password, salt).encryptor(), PKCS7(128).padder()
+    yield _MAGIC + salt
+    for chunk in chunks:
+        yield cipher.update(padding.update(chunk))
+    yield cipher.update(padding.finalize()) + cipher.finalize()
+
+
+def _derive_cipher(password: str, salt: bytes) -> Cipher[modes.CBC]:
+    """Derive the key and the IV as openssl does (EVP_BytesToKey)."""
+    salted = password.encode() + salt
+    key = hashlib.sha256(salted).digest()
+    return Cipher(algorithms.AES256(key), modes.CBC(hashlib.sha256(key + salted).digest()[:16]))
+
+
 def _decrypt_stream(encrypted: io.BufferedIOBase, password: str, source: str) -> Iterator[bytes]:
     header = encrypted.read(16)
     if not header.startswith(_MAGIC):
         raise PermanentError(f"{source} is not an encrypted snapshot")
-    # openssl derives the key and the IV from the password and the salt (EVP_BytesToKey).
-    salted = password.encode() + header[len(_MAGIC) :]
-    key = hashlib.sha256(salted).digest()
-    vector = hashlib.sha256(key + salted).digest()[:16]
-    cipher = Cipher(algorithms.AES256(key), modes.CBC(vector)).decryptor()
+    cipher = _derive_cipher(password, header[len(_MAGIC) :]).decryptor()
     padding = PKCS7(128).unpadder()
     while chunk := encrypted.read(_CHUNK):
         yield padding.update(cipher.update(chunk))

@@ -18,6 +18,7 @@ from wdrip.models.backup.index import BackupEntry, SnapshotFacts
 from wdrip.models.package import PackageEntry
 from wdrip.nodes.backup_operations import PARTS_PER_COMMAND
 from wdrip.nodes.launcher import MAX_COMMAND_BYTES, MAX_TOKEN_CHARACTERS, NodeOperation, launch
+from wdrip.nodes.replay import ReplayFile
 
 # Random, as a real token is: compression must not be able to shrink it.
 _random = random.Random(1)
@@ -39,6 +40,8 @@ def argument(parameter: inspect.Parameter) -> object:
     if "url" in parameter.name:
         urls = {number: signed_url() for number in range(1, PARTS_PER_COMMAND + 1)}
         return {str: signed_url(), Mapping[int, str]: urls}[parameter.annotation]
+    if parameter.annotation is ReplayFile:
+        return ReplayFile(10**5, 2**33, _random.randbytes(32).hex(), signed_url())
     if parameter.default is not parameter.empty:
         return parameter.default
     facts = SnapshotFacts(
@@ -57,7 +60,7 @@ def operations_with_urls():
                 function.__module__ == module.__name__ != "wdrip.nodes.launcher"
                 and not name.startswith("_")
                 and signature.return_annotation is NodeOperation
-                and any("url" in parameter for parameter in signature.parameters)
+                and any("url" in parameter or parameter == "changes" for parameter in signature.parameters)
             ):
                 yield function
 

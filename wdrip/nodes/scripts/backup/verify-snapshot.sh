@@ -8,7 +8,7 @@ scratch=$SNAPSHOTS/drill
 etcd=''
 
 trap '[[ -z $etcd ]] || kill -9 "$etcd" || true
-    rm -rf "$scratch" "$file.enc" "$file.log"
+    rm -rf "$scratch" "$REPLAY" "$file.enc" "$file.log"
     [[ $WDRIP_KEEP == yes ]] || rm -f "$file"' EXIT
 
 # report_result OK [REASON]: prints the result and exits.
@@ -37,7 +37,7 @@ classify_failure() {
 handle_timeout() {
     local code=0 alarm
     if kill -0 "$etcd" 2>/dev/null; then
-        alarm=$(scratch_etcd alarm list 2>/dev/null || true)
+        alarm=$(restored_etcdctl alarm list 2>/dev/null || true)
         [[ -z $alarm ]] || report_result false "restored, it does not become healthy: $alarm"
         tail -5 "$scratch/log"
         fail "$NOT_IN_TIME" "the restored etcd is too slow on this machine; this says nothing about the backup"
@@ -48,16 +48,21 @@ handle_timeout() {
 }
 
 # etcd listens on sockets in a folder that only root can enter, so no other user can read the cluster's data.
-scratch_etcd() (
+restored_etcdctl() (
     cd "$scratch" || exit
     etcdctl --endpoints unix://client:1 --dial-timeout=3s --command-timeout=30s "$@"
 )
 
+# shellcheck disable=SC2329 # replay_changes calls it
+restored_post() {
+    curl --unix-socket "$scratch/client:1" "${@:2}" "http://localhost$1"
+}
+
 # shellcheck disable=SC2329 # wait_until calls it
 healthy_or_exited() {
     # A full etcd does not make the backup bad: a restore frees space.
-    [[ $(scratch_etcd alarm list) != *NOSPACE* ]] || scratch_etcd alarm disarm
-    scratch_etcd endpoint health || ! kill -0 "$etcd"
+    [[ $(restored_etcdctl alarm list) != *NOSPACE* ]] || restored_etcdctl alarm disarm
+    restored_etcdctl endpoint health || ! kill -0 "$etcd"
 }
 
 drill() {
@@ -77,17 +82,17 @@ drill() {
     etcd=$!
     wait_until "$(start_seconds)" "the restored etcd to be healthy, or to end" healthy_or_exited || handle_timeout
     kill -0 "$etcd" 2>/dev/null || handle_timeout
-    answer=$(scratch_etcd get '' --from-key --limit=1 --keys-only --write-out=json) || handle_timeout
+    answer=$(restored_etcdctl get '' --from-key --limit=1 --keys-only --write-out=json) || handle_timeout
     (($(field revision <<<"$answer") >= WDRIP_REVISION)) ||
         report_result false "restored, it is at revision $(field revision <<<"$answer"), not $WDRIP_REVISION"
     # Count at the backup's revision: on a slow machine, 15 s leases have expired by now and their keys are gone.
-    answer=$(scratch_etcd get '' --from-key --limit=1 --keys-only --write-out=json --rev="$WDRIP_REVISION") || handle_timeout
+    answer=$(restored_etcdctl get '' --from-key --limit=1 --keys-only --write-out=json --rev="$WDRIP_REVISION") || handle_timeout
     [[ -z $WDRIP_LIVE_KEYS || $(field count <<<"$answer") == "$WDRIP_LIVE_KEYS" ]] ||
         report_result false "restored, it has $(field count <<<"$answer") keys, not $WDRIP_LIVE_KEYS"
-    marker=$(scratch_etcd get "$WDRIP_MARKER_KEY" --print-value-only) || handle_timeout
+    marker=$(restored_etcdctl get "$WDRIP_MARKER_KEY" --print-value-only) || handle_timeout
     [[ $marker == "$WDRIP_MARKER" || -z $WDRIP_MARKER ]] ||
         report_result false "restored, it lacks the marker that was written before it was taken"
-    scratch_etcd get /registry/ --prefix --limit=500 >/dev/null || handle_timeout
+    restored_etcdctl get /registry/ --prefix --limit=500 >/dev/null || handle_timeout
 }
 
 rm -f "$SNAPSHOTS"/*.db "$SNAPSHOTS"/*.db.enc
@@ -107,4 +112,6 @@ facts=$(cat "$file.log")
 [[ $(field revision <<<"$facts") == "$WDRIP_REVISION" ]] ||
     report_result false "it is at revision $(field revision <<<"$facts"), not $WDRIP_REVISION"
 drill
+replay_changes
+[[ -z $WDRIP_KEY_RANGES ]] || print_key_digest "$scratch" || say "the keys could not be hashed"
 report_result true

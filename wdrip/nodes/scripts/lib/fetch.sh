@@ -26,12 +26,12 @@ fetch_archive() {
     say "fetched and verified: $(stat --format=%s "$1") bytes"
 }
 
-# download FILE: resumes a partial file, or starts over if the server refuses that.
+# download FILE [URL_FILE]: resumes a partial file, or starts over if the server refuses that.
 download() {
     local file=$1 attempt code
     for attempt in 1 2 3 4 5; do
         code=0
-        curl --config "$PRIVATE/url" --silent --show-error --fail --location --connect-timeout 10 \
+        curl --config "$PRIVATE/${2:-url}" --silent --show-error --fail --location --connect-timeout 10 \
             --speed-limit 1024 --speed-time 30 --continue-at - --output "$file" || code=$?
         case $code in
             0) return 0 ;;

@@ -53,6 +53,14 @@ etcd_is_healthy_or_exited() {
     $ENTER etcdctl --dial-timeout=1s endpoint health || $ENTER etcdctl --dial-timeout=1s alarm disarm || has_exited etcd
 }
 
+restored_etcdctl() {
+    $ENTER etcdctl "$@"
+}
+
+restored_post() {
+    $ENTER curl "${@:2}" "http://127.0.0.1:2379$1"
+}
+
 # Ignores informer-sync: an undecodable object fails that check forever, although other resources can be listed.
 api_is_ready() {
     api --fail --retry 0 --max-time 5 "$API/readyz?exclude=informer-sync" >/dev/null
@@ -105,4 +113,5 @@ prepare_client
 if ! wait_until "$(start_seconds)" "the restored etcd to be healthy" etcd_is_healthy_or_exited || has_exited etcd; then
     fail_with_unit "$units-etcd" "the restored etcd does not become healthy"
 fi
+replay_changes
 start_api

@@ -1,0 +1,73 @@
+"""The machine's part of a replay: applying recorded changes to a restored etcd, and hashing the result."""
+
+import re
+from dataclasses import dataclass, field
+
+from pydantic import BaseModel
+
+from wdrip.models.backup.deltas import UNRECORDED_PREFIXES
+from wdrip.nodes.launcher import NodeOperation, curl_config, render
+
+_OWN_PREFIX = b"/wdrip/"
+
+UNREPLAYED_PREFIXES = (
+    _OWN_PREFIX,
+    *(prefix for prefix in UNRECORDED_PREFIXES if not prefix.startswith(_OWN_PREFIX)),
+)
+"""The etcd keys that stay as in the snapshot. wdrip's own include the marker that identifies the snapshot."""
+
+
+@dataclass(frozen=True)
+class ReplayFile:
+    """An encrypted file of transactions, which `wdrip.store.replay` writes."""
+
+    transactions: int = 0
+    size: int = 0
+    """Bytes, before compression."""
+    sha256: str = ""
+    """The hash of the encrypted file. It authenticates the content, because the cipher does not."""
+    url: str = field(default="", repr=False)
+
+    @property
+    def parameters(self) -> dict[str, str]:
+        return {
+            "REPLAY_TRANSACTIONS": str(self.transactions),
+            "REPLAY_SIZE": str(self.size),
+            "REPLAY_SHA256": self.sha256,
+        }
+
+    @property
+    def private(self) -> dict[str, str]:
+        return {"replay-url": curl_config(self.url)} if self.url else {}
+
+
+NO_CHANGES = ReplayFile()
+
+
+class KeyDigest(BaseModel):
+    """The hash of all keys and values that a replay restores, and the number of those keys."""
+
+    sha256: str
+    keys: int
+
+
+def replay_changes(changes: ReplayFile, ip: str) -> NodeOperation:
+    """Apply the changes to the member that `restore_etcd` has started, and print a result as that does.
+
+    Fails with NOT_IN_TIME, NO_SPACE, DOWNLOAD_FAILED, WRONG_KEY or SNAPSHOT_CORRUPTED.
+    """
+    parts = ("etcd", "fetch", "snapshot", "replay")
+    return render("replay-changes", {**changes.parameters, "IP": ip}, parts=parts, private=changes.private)
+
+
+def render_key_ranges() -> str:
+    """Return the ranges of keys between the UNREPLAYED_PREFIXES, as `key-digest.sh` reads them."""
+    prefixes = sorted(prefix.decode() for prefix in UNREPLAYED_PREFIXES)
+    starts = [r"\x01", *(prefix[:-1] + chr(ord(prefix[-1]) + 1) for prefix in prefixes)]
+    return "\n".join(f"{start} {end}" for start, end in zip(starts, [*prefixes, r"\xff"], strict=True))
+
+
+def find_key_digest(output: str) -> KeyDigest | None:
+    """Return the digest in the output of `verify_snapshot`; None if the keys were not hashed."""
+    found = re.search(r"^wdrip-keys (\{.*\})$", output, re.MULTILINE)
+    return KeyDigest.model_validate_json(found[1]) if found else None

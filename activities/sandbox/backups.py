@@ -17,6 +17,8 @@ from wdrip import names
 from wdrip.clients.errors import ImmutableError
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.backup.index import BackupEntry
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.patterns import DNS_LABEL
 from wdrip.models.base.stored import read_stored
 from wdrip.models.cluster.record import ClusterRecord
@@ -26,6 +28,7 @@ from wdrip.models.sandbox.dump import DumpRequest
 from wdrip.planning.sandbox.backups import bad_backup_error, choose_backup
 from wdrip.store.backups import BackupStore
 from wdrip.store.keys.package_hashes import require_trusted
+from wdrip.store.timeline import TimelineStore
 
 
 class SandboxBackups(ActivityGroup):
@@ -41,7 +44,10 @@ class SandboxBackups(ActivityGroup):
         self._require_host(bucket, request)
         store, current = BackupStore(bucket, source), bucket.get(names.cluster_key(source))
         index = store.index()
-        entry = choose_backup(index, source, "" if current is None else parse_uid(current), request.date)
+        date = (request.point or request).date
+        entry = choose_backup(index, source, "" if current is None else parse_uid(current), date)
+        if request.point:
+            _require_point(bucket, entry, request.point)
         if failure := check_object_size(find_backup_bucket(self._clients, provider, entry), entry):
             raise bad_backup_error(index, entry, failure.reason)
         secrets = read_backup_secrets(self._clients, provider, entry)
@@ -49,7 +55,7 @@ class SandboxBackups(ActivityGroup):
         package, pinned = _require_package(bucket, record, entry.date), secrets.packages or ()
         require_trusted(self._clients.provider(provider), bucket, [package], pinned, record.software)
         store.hold(entry.date, _holder(task.token))
-        return ChosenBackup(entry=entry, package=package)
+        return ChosenBackup(entry=entry, package=package, point=request.point)
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_sandbox_leftovers(self, leftovers: Leftovers) -> None:
@@ -87,6 +93,16 @@ def _require_selection(request: DumpRequest) -> None:
         for name in getattr(request, field):
             if not re.fullmatch(r"[a-z0-9.-]{1,253}", name):
                 raise InvalidInput(field, f"{name!r} is not a resource", "write it like `deployments.apps`")
+
+
+def _require_point(bucket: Bucket, base: BackupEntry, point: PointInTime) -> None:
+    """Raise InvalidInput if the point does not follow the snapshot, PermanentError if a delta is missing."""
+    if point.history != base.history or point.revision < base.revision:
+        problem = f"revision {point.revision} of history {point.history} does not follow backup {base.date}"
+        raise InvalidInput("point", problem, "name an earlier backup of that history")
+    TimelineStore(bucket, base.name, base.cluster_uid).list_deltas(
+        base.history, base.revision, point.revision
+    )
 
 
 def _require_package(bucket: Bucket, record: ClusterRecord, date: str) -> PackageEntry:

@@ -6,6 +6,7 @@ from uuid import uuid4
 
 from temporalio import activity
 
+from activities.backup.replay import publish_changes
 from activities.backup.snapshots import URL_SECONDS, parsing_output
 from activities.machine import bootstrap
 from activities.machine.run_command import run_operation
@@ -70,8 +71,10 @@ class SandboxDumps(ActivityGroup):
         arguments = operations.sandbox_arguments(
             node.record.config, task.machine.private_ip, node.record.transition
         )
-        operation = operations.open_backup(entry, url, package.sha256, arguments)
-        if reason := operations.find_rejection(run_operation(ecs, task.machine.instance_id, operation)):
+        with publish_changes(bucket, entry, task.backup.revision) as changes:
+            operation = operations.open_backup(entry, url, package.sha256, arguments, changes)
+            output = run_operation(ecs, task.machine.instance_id, operation)
+        if reason := operations.find_rejection(output):
             store = BackupStore(bucket, entry.name)
             failed = Verification(
                 verified_at=clock.now(), kind=VerificationKind.DRILL, ok=False, reason=reason
@@ -127,7 +130,8 @@ def upload_dump(clients: Clients, task: DumpTask, build: Callable[[str], NodeOpe
         provider=task.cluster.provider,
         source=entry.name,
         date=entry.date,
-        taken_at=entry.taken_at,
+        taken_at=task.backup.point.time if task.backup.point else entry.taken_at,
+        point=task.backup.point,
         kubernetes_version=entry.kubernetes_version,
         key=upload.key,
         sha256=facts.sha256,

@@ -4,6 +4,7 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.apply.rehearsal import RehearsalRequest
 from wdrip.models.backup.index import BackupEntry
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.text import Text
 from wdrip.models.cluster.record import ClusterKey, MachineRecord
 from wdrip.models.package import PackageEntry
@@ -31,6 +32,12 @@ class ChosenBackup(_Task):
     entry: BackupEntry
     package: PackageEntry
     """The package whose etcd and API server open the backup."""
+    point: PointInTime | None = Field(default=None, exclude_if=lambda point: point is None)
+
+    @property
+    def revision(self) -> int:
+        """The revision that is opened: the point's, or else the snapshot's."""
+        return (self.point or self.entry).revision
 
 
 class SandboxTask(_Task):

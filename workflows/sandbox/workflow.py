@@ -11,7 +11,7 @@ from temporalio.workflow import ParentClosePolicy
 
 with workflow.unsafe.imports_passed_through():
     from activities.sandbox.dumps import SandboxDumps
-    from activities.sandbox.tasks import ChosenBackup, Leftovers
+    from activities.sandbox.tasks import Leftovers
     from wdrip import names
     from wdrip.failures import INVALID_INPUT, PERMANENT, SANDBOX_CLOSED
     from wdrip.models.sandbox import machine
@@ -43,7 +43,8 @@ class Sandbox:
         self._accepted = 0
         self._closing = False
         self._resources: SandboxResources | None = None
-        self._open: ChosenBackup | None = None
+        self._open: tuple[object, ...] = ()
+        """The path, package and revision of the open backup."""
         self._dumps: dict[str, ObjectDump] = {}
         """The finished dumps, by their request with the backup's name and date filled in."""
 
@@ -128,11 +129,12 @@ class Sandbox:
         subject = f"backup {entry.date} of {entry.name}"
         show_text(f"Reading {subject}")
         task = await resources.provide_machine(backup)
-        if self._open is None or (self._open.entry.path, self._open.package) != (entry.path, backup.package):
+        wanted = entry.path, backup.package, backup.revision
+        if self._open != wanted:
             await run_activity(
                 SandboxDumps.open_backup, task, f"Open {subject}", OPEN_DEADLINE, Queue.BACKUPS
             )
-            self._open = backup
+            self._open = wanted
         self._dumps[exact] = await run_activity(
             SandboxDumps.dump_objects,
             await resources.begin_dump(task, request),

@@ -2,8 +2,9 @@
 
 from datetime import timedelta
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict
+from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.cluster.reference import ClusterRef
 
 DUMP_LIFETIME = timedelta(minutes=30)
@@ -25,6 +26,8 @@ class DumpRequest(ClusterRef):
     """The cluster-scoped resources to add to a namespace's objects, by `ApiResource.name`."""
     exclude: tuple[str, ...] = ()
     """The resources to leave out, by `ApiResource.name`."""
+    point: PointInTime | None = Field(default=None, exclude_if=lambda point: point is None)
+    """The point in time to open, whose base snapshot replaces `date`; None for the snapshot alone."""
 
 
 class ObjectDump(BaseModel):
@@ -43,6 +46,8 @@ class ObjectDump(BaseModel):
     sha256: str
     """The hash of the encrypted dump. It authenticates the content, because the cipher does not."""
     size: int
+    point: PointInTime | None = Field(default=None, exclude_if=lambda point: point is None)
+    """The point in time that was opened, if any. `taken_at` is then its time."""
 
 
 class ApiResource(BaseModel):

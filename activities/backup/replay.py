@@ -1,0 +1,57 @@
+"""Hands the recorded changes after a snapshot to the machine that replays them."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from uuid import uuid4
+
+from temporalio import activity
+from temporalio.exceptions import CancelledError
+
+from activities.backup.snapshots import URL_SECONDS
+from wdrip import names
+from wdrip.clients.oss import Bucket
+from wdrip.errors import WdripError
+from wdrip.models.backup.deltas import DeltaEvent
+from wdrip.models.backup.index import BackupEntry
+from wdrip.nodes.replay import NO_CHANGES, ReplayFile
+from wdrip.store.deltas import DamagedDeltaError
+from wdrip.store.replay import merge_events, write_replay_file
+from wdrip.store.timeline import TimelineStore
+
+
+@contextmanager
+def publish_changes(bucket: Bucket, base: BackupEntry, revision: int) -> Iterator[ReplayFile]:
+    """Put the changes from the snapshot up to `revision` into the bucket, until the context ends.
+
+    Raises PermanentError at a gap, or DamagedDeltaError after it has marked the delta as damaged.
+    """
+    if revision <= base.revision:
+        yield NO_CHANGES
+        return
+    store = TimelineStore(bucket, base.name, base.cluster_uid)
+    key = names.backup_dump_key(base.name, base.date, f"replay-{uuid4().hex[:12]}")
+    with TemporaryDirectory(prefix="wdrip-replay-") as folder:
+        path = Path(folder, "changes")
+        try:
+            events = _until_cancelled(store.events(base.history, base.revision, revision))
+            changes = write_replay_file(merge_events(events), path, store.password(base.history))
+        except DamagedDeltaError as error:
+            store.mark_damaged(error)
+            raise
+        bucket.upload(key, path)
+    try:
+        yield replace(changes, url=bucket.presigned_get(key, URL_SECONDS))
+    finally:
+        # If this fails, retention deletes the object together with the snapshot.
+        with suppress(WdripError):
+            bucket.delete(key)
+
+
+def _until_cancelled(events: Iterable[DeltaEvent]) -> Iterator[DeltaEvent]:
+    for event in events:
+        if activity.is_cancelled():
+            raise CancelledError("cancelled while it read the deltas")
+        yield event

@@ -12,6 +12,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from localcloud.core.account_resources import KmsService, ResourceManagerService
 from localcloud.core.cloud import Cloud, open_context
 from localcloud.core.config import Config, ConfigError, load_config
 from localcloud.core.context import Context
@@ -73,7 +74,15 @@ def _build_cloud(context: Context, sockets: dict[str, socket.socket]) -> tuple[C
     ecs = EcsService(context, network)
     ros = RosService(context, network, ram)
     parts = (storage, network, ram)
-    services = (ecs, ros, StsService(context), VpcService(context, network), SlbService(context, network))
+    services = (
+        ecs,
+        ros,
+        StsService(context),
+        KmsService(context),
+        ResourceManagerService(context),
+        VpcService(context, network),
+        SlbService(context, network),
+    )
     return Cloud(context, sockets, parts, services, oss_application(context, storage)), ecs
 
 

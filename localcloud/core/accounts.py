@@ -55,6 +55,7 @@ class AccountState(BaseModel):
     oss_domains: buckets by the custom domain that is bound to them.
     bucket_policies: by bucket; only their Deny statements count, and for every caller.
     token_characters: the length of the security tokens that STS issues.
+    key_pairs: their names. resource_groups: their ids. kms_keys: the state of each key, e.g. `Enabled`.
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True)
@@ -67,6 +68,9 @@ class AccountState(BaseModel):
     oss_domains: dict[str, str] = Field(default_factory=dict)
     bucket_policies: dict[str, dict[str, Any]] = Field(default_factory=dict)
     token_characters: int = Field(default=800, ge=16)
+    key_pairs: tuple[str, ...] = ()
+    resource_groups: tuple[str, ...] = ()
+    kms_keys: dict[str, str] = Field(default_factory=dict)
 
 
 class Accounts:

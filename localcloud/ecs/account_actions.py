@@ -1,5 +1,6 @@
 """What the account may buy from ECS: its quotas, its debts and its verification."""
 
+from fnmatch import fnmatchcase
 from typing import Any
 
 from localcloud.core.context import Context
@@ -9,6 +10,7 @@ from localcloud.core.rpc_request import RpcRequest
 from localcloud.core.rpc_service import RpcService, action
 from localcloud.ecs.instances import Instances
 from localcloud.ecs.launch import region_of
+from localcloud.ecs.paging import page_of
 
 _NEEDS_CREDIT = frozenset({"StartInstance", "RebootInstance", "ReplaceSystemDisk"})
 
@@ -36,6 +38,14 @@ class AccountActions(RpcService):
             )
         if request.action in _NEEDS_CREDIT and state.locked:
             raise ApiError(403, "InstanceExpiredOrInArrears", "The instance is expired or in arrears.")
+
+    @action("DescribeKeyPairs")
+    async def describe_key_pairs(self, request: RpcRequest) -> dict[str, Any]:
+        region_of(request, self.context.config)
+        pattern, names = request.string("KeyPairName", "*"), self.context.accounts.state.key_pairs
+        found = [{"KeyPairName": name} for name in names if fnmatchcase(name, pattern)]
+        page = page_of(found, request, "KeyPairName", maximum=50)
+        return {"KeyPairs": {"KeyPair": page.records}, **page.fields}
 
     @action("DescribeAccountAttributes")
     async def describe_account_attributes(self, request: RpcRequest) -> dict[str, Any]:

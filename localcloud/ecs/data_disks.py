@@ -1,4 +1,4 @@
-"""Actions on data disks. They are records only: a machine gets no device."""
+"""Actions on data disks that are created on their own. They are records only: a machine gets no device."""
 
 from typing import Any
 

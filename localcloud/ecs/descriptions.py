@@ -64,6 +64,8 @@ def describe_instance(instance: Document, address: str, mac: str, config: Config
         "EipAddress": {"AllocationId": "", "IpAddress": "", "InternetChargeType": ""},
         "NetworkInterfaces": {"NetworkInterface": [card]},
         "MetadataOptions": {"HttpEndpoint": "enabled", "HttpTokens": instance["HttpTokens"]},
+        "KeyPairName": instance.get("KeyPairName", ""),
+        "ResourceGroupId": instance.get("ResourceGroupId", ""),
         "DeploymentSetId": instance.get("DeploymentSetId", ""),
         "OperationLocks": {"LockReason": [{"LockReason": instance["Lock"]}] if instance.get("Lock") else []},
         "Tags": {"Tag": instance["Tags"]},

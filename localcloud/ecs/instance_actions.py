@@ -27,7 +27,8 @@ class InstanceActions:
     async def run_instances(self, request: RpcRequest) -> dict[str, Any]:
         """Launch machines; they are Pending at first and then start."""
         launch = parse_launch(request, self.context, self.network)
-        require_compatible(launch.instance_type, launch.image, launch.disk_category, self.context.config)
+        for disk in launch.disks:
+            require_compatible(launch.instance_type, launch.image, disk["Category"], self.context.config)
         if request.boolean("DryRun"):
             self.instances.count_available(launch)
             raise ApiError(400, "DryRunOperation", "Request validation has been passed with DryRun flag set.")
@@ -172,13 +173,13 @@ class InstanceActions:
         instance = self.instances.records.get(disk["InstanceId"])
         return {
             **disk,
-            "Type": "system",
+            **({} if disk.get("Type") == "data" else {"Type": "system", "Device": "/dev/xvda"}),
             "Status": "In_use",
-            "Device": "/dev/xvda",
+            "ResourceGroupId": instance.get("ResourceGroupId", ""),
             "RegionId": instance["RegionId"],
             "ZoneId": instance["ZoneId"],
             "DeleteWithInstance": True,
             "Portable": False,
-            "Tags": {"Tag": []},
+            "Tags": {"Tag": disk.get("Tags", [])},
             "DiskChargeType": "PostPaid",
         }

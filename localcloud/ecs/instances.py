@@ -11,9 +11,11 @@ from collections import Counter
 from ipaddress import IPv4Network
 from typing import Any
 
+from localcloud.core.account_resources import parse_key_pair
 from localcloud.core.context import Context
 from localcloud.core.errors import ApiError
 from localcloud.core.rpc_request import RpcRequest
+from localcloud.ecs.disk_parameters import parse_encryption
 from localcloud.ecs.launch import Launch, find_image, new_instance_record
 from localcloud.images import ImageError, rootfs
 from localcloud.machines.runtime import Machine, MachineError, MachineRuntime, PowerEnd
@@ -66,7 +68,8 @@ class Instances:
                 document = new_instance_record(launch, index, instance_id, self._now())
                 document["SerialNumber"] = str(uuid.uuid4())
                 self.records.save(document)
-                self._new_disk(document, launch.disk_category, launch.disk_size)
+                for disk in launch.disks:
+                    self._new_disk(document, {**disk, "Tags": launch.tags})
             self._context.idempotency.remember(request, answer)
         for instance_id in ids:
             self._in_background(self._boot(instance_id), f"boot {instance_id}")
@@ -85,7 +88,10 @@ class Instances:
         return instance
 
     def system_disk(self, instance_id: str) -> Document:
-        return next(iter(self.disks.all(lambda disk: bool(disk["InstanceId"] == instance_id))))
+        return next(disk for disk in self._disks_of(instance_id) if disk.get("Type") != "data")
+
+    def _disks_of(self, instance_id: str) -> list[Document]:
+        return self.disks.all(lambda disk: bool(disk["InstanceId"] == instance_id))
 
     def interface(self, instance: Document) -> Interface:
         record = self._network.interfaces.of(instance["InstanceId"]) or {}
@@ -151,6 +157,9 @@ class Instances:
         if instance["Status"] != "Stopped":
             raise _incorrect_status(instance)
         find_image(self._context.config, image_id)
+        # The new disk inherits neither the encryption nor the key pair nor the tags.
+        disk = {**instance["SystemDisk"], "Size": size, **parse_encryption(request, self._context)}
+        instance["KeyPairName"] = parse_key_pair(request, self._context)
         least = self.system_disk(instance_id)["Size"]
         if size < least:
             raise ApiError(
@@ -164,7 +173,7 @@ class Instances:
             self.disks.delete(self.system_disk(instance_id)["DiskId"])
             instance["ImageId"] = image_id
             self.records.save(instance)
-            disk_id = self._new_disk(instance, instance["SystemDisk"]["Category"], size)
+            disk_id = self._new_disk(instance, disk)
             self._context.idempotency.remember(request, {"DiskId": disk_id})
         return disk_id
 
@@ -256,6 +265,11 @@ class Instances:
                 image=image,
                 namespace=self._network.fabric.machine_namespace(instance_id),
                 memory=int(kind.memory_gib * 2**30),
+                data_disks={
+                    disk["SerialNumber"]: disk["Size"] * 2**30
+                    for disk in self._disks_of(instance_id)
+                    if disk.get("Type") == "data"
+                },
             )
         )
 
@@ -275,7 +289,8 @@ class Instances:
             await self._runtime.remove(instance_id)
             await self._network.fabric.detach(instance_id)
             with self._context.store.transaction():
-                self.disks.delete(self.system_disk(instance_id)["DiskId"])
+                for disk in self._disks_of(instance_id):
+                    self.disks.delete(disk["DiskId"])
                 self._network.interfaces.release(instance_id)
                 self.records.delete(instance_id)
         self._locks.pop(instance_id, None)
@@ -314,15 +329,15 @@ class Instances:
             )
         return min(launch.amount, by_quota, by_stock)
 
-    def _new_disk(self, instance: Document, category: str, size: int) -> str:
+    def _new_disk(self, instance: Document, disk: Document) -> str:
         disk_id = new_id("d")
         self.disks.save(
             {
                 "DiskId": disk_id,
                 "InstanceId": instance["InstanceId"],
-                "ImageId": instance["ImageId"],
-                "Category": category,
-                "Size": size,
+                "ImageId": "" if disk.get("Type") == "data" else instance["ImageId"],
+                "SerialNumber": disk_id.removeprefix("d-"),
+                **disk,
                 "CreationTime": self._now(),
             }
         )

@@ -6,12 +6,14 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
+from localcloud.core.account_resources import parse_key_pair, parse_resource_group
 from localcloud.core.config import Config, Image, InstanceType
 from localcloud.core.context import Context
 from localcloud.core.errors import ApiError
 from localcloud.core.rpc_request import RpcRequest, invalid, missing
 from localcloud.ecs.auto_release import parse_release_time
 from localcloud.ecs.deployment_sets import DeploymentSets
+from localcloud.ecs.disk_parameters import parse_data_disks, parse_disk
 from localcloud.network.backend import Network
 from localcloud.network.records import Document
 
@@ -40,8 +42,10 @@ class Launch:
     instance_name: str
     host_name: str
     unique_suffix: bool
-    disk_category: str
-    disk_size: int
+    disks: list[Document]
+    """The system disk, then the data disks."""
+    key_pair_name: str
+    resource_group_id: str
     user_data: str
     private_address: str
     http_tokens: str
@@ -75,6 +79,7 @@ def parse_launch(request: RpcRequest, context: Context, network: Network) -> Lau
     deployment_set_id = request.string("DeploymentSetId")
     if deployment_set_id:
         DeploymentSets(context.store).require_room(deployment_set_id, zone_id, amount)
+    category, size = _disk_category(request, config), disk_size(request, "SystemDisk.Size", image)
     return Launch(
         amount=amount,
         least=request.integer("MinAmount", amount, minimum=1, maximum=amount),
@@ -87,8 +92,12 @@ def parse_launch(request: RpcRequest, context: Context, network: Network) -> Lau
         instance_name=_instance_name(request.string("InstanceName")),
         host_name=_host_name(request.string("HostName")),
         unique_suffix=request.boolean("UniqueSuffix"),
-        disk_category=_disk_category(request, config),
-        disk_size=disk_size(request, "SystemDisk.Size", image),
+        disks=[
+            parse_disk(request, context, "SystemDisk.", category, size),
+            *parse_data_disks(request, context),
+        ],
+        key_pair_name=parse_key_pair(request, context),
+        resource_group_id=parse_resource_group(request, context),
         user_data=user_data(request.string("UserData")),
         private_address=request.string("PrivateIpAddress"),
         http_tokens=request.string("HttpTokens", "optional", choices=("optional", "required")),
@@ -210,6 +219,8 @@ def _zone(request: RpcRequest, config: Config, region_id: str, vswitch: Document
 
 def _security_groups(request: RpcRequest, network: Network, vpc_id: str) -> list[str]:
     single = request.string("SecurityGroupId")
+    if single and request.strings("SecurityGroupIds"):
+        raise invalid("SecurityGroupIds", "cannot be combined with SecurityGroupId")
     wanted = [single] if single else request.strings("SecurityGroupIds", maximum=5)
     if not wanted:
         raise missing("SecurityGroupId")
@@ -290,7 +301,9 @@ def new_instance_record(launch: Launch, index: int, instance_id: str, now: str) 
         "RamRoleName": launch.role_name,
         "DeletionProtection": launch.deletion_protection,
         "AutoReleaseTime": launch.release_time,
-        "SystemDisk": {"Category": launch.disk_category, "Size": launch.disk_size},
+        "SystemDisk": launch.disks[0],
+        "KeyPairName": launch.key_pair_name,
+        "ResourceGroupId": launch.resource_group_id,
         "LastError": "",
         "BootNumber": 0,
     }

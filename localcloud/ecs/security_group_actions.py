@@ -4,6 +4,7 @@ import re
 from ipaddress import IPv4Network
 from typing import Any
 
+from localcloud.core.account_resources import parse_resource_group
 from localcloud.core.context import Context
 from localcloud.core.rpc_request import RpcRequest, invalid, missing
 from localcloud.core.rpc_service import action
@@ -24,6 +25,7 @@ class SecurityGroupActions:
         """Create a basic group without rules."""
         region_of(request, self.context.config)
         request.string("SecurityGroupType", "normal", choices=("normal",))
+        parse_resource_group(request, self.context)
         group = await self.network.create_security_group(
             vpc_id=request.string("VpcId", required=True),
             name=request.string("SecurityGroupName", pattern=_NAME),
@@ -34,10 +36,17 @@ class SecurityGroupActions:
 
     @action("DescribeSecurityGroups")
     async def describe_security_groups(self, request: RpcRequest) -> dict[str, Any]:
-        """List groups by VPC and tags, in pages."""
+        """List groups by id, VPC and tags, in pages."""
         region_of(request, self.context.config)
         for name in request.params:
-            if name.partition(".")[0] not in ("RegionId", "VpcId", "Tag", "MaxResults", "NextToken"):
+            if name.partition(".")[0] not in (
+                "RegionId",
+                "SecurityGroupId",
+                "VpcId",
+                "Tag",
+                "MaxResults",
+                "NextToken",
+            ):
                 raise invalid(name, "is not emulated by the local cloud")
         vpc_id, tags = request.string("VpcId"), _read_tags(request)
         found = [
@@ -46,7 +55,9 @@ class SecurityGroupActions:
                 "Tags": {"Tag": [{"TagKey": tag["Key"], "TagValue": tag["Value"]} for tag in group["Tags"]]},
             }
             for group in self.network.security_groups.groups.all()
-            if vpc_id in ("", group["VpcId"]) and all(tag in group["Tags"] for tag in tags)
+            if vpc_id in ("", group["VpcId"])
+            and all(tag in group["Tags"] for tag in tags)
+            and request.string("SecurityGroupId") in ("", group["SecurityGroupId"])
         ]
         page = page_of(found, request, "SecurityGroupId")
         return {"SecurityGroups": {"SecurityGroup": page.records}, **page.fields}

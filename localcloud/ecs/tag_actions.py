@@ -1,4 +1,4 @@
-"""Actions on tags of instances."""
+"""Actions on tags of instances, and of the disks that were created with them."""
 
 from dataclasses import replace
 from typing import Any
@@ -18,7 +18,7 @@ _ROWS_PER_PAGE = 50
 
 
 class TagActions:
-    """Tag, untag and list; only instances have tags in this API."""
+    """Tag, untag and list. Only instances can be listed."""
 
     context: Context
     instances: Instances
@@ -77,8 +77,10 @@ class TagActions:
 
     def _resources(self, request: RpcRequest) -> list[Document]:
         region_of(request, self.context.config)
-        _check_type(request)
         ids = request.strings("ResourceId", maximum=_MAX_RESOURCES)
+        if ids and request.string("ResourceType") == "disk":
+            return [{"Tags": [], **self.instances.disks.get(disk_id)} for disk_id in ids]
+        _check_type(request)
         if not ids:
             raise missing("ResourceId")
         for item in ids:
@@ -87,16 +89,18 @@ class TagActions:
                 raise ApiError(404, "InvalidResourceId.NotFound", f"The resource {item!r} does not exist.")
         return [self.instances.get(identifier) for identifier in ids]
 
-    def _save(self, instances: list[Document]) -> None:
+    def _save(self, resources: list[Document]) -> None:
         with self.context.store.transaction():
-            for instance in instances:
-                self.instances.records.save(instance)
+            for resource in resources:
+                (self.instances.disks if "DiskId" in resource else self.instances.records).save(resource)
 
 
 def _check_type(request: RpcRequest) -> None:
     if request.string("ResourceType", required=True) != "instance":
         raise ApiError(
-            400, "InvalidResourceType.NotSupported", "The local cloud supports tags only on instances."
+            400,
+            "InvalidResourceType.NotSupported",
+            "The local cloud does not support this resource type here.",
         )
 
 

@@ -17,6 +17,7 @@ from localcloud.core.processes import Process
 from localcloud.core.tasks import Tasks
 from localcloud.machines.assistant import MACHINE_FOLDER, Assistant
 from localcloud.machines.control_groups import ControlGroups
+from localcloud.machines.data_disks import DataDisks
 from localcloud.machines.limits import raise_limits
 from localcloud.machines.runtime import (
     Command,
@@ -114,6 +115,7 @@ class NspawnRuntime:
                 await self._shut_down(machine_id, process, force)
             await self._kill_leftovers(machine_id)
             await self._disk(machine_id).unmount()
+            await self._data_disks(machine_id).detach()
         except (CommandFailedError, OSError) as error:
             raise MachineError(f"{machine_id} does not stop: {error}") from error
         finally:
@@ -158,9 +160,11 @@ class NspawnRuntime:
         supervisor = folder / "supervisor"
         supervisor.write_text(_SUPERVISOR, encoding="utf-8")
         groups = self._groups.create(machine.id, machine.memory)
+        devices = await self._data_disks(machine.id).attach(machine.data_disks)
         command = [
             *("/bin/sh", str(supervisor), str(code), *map(str, groups), "--"),
             *self._nspawn(machine, folder),
+            *(f"--bind={device}:{target}" for device, target in devices.items()),
         ]
         with (folder / "console.log").open("ab") as console:
             child = subprocess.Popen(  # noqa: ASYNC220 - returns at once; asyncio's would be killed with its loop
@@ -272,6 +276,9 @@ class NspawnRuntime:
 
     def _disk(self, machine_id: str) -> SystemDisk:
         return SystemDisk(self._directory / machine_id / "disk")
+
+    def _data_disks(self, machine_id: str) -> DataDisks:
+        return DataDisks(self._directory / machine_id / "data-disks")
 
     def _assistant(self, machine_id: str) -> Assistant:
         return Assistant(self._directory / machine_id / "assistant")

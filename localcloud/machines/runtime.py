@@ -3,8 +3,8 @@
 `NspawnRuntime` runs real machines; tests of the API use one in memory.
 """
 
-from collections.abc import Callable, Coroutine
-from dataclasses import dataclass
+from collections.abc import Callable, Coroutine, Mapping
+from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
 from typing import Any, Protocol
@@ -35,6 +35,8 @@ class Machine:
     image: Path
     namespace: str
     memory: int
+    data_disks: Mapping[str, int] = field(default_factory=dict)
+    """The size of each in bytes, by serial number."""
 
 
 @dataclass(frozen=True)

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import Any, Literal, cast
 
+from localcloud.core.account_resources import parse_resource_group
 from localcloud.core.context import Context
 from localcloud.core.errors import ApiError
 from localcloud.core.rpc_request import RpcRequest, invalid
@@ -345,7 +346,7 @@ class RosService(RpcService):
             timeout_minutes=parse_timeout_minutes(request, _DEFAULT_MINUTES),
             parallelism=request.integer("Parallelism", 0, minimum=0),
             ram_role_name=request.string("RamRoleName", max_length=64),
-            resource_group_id=request.string("ResourceGroupId"),
+            resource_group_id=parse_resource_group(request, self.context),
         )
 
     def _next_version(self, request: RpcRequest, stack: Stack) -> Version:

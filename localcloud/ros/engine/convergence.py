@@ -74,6 +74,7 @@ class Convergence:
             return
         if self._is_done(resource):
             return
+        self._worker.propagate_tags(resource)
         changed = changed_properties(resource.properties, properties)
         if self._must_replace(resource, definition.type):
             await self._worker.replace(definition, properties, waits)

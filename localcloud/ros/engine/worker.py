@@ -204,6 +204,9 @@ class Worker:
             fault = faults["error"]
             raise ApiError(fault.status, fault.code, fault.message)
 
+    def propagate_tags(self, resource: Resource) -> None:
+        self._registry.find(resource.type).propagate_tags(self._step(resource))
+
     def _record_failure(self, resource: Resource, action: str, error: ApiError) -> StepFailedError:
         reason = f"ResponseException: resources.{resource.logical_id}: {error.message} Code: {error.code}"
         self._records.move_resource(self._stack, resource, f"{action}_FAILED", reason)

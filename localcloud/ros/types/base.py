@@ -71,12 +71,14 @@ class ResourceType(ABC):
 
     name: as templates write it, e.g. `ALIYUN::ECS::VPC`.
     attributes: available to Fn::GetAtt.
+    tagged_kind: the kind of its records in the store, if they have tags.
     waits: whether create only waits, and so may be aborted at once.
     """
 
     name: ClassVar[str]
     properties: ClassVar[Schema]
     attributes: ClassVar[frozenset[str]] = frozenset()
+    tagged_kind: ClassVar[str] = ""
     waits: ClassVar[bool] = False
 
     def __init__(self, services: Services) -> None:
@@ -87,6 +89,12 @@ class ResourceType(ABC):
     def check(self, properties: Mapping[str, Any]) -> str | None:  # noqa: ARG002
         """Return why these properties are not valid together, or None. Values may be UNKNOWN."""
         return None
+
+    def propagate_tags(self, step: Step) -> None:
+        """Give an existing resource the stack's current tags, as UpdateStack does."""
+        store = self.context.store
+        if self.tagged_kind and (record := store.get(self.tagged_kind, step.physical_id)):
+            store.put(self.tagged_kind, step.physical_id, {**record, "Tags": step.all_tags()})
 
     @abstractmethod
     async def create(self, step: Step) -> ResourceResult:

@@ -20,6 +20,7 @@ _DEFAULT_CHARGE = "PayByBandwidth"
 
 class Eip(ResourceType):
     name = "ALIYUN::VPC::EIP"
+    tagged_kind = "eip"
     properties: ClassVar[Schema] = {
         "Name": Property(minimum=2, maximum=128),
         "Description": Property(maximum=256),

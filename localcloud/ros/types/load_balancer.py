@@ -20,6 +20,7 @@ class LoadBalancer(ResourceType):
     """A classic load balancer, inside a VPC or public."""
 
     name = "ALIYUN::SLB::LoadBalancer"
+    tagged_kind = "load_balancer"
     properties: ClassVar[Schema] = {
         "LoadBalancerName": Property(minimum=1, maximum=80),
         "AddressType": Property(allowed=("internet", "intranet")),

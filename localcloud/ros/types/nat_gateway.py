@@ -18,6 +18,7 @@ class NatGateway(ResourceType):
     """Outbound access of a VPC; state only, there is no outside network here."""
 
     name = "ALIYUN::VPC::NatGateway"
+    tagged_kind = "nat_gateway"
     properties: ClassVar[Schema] = {
         "VpcId": Property(required=True),
         "VSwitchId": Property(required=True),

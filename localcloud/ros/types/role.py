@@ -22,6 +22,7 @@ class Role(ResourceType):
     """A role that services or machines assume, with its own and attached policies."""
 
     name = "ALIYUN::RAM::Role"
+    tagged_kind = "ram-role"
     properties: ClassVar[Schema] = {
         "RoleName": Property(required=True, minimum=1, maximum=64),
         "AssumeRolePolicyDocument": policy_document(required=True, updatable=True),

@@ -11,6 +11,7 @@ from localcloud.ros.types.security_group_rule import EGRESS, INGRESS, check_rule
 
 class SecurityGroup(ResourceType):
     name = "ALIYUN::ECS::SecurityGroup"
+    tagged_kind = "security_group"
     properties: ClassVar[Schema] = {
         "VpcId": Property(),
         "SecurityGroupName": Property(minimum=2, maximum=128),

@@ -19,6 +19,7 @@ _DEFAULT_CIDR = "172.16.0.0/12"
 
 class Vpc(ResourceType):
     name = "ALIYUN::ECS::VPC"
+    tagged_kind = "vpc"
     properties: ClassVar[Schema] = {
         "VpcName": Property(minimum=1, maximum=128),
         "CidrBlock": Property(),

@@ -16,6 +16,7 @@ from localcloud.ros.types.base import (
 
 class VSwitch(ResourceType):
     name = "ALIYUN::ECS::VSwitch"
+    tagged_kind = "vswitch"
     properties: ClassVar[Schema] = {
         "VpcId": Property(required=True),
         "ZoneId": Property(required=True),

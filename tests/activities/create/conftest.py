@@ -9,6 +9,7 @@ import pytest
 from activities.create.infrastructure import Infrastructure
 from activities.delete import teardown
 from activities.support.clients import ConfiguredClients
+from localcloud.core.account_resources import KmsService, ResourceManagerService
 from localcloud.core.config import Config, InstanceType
 from localcloud.ecs.service import EcsService
 from localcloud.network.backend import Network
@@ -36,7 +37,15 @@ def local(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]
     def services(context):
         network = Network(context, fabric)
         ecs, ros = EcsService(context, network, InMemoryRuntime()), RosService(context, network, Ram(context))
-        return [ecs, VpcService(context, network), SlbService(context, network), ros, StsService(context)]
+        return [
+            ecs,
+            VpcService(context, network),
+            SlbService(context, network),
+            ros,
+            StsService(context),
+            KmsService(context),
+            ResourceManagerService(context),
+        ]
 
     types = (*Config().instance_types, InstanceType(id=NEW_TYPE, cores=2, memory_gib=8))
     with running_cloud(home / "cloud", services, small_config(instance_types=types)) as cloud:

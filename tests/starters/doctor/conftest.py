@@ -7,6 +7,7 @@ from uuid import uuid4
 import pytest
 import yaml
 
+from localcloud.core.account_resources import KmsService, ResourceManagerService
 from localcloud.core.config import Config, InstanceType, Limits, Region
 from localcloud.ecs.service import EcsService
 from localcloud.network.backend import Network
@@ -106,7 +107,15 @@ def _services(tmp_path_factory):
     def services(context):
         network = Network(context, InMemoryFabric())
         ecs, ros = EcsService(context, network, InMemoryRuntime()), RosService(context, network, Ram(context))
-        return [ecs, ros, VpcService(context, network), SlbService(context, network), StsService(context)]
+        return [
+            ecs,
+            ros,
+            VpcService(context, network),
+            SlbService(context, network),
+            StsService(context),
+            KmsService(context),
+            ResourceManagerService(context),
+        ]
 
     types = (*Config().instance_types, InstanceType(id=ARM, cores=2, memory_gib=8, architecture="ARM"))
     first, *others = Config().regions

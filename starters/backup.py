@@ -2,6 +2,7 @@
 
 import asyncio
 import getpass
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -11,6 +12,7 @@ from click.shell_completion import CompletionItem
 from starters.runtime.commands import find_similar, unknown_word_error
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
+from starters.runtime.times import at_option, format_utc_and_local
 from starters.shared.options import (
     backup_option,
     complete_names,
@@ -92,7 +94,7 @@ def command(context: click.Context, name: str | None, wait: bool, output: str) -
 def verify(name: str, date: str, full: bool, output: str) -> int:
     """Run a restore test (drill): restore a backup into a separate etcd on a master, and read it.
 
-    The result is stored with the backup. The exit code is 1 if the backup is bad or the full drill fails.
+    The result is stored with the backup. Exits with 1 if it or its deltas are bad, or the full drill fails.
     --full launches a machine that is billed for a few minutes; `wdrip status` shows its result.
     """
     return asyncio.run((_run_full_drill if full else _verify)(name, date, output))
@@ -141,6 +143,7 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
 @command.command(name="download", short_help="write a backup to a snapshot file for etcd's tools")
 @name_argument()
 @backup_option("the newest good one")
+@at_option
 @click.option("-w", "--write", "path", metavar="FILE", required=True, help="A new file to write.")
 @click.option(
     "--write-encryption-config",
@@ -149,7 +152,7 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
     help="A new file for the EncryptionConfiguration, without which encrypted Secrets cannot be read.",
 )
 @context_option
-def download_command(name: str, date: str, path: str, config_path: str | None) -> int:
+def download_command(name: str, date: str, at: datetime | None, path: str, config_path: str | None) -> int:
     """Write a backup's decrypted snapshot to a file, for `etcdutl snapshot restore FILE`.
 
     The file contains every Secret of the cluster. Needs neither Temporal nor the cluster.
@@ -158,17 +161,27 @@ def download_command(name: str, date: str, path: str, config_path: str | None) -
     from starters.client.download import download
     from starters.client.session import load_config, open_bucket
     from wdrip.store.backups import BackupStore
+    from wdrip.store.timeline import TimelineStore
 
     provider = load_config().provider()
     bucket = open_bucket(provider)
     if date:
         require_backup(bucket, name, date)
     index = BackupStore(bucket, name).index()
+    point = None
+    if at and index.entries:
+        point = TimelineStore(bucket, name, index.entries[0].cluster_uid, index).resolve_time(
+            at, datetime.now(UTC)
+        )
+        date = point.date
+        log(f"replay the deltas up to {format_utc_and_local(point.time)}, revision {point.revision}")
+        if point.warning:
+            log(f"warning: {point.warning}")
     entry = index.find_entry(date) if date else next((entry for entry in index.entries if entry.good), None)
     if entry is None:
         raise InvalidInput("--name", f"{name} has no good backup", f"see `wdrip get -r backup {name}`")
     target = Path(path).expanduser()
-    download(provider, bucket, entry, target, Path(config_path).expanduser() if config_path else None)
+    download(provider, bucket, entry, target, Path(config_path).expanduser() if config_path else None, point)
     log(f"write backup [{entry.date}] of cluster [{name}] to file [{target}]")
     return DONE
 
@@ -312,6 +325,10 @@ async def _verify(name: str, date: str, output: str) -> int:
     if not entry.good:
         raise PermanentError(f"backup {entry.date} of {name} is bad: {entry.rejection}")
     log(describe_drill(entry))
+    if proof := entry.delta_proof:
+        if proof.failed:
+            raise PermanentError(proof.describe())
+        log(f"warning: {proof.describe()}" if proof.reason else proof.describe())
     return DONE
 
 

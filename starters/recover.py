@@ -2,12 +2,14 @@
 
 import asyncio
 import getpass
+from datetime import datetime
 from typing import TYPE_CHECKING
 
 import click
 
 from starters.runtime.run import make_main
 from starters.runtime.terminal import require_terminal
+from starters.runtime.times import at_option
 from starters.shared.options import (
     complete_dates,
     complete_names,
@@ -37,9 +39,10 @@ if TYPE_CHECKING:
     "--backup",
     "date",
     metavar="DATE",
-    help="Date of the backup; by default etcd's remaining data, or else the newest good backup.",
+    help="Date of a snapshot; by default etcd's remaining data, or else the newest backup with its deltas.",
     shell_complete=complete_dates,
 )
+@at_option
 @click.option(
     "--sizes",
     type=click.Choice(["now", "backup"]),
@@ -62,6 +65,7 @@ def command(
     name: str,
     source: str | None,
     date: str | None,
+    at: datetime | None,
     sizes: str,
     yes: bool,
     allow_shared: bool,
@@ -80,7 +84,7 @@ def command(
         )
     if allow_shared and not source:
         raise InvalidInput("--allow-shared-resources", "applies only with --from", "leave it out")
-    request = _build_request(source or "", date, sizes, yes, allow_shared)
+    request = _build_request(source or "", date, sizes, yes, allow_shared).model_copy(update={"at": at})
     require_terminal(yes)
     from starters.shared.recovery import run_recovery
 

@@ -319,6 +319,11 @@ def backup_drill_log_key(cluster: str, date: str) -> str:
     return f"{backup_folder(cluster)}{date}/drill.log"
 
 
+def backup_replay_failure_key(cluster: str, date: str) -> str:
+    """Bucket key of the reason why a recovery could not replay the backup's deltas (text, no secrets)."""
+    return f"{backup_folder(cluster)}{date}/replay-failure.log"
+
+
 def backup_hold_key(cluster: str, date: str, user: str = "") -> str:
     """Bucket key of the empty marker that protects a backup in use. `user` is empty for a drill."""
     return f"{backup_folder(cluster)}{date}/hold{'-' if user else ''}{user}"

@@ -1,8 +1,11 @@
 """Drills (restore tests): restore a backup into a temporary etcd, and store the result in its entry."""
 
+from functools import partial
+
 from temporalio import activity
 
 from activities.backup.backups import read_running_cluster
+from activities.backup.delta_proof import find_previous, prove_deltas
 from activities.backup.snapshots import Snapshots
 from activities.store.records import find_backup_bucket, read_record
 from activities.support import clock
@@ -13,9 +16,11 @@ from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verification, VerificationKind
 from wdrip.models.backup.requests import BackupRequest, VerifyResult
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.nodes.replay import NO_CHANGES, ReplayFile
 from wdrip.planning.backup.schedule import choose_backup_to_drill
 from wdrip.security.redaction import redact
 from wdrip.store.backups import BackupStore
+from wdrip.store.timeline import TimelineStore
 
 
 class Drills(ActivityGroup):
@@ -46,24 +51,43 @@ class Drills(ActivityGroup):
         entry = _choose_backup(index, task)
         if activity.info().attempt == 1:
             store.begin_drill(record.uid, clock.now())
+        base = find_previous(index, entry) if record.config.backup.continuous else None
         with store.use(entry.date):
-            result, log = self._run_drill(record, entry)
+            result, log = self._run_drill(record, entry, hash_keys=base is not None)
             verified = store.record_verification(entry.date, result)
         if verified is None:
             raise PermanentError(f"backup {entry.date} of {entry.name} was removed during the drill")
         store.store_drill_log(entry.date, redact(log))
         if verified.quality is Quality.VERIFIED:
             store.end_drill()
+            if base is not None:
+                verified = self._add_delta_proof(record, base, verified, log)
         return VerifyResult(entry=verified, mended=damage)
 
-    def _run_drill(self, record: ClusterRecord, entry: BackupEntry) -> tuple[Verification, str]:
+    def _add_delta_proof(
+        self, record: ClusterRecord, base: BackupEntry, entry: BackupEntry, log: str
+    ) -> BackupEntry:
+        """Check the deltas between the two snapshots, and store the result in the later one's entry."""
+        store = self._store(record)
+        timeline = TimelineStore(self._clients.bucket(record.provider), entry.name, entry.cluster_uid)
+        replay = partial(self._run_drill, record, base, hash_keys=True)
+        with store.use(entry.date):
+            update = {"delta_proof": prove_deltas(timeline, base, entry, log, replay)}
+            # The entry may have got its second copy meanwhile.
+            if current := store.entry(entry.date):
+                store.write_entry(current.model_copy(update=update))
+        return entry.model_copy(update=update)
+
+    def _run_drill(
+        self, record: ClusterRecord, entry: BackupEntry, changes: ReplayFile = NO_CHANGES, *, hash_keys: bool
+    ) -> tuple[Verification, str]:
         """Test-restore the backup on a master. Return the result and the machine's log."""
         bucket = find_backup_bucket(self._clients, record.provider, entry)
         if failure := check_object_size(bucket, entry):
             return failure, failure.reason
         snapshots = Snapshots(self._clients.ecs(record.provider), bucket, record)
         machine, _ = snapshots.choose_source(to_restore=entry)
-        return snapshots.verify(machine.instance_id, entry)
+        return snapshots.verify(machine.instance_id, entry, changes=changes, hash_keys=hash_keys)
 
     def _store(self, record: ClusterRecord) -> BackupStore:
         return BackupStore(self._clients.bucket(record.provider), record.name)

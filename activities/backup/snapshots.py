@@ -19,6 +19,7 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes import backup_operations as operations
+from wdrip.nodes.replay import NO_CHANGES, ReplayFile
 from wdrip.planning.backup.schedule import choose_backup_member, choose_surviving_member
 from wdrip.planning.backup.versions import can_read, list_old_members, record_of_master
 from wdrip.planning.etcd.quorum import has_quorum
@@ -153,10 +154,19 @@ class Snapshots:
         if found is None or found.size != size:
             raise PermanentError(f"{key} did not arrive complete in the bucket; take another backup")
 
-    def verify(self, instance_id: str, entry: BackupEntry, *, keep: bool = False) -> tuple[Verification, str]:
+    def verify(
+        self,
+        instance_id: str,
+        entry: BackupEntry,
+        *,
+        keep: bool = False,
+        changes: ReplayFile = NO_CHANGES,
+        hash_keys: bool = False,
+    ) -> tuple[Verification, str]:
         """Test-restore the backup on the machine; see `verify_snapshot`. Return the result and the log."""
         url = self.bucket.presigned_get(entry.path, URL_SECONDS)
-        output = run_operation(self.ecs, instance_id, operations.verify_snapshot(entry, url, keep=keep))
+        operation = operations.verify_snapshot(entry, url, keep=keep, changes=changes, hash_keys=hash_keys)
+        output = run_operation(self.ecs, instance_id, operation)
         with parsing_output(f"{instance_id} reported no verification result"):
             return operations.parse_verification(output, clock.now()), output
 

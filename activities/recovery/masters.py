@@ -7,6 +7,7 @@ from functools import partial
 from temporalio import activity
 
 from activities.backup.drills import check_object_size
+from activities.backup.replay import publish_changes
 from activities.backup.snapshots import URL_SECONDS, Snapshots, parsing_output
 from activities.create.first_master import Bootstrap, kubeadm_yaml
 from activities.delete.teardown import delete_instances
@@ -21,6 +22,7 @@ from activities.machine.lookup import (
     to_machine_record,
 )
 from activities.machine.run_command import run_operation
+from activities.recovery.deltas import falling_back
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.records import find_backup_bucket
 from activities.support.clients import ActivityGroup
@@ -37,6 +39,7 @@ from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import operations
 from wdrip.nodes import recovery_operations as recovery
 from wdrip.nodes.launcher import NodeOperation
+from wdrip.nodes.replay import replay_changes
 from wdrip.planning.facts.topology import instance_of, is_orphaned
 from wdrip.planning.masters.held import NODE_LOST
 from wdrip.store.backups import BackupStore
@@ -71,12 +74,25 @@ class RecoveryMasters(ActivityGroup):
 
     @stage_activity("restore_backup")
     def restore_backup(self, task: StageCall) -> RestoredEtcd:
-        """Start a one-member etcd from the backup. Raises PermanentError if its data does not match."""
-        entry, machine = task.backup, task.node.machine
+        """Start a one-member etcd from the backup, and replay the plan's deltas.
+
+        Raises PermanentError if the backup's data does not match, and as `falling_back` does.
+        """
+        entry, machine, point = task.backup, task.node.machine, task.plan.point
         bucket = find_backup_bucket(self._clients, task.record.provider, entry)
         url = bucket.presigned_get(entry.path, URL_SECONDS)
-        operation = backups.restore_etcd(entry, url, machine.node_name, machine.private_ip, task.attempt_id)
+        operation = backups.restore_etcd(
+            entry, url, machine.node_name, machine.private_ip, task.attempt_id, (point or entry).revision
+        )
         output = self._run(task, operation)
+        if point is not None:
+            bucket = self._clients.bucket(task.record.provider)
+            with (
+                falling_back(bucket, task.plan, point),
+                publish_changes(bucket, entry, point.revision) as changes,
+            ):
+                if changes.transactions:
+                    output = self._run(task, replay_changes(changes, machine.private_ip))
         with parsing_output(f"{machine.instance_id} did not report what it restored"):
             return backups.parse_restored_etcd(output)
 

@@ -9,6 +9,7 @@ from temporalio import activity
 from activities.api.session import cluster_api
 from activities.machine.local_data import read_workload
 from activities.machine.lookup import list_by_tags, machines_in_service
+from activities.recovery.deltas import find_newest_point
 from activities.store.index import parse_uid, read_stored_objects
 from activities.store.packages import read_package_index
 from activities.store.records import find_backup_bucket, read_record
@@ -32,7 +33,9 @@ from wdrip.planning.recovery.approval import decide_auto_approval
 from wdrip.planning.recovery.plan import (
     plan_recovery,
     require_transfer_target,
+    require_usable_base,
     resolve_source,
+    with_deltas,
     with_local_volumes,
     with_network_of,
 )
@@ -51,6 +54,7 @@ from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
 from wdrip.store.backups import BackupStore
 from wdrip.store.keys.master_key import usable_fingerprints
+from wdrip.store.timeline import TimelineStore
 
 SYSTEM_GIGABYTES = 10
 """A generous estimate of the disk space used by the OS, the package and the container images."""
@@ -64,26 +68,8 @@ class RecoveryOffers(ActivityGroup):
     def offer_recovery(self, task: OfferTask) -> RecoveryPlan:
         """Plan the recovery. Raises as `plan_recovery` does, or InvalidInput if the target is unsuitable."""
         record = read_record(self._clients, task.cluster)
-        source = task.request.source or record.name
-        bucket = self._clients.bucket(record.provider)
-        store = BackupStore(bucket, source)
-        index = store.index()
-        provider = self._clients.provider(record.provider)
-        resolved = resolve_source(
-            task.request, task.cluster, index, self._read_source_uid(task, source), load_key(provider).id
-        )
-        key_ids = usable_fingerprints(provider, bucket)
-        plan = plan_recovery(
-            replace(resolved, usable_key_ids=key_ids),
-            describe_target(record, task.wanted_masters),
-            index,
-            self._list_object_sizes(record.provider, store, index),
-            clock.now(),
-            date=task.request.date,
-            last_revision=task.last_revision,
-            sizes_choice=task.request.sizes,
-            only_while_lost=task.only_while_lost,
-        )
+        store = BackupStore(self._clients.bucket(record.provider), task.request.source or record.name)
+        plan = self._choose_state(task, record, store)
         if not plan.in_place:
             self._require_transfer_target(record, plan.backup)
         now = read_stored_objects(self._clients, record)
@@ -93,6 +79,36 @@ class RecoveryOffers(ActivityGroup):
         store.hold(plan.backup.date, "offer")
         plan = self._add_local_volumes(plan, record)
         return self._add_source_details(plan, record).model_copy(update={"sizes": sizes})
+
+    def _choose_state(self, task: OfferTask, record: ClusterRecord, store: BackupStore) -> RecoveryPlan:
+        """Plan the recovery of the requested snapshot or time, or else of the newest state."""
+        request, index, now = task.request, store.index(), clock.now()
+        provider, bucket = self._clients.provider(record.provider), self._clients.bucket(record.provider)
+        uid = self._read_source_uid(task, request.source or record.name)
+        source = resolve_source(request, task.cluster, index, uid, load_key(provider).id)
+        source = replace(source, usable_key_ids=usable_fingerprints(provider, bucket))
+        target = describe_target(record, task.wanted_masters)
+        sizes = self._list_object_sizes(record.provider, store, index)
+        point = None
+        if request.at and index.entries:
+            lost = {entry.date for entry in index.entries if entry.describe_mismatch(sizes.get(entry.path))}
+            uid = uid or index.entries[0].cluster_uid
+            point = TimelineStore(bucket, source.name, uid, index.without(lost)).resolve_time(request.at, now)
+            require_usable_base(point, source, target, index, sizes)
+        plan = plan_recovery(
+            source,
+            target,
+            index,
+            sizes,
+            now,
+            date=(point or request).date,
+            last_revision=task.last_revision,
+            sizes_choice=request.sizes,
+            only_while_lost=task.only_while_lost,
+        )
+        if point is None and request.date is None:
+            point = find_newest_point(bucket, plan.backup, index)
+        return with_deltas(plan.model_copy(update={"at": request.at}), point, now, task.last_revision)
 
     def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
         """Add the local volumes that the recovery would delete to the plan. Errors leave them unknown."""

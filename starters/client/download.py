@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -11,20 +12,30 @@ from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.backup.index import BackupEntry, ObjectFacts, SecondCopy
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.config.provider import Provider
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
 from wdrip.security.snapshot_cipher import decrypt
+from wdrip.store.replay import Change, merge_events
 from wdrip.store.second_copies import second_bucket, select_source_bucket
+from wdrip.store.snapshot_file import append_changes
+from wdrip.store.timeline import TimelineStore
 
 _CONFIG_FLAG = "--write-encryption-config"
 
 
 def download(
-    provider: Provider, bucket: Bucket, entry: BackupEntry, target: Path, config_target: Path | None = None
+    provider: Provider,
+    bucket: Bucket,
+    entry: BackupEntry,
+    target: Path,
+    config_target: Path | None = None,
+    point: PointInTime | None = None,
 ) -> None:
     """Write the decrypted snapshot to `target`, and the EncryptionConfiguration to `config_target` if the
-    backup's Secrets are encrypted at rest. Only their owner can read the files.
+    backup's Secrets are encrypted at rest. Only their owner can read the files. With `point`, the snapshot
+    also gets the recorded changes up to that revision.
 
     Raises InvalidInput if a file exists or cannot be written, PermanentError if the backup is damaged. In
     both cases neither file is written.
@@ -39,24 +50,28 @@ def download(
     source = select_source_bucket(entry, bucket, partial(_second_bucket, provider))
     if source is not bucket:
         log(f"warning: oss://{bucket.name}/{entry.path} is lost; reading the second copy")
+    changes = None
+    if point is not None:
+        timeline = TimelineStore(bucket, entry.name, entry.cluster_uid)
+        changes = merge_events(timeline.events(point.history, entry.revision, point.revision))
     try:
         secrets = _read_secrets(provider, source, entry)
     except WdripError as error:
         if entry.encrypted or config_target is not None:
             raise
-        _write_snapshot(source, entry, target, "")
+        _write_snapshot(source, entry, target, "", changes)
         log(f"warning: it is unknown whether its Secrets are encrypted at rest: {error}")
         return
     if config_target is not None and secrets.secretbox_key:
         _write_config(config_target, secrets.encryption_configuration())
         try:
-            _write_snapshot(source, entry, target, secrets.backup_key)
+            _write_snapshot(source, entry, target, secrets.backup_key, changes)
         except BaseException:
             config_target.unlink()
             raise
         log(f"write the key of its Secrets to file [{config_target}], for --encryption-provider-config")
         return
-    _write_snapshot(source, entry, target, secrets.backup_key)
+    _write_snapshot(source, entry, target, secrets.backup_key, changes)
     if secrets.secretbox_key:
         log(
             "note: its Secrets are encrypted at rest, and an API server cannot read them without their key: "
@@ -85,7 +100,9 @@ def _write_config(path: Path, text: str) -> None:
         raise _unwritable_error(_CONFIG_FLAG, path, error) from error
 
 
-def _write_snapshot(bucket: Bucket, entry: BackupEntry, target: Path, password: str) -> None:
+def _write_snapshot(
+    bucket: Bucket, entry: BackupEntry, target: Path, password: str, changes: Iterable[Change] | None
+) -> None:
     try:
         with TemporaryDirectory(prefix=f".{target.name}.", dir=target.parent) as folder:
             fetched, decrypted = Path(folder, "object"), Path(folder, "snapshot")
@@ -96,6 +113,8 @@ def _write_snapshot(bucket: Bucket, entry: BackupEntry, target: Path, password: 
                 decrypt(fetched, decrypted, password)
                 _require_checksum(decrypted, entry, entry)
                 fetched = decrypted
+            if changes is not None:
+                append_changes(fetched, changes)
             fetched.chmod(0o600)
             fetched.replace(target)
     except OSError as error:

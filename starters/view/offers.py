@@ -5,6 +5,7 @@ import sys
 import click
 
 from starters.runtime.terminal import wrap_for_terminal
+from starters.runtime.times import format_utc_and_local
 from starters.view.documents import TABLES, format_document
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.recovery.plan import (
@@ -26,7 +27,10 @@ def print_plan(plan: RecoveryPlan, output: str) -> None:
     if output in TABLES:
         print(wrap_for_terminal(describe_plan(plan), sys.stdout))
     else:
-        print(format_document("RecoveryPlan", plan.model_dump(mode="json", by_alias=True), output))
+        document = plan.model_dump(mode="json", by_alias=True)
+        if plan.point:
+            document["point"] = document["backup"].pop("point")
+        print(format_document("RecoveryPlan", document, output))
 
 
 def describe_plan(plan: RecoveryPlan) -> str:
@@ -36,6 +40,7 @@ def describe_plan(plan: RecoveryPlan) -> str:
     lines = [
         f"{what} is recovered from backup {backup.date} of {source} "
         f"({backup.size} bytes, revision {backup.revision}, verified: {backup.quality})",
+        *_describe_point(plan),
         f"what is lost: {plan.loss}",
         *(f"local data that is deleted: {volume}" for volume in plan.local_volumes),
         *plan.refused,
@@ -59,6 +64,12 @@ def describe_plan(plan: RecoveryPlan) -> str:
         "and has been backed up"
     )
     return "\n".join(lines)
+
+
+def _describe_point(plan: RecoveryPlan) -> list[str]:
+    if (point := plan.point) is None:
+        return []
+    return [f"its deltas are replayed up to {format_utc_and_local(point.time)}, revision {point.revision}"]
 
 
 def describe_sharing(plan: RecoveryPlan) -> list[str]:

@@ -40,12 +40,16 @@ class VerifyBackup:
         with show_work(request, _describe_drill(request, request.date)):
             result = await self._verify(request)
         outcome = "it restores" if result.entry.good else f"it is bad: {result.entry.rejection}"
+        proof = result.entry.delta_proof
+        if proof:
+            outcome += f"; {proof.describe()}"
         if result.mended:
             outcome += f"; {result.mended}, and was repaired"
         show_text(f"{_describe_drill(request, result.entry.date)}: {outcome}")
-        # The condition `BackedUp` reports the scheduled drills.
-        if request.reason != "on schedule":
-            subject, failure = f"backup {result.entry.date}", result.entry.rejection
+        bad_deltas = proof.describe() if proof and proof.failed else ""
+        # The condition `BackedUp` reports the scheduled drills of snapshots.
+        if request.reason != "on schedule" or bad_deltas:
+            subject, failure = f"backup {result.entry.date}", result.entry.rejection or bad_deltas
             await record_operation(request.key, "drill", subject, request.reason, started, failure)
         return result
 

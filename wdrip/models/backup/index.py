@@ -53,6 +53,40 @@ class Verification(_Model):
     """Why the check failed; empty if it passed."""
 
 
+class ProofOutcome(StoredEnum):
+    """Whether the previous snapshot and its deltas add up to a snapshot."""
+
+    MATCH = "match"
+    MISMATCH = "mismatch"
+    DAMAGED = "damaged"
+    GAP = "gap"
+    UNKNOWN = "unknown"
+    """The comparison could not be finished."""
+
+
+class DeltaProof(_Model):
+    """What a drill found when it replayed the deltas that lead to a snapshot."""
+
+    base: Date
+    """The snapshot onto which they were replayed."""
+    outcome: ProofOutcome
+    reason: Text = ""
+    """Empty for a match."""
+    keys: int = 0
+    """How many keys matched."""
+
+    @property
+    def failed(self) -> bool:
+        """True if deltas exist, but are wrong."""
+        return self.outcome in (ProofOutcome.MISMATCH, ProofOutcome.DAMAGED)
+
+    def describe(self) -> str:
+        subject = f"the deltas since backup {self.base}"
+        if self.outcome is ProofOutcome.MATCH:
+            return f"{subject} reproduce all {self.keys} recorded keys and their values"
+        return f"{subject} {'are bad' if self.failed else 'were not compared'}: {self.reason}"
+
+
 class ObjectFacts(_Model):
     """The hash and size of a file."""
 
@@ -117,6 +151,8 @@ class BackupEntry(SnapshotFacts):
     """None if the policy asked for no copy."""
     shared_resources: SharedResources | None = Field(None, exclude_if=lambda found: found is None)
     """None: unknown, because an earlier version took the backup or the API server did not answer."""
+    delta_proof: DeltaProof | None = Field(default=None, exclude_if=lambda proof: proof is None)
+    """None unless a drill has checked the deltas before it. It does not affect the snapshot's quality."""
 
     @model_validator(mode="after")
     def _validate_path(self) -> Self:

@@ -7,6 +7,7 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import BackupEntry, Date
 from wdrip.models.backup.shared_resources import SharedResources
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.text import Text
 from wdrip.models.change.change import ChangeStage
 from wdrip.models.change.template import Template
@@ -154,6 +155,26 @@ class RecoveryPlan(_Model):
     local_volumes: tuple[Text, ...] = Field((), exclude_if=lambda volumes: not volumes)
     """Describes the local volumes that an approval deletes with the old machines. If they could not be read,
     `loss` says so."""
+    at: AwareDatetime | None = Field(default=None, exclude_if=lambda at: at is None)
+    """The time that the user asked for, if any."""
+
+    @property
+    def point(self) -> PointInTime | None:
+        """The state up to which the deltas are replayed onto `backup`; None for the snapshot alone."""
+        point = (self.backup.model_extra or {}).get("point")
+        return None if point is None else PointInTime.model_validate(point)
+
+    def with_point(self, point: PointInTime) -> "RecoveryPlan":
+        """Return the plan with this point, which is stored in its copy of the backup's entry.
+
+        Earlier versions must read the offer after a lost quorum, and accept an unknown field only there.
+        """
+        backup = self.backup.model_copy(update={"point": point.model_dump(mode="json")})
+        return self.model_copy(update={"backup": backup})
+
+    def describe_replay(self) -> str:
+        """Return the words that follow the backup's name in a message; empty for the snapshot alone."""
+        return f", with the changes until {self.point.time:%Y-%m-%d %H:%M:%S} UTC" if self.point else ""
 
     @property
     def shared_resources(self) -> SharedResources:
@@ -188,7 +209,8 @@ class RecoveryPlan(_Model):
 
         def summarize(plan: "RecoveryPlan") -> tuple[object, ...]:
             sizes = plan.sizes and (plan.sizes.choice, plan.sizes.masters, plan.sizes.pools)
-            origin = plan.source, plan.earlier, plan.source_answers, plan.backup.date
+            revision = (plan.point or plan.backup).revision
+            origin = plan.source, plan.earlier, plan.source_answers, plan.backup.date, revision
             return origin, plan.wanted_masters, sizes, plan.settings, plan.steps, plan.local_volumes
 
         return summarize(self) == summarize(other)
@@ -204,7 +226,10 @@ class RecoverRequest(_Model, ClusterRef):
     """The cluster whose backup is restored; empty for a recovery in place. The cluster's own name, together
     with `date`, selects a backup of an earlier cluster that had this name."""
     date: Date | None = None
-    """The backup's date; None for the newest good backup, or a surviving etcd member's data if newer."""
+    """The backup's date; None for the newest state: a surviving etcd member's data, or else the newest good
+    backup with its deltas."""
+    at: AwareDatetime | None = Field(default=None, exclude_if=lambda at: at is None)
+    """The time whose state is recovered. It excludes `date`."""
     sizes: SizesChoice = SizesChoice.NOW
     consented: bool = False
     """Approved in advance (`--yes`): start at once, with the first good backup that can be restored."""

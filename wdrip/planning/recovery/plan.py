@@ -13,6 +13,7 @@ from pydantic import ValidationError
 
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
@@ -178,6 +179,23 @@ def describe_unusable(
     return next((message for found, message in problems if found), "")
 
 
+def require_usable_base(
+    point: PointInTime,
+    source: RecoverySource,
+    target: RecoveryTarget,
+    index: BackupIndex,
+    sizes: Mapping[str, int],
+) -> None:
+    """Raise InvalidInput if the target cannot restore the snapshot on which the point is based."""
+    base = index.find_entry(point.date)
+    if base and (problem := describe_unusable(base, source, target, sizes)):
+        raise InvalidInput(
+            "--at",
+            f"that time needs backup {base.date}, but {problem}",
+            "choose another time; see `wdrip get -r backup`",
+        )
+
+
 def require_transfer_target(target: str, phase: str, *, free_bytes: int, snapshot_bytes: int) -> None:
     """Raise InvalidInput unless another cluster's backup can be restored onto the target.
 
@@ -239,17 +257,30 @@ def disk_needed(snapshot_bytes: int) -> int:
     return 3 * snapshot_bytes + 2 * 64 * 1024 * 1024
 
 
-def describe_loss(backup: BackupEntry, now: datetime, last_revision: int | None) -> str:
-    """Describe for the user which changes are lost if the backup is restored."""
+def with_deltas(
+    plan: RecoveryPlan, point: PointInTime | None, now: datetime, last_revision: int | None
+) -> RecoveryPlan:
+    """Return the plan with the point that its backup's deltas reach, and with what that loses."""
+    if point is None:
+        return plan
+    if point.warning:
+        plan = plan.model_copy(update={"refused": (point.warning, *plan.refused)})
+    if point.revision == plan.backup.revision and plan.at is None:
+        return plan
+    return plan.with_point(point).model_copy(update={"loss": describe_loss(point, now, last_revision)})
+
+
+def describe_loss(backup: BackupEntry | PointInTime, now: datetime, last_revision: int | None) -> str:
+    """Describe for the user which changes are lost if the backup or point in time is restored."""
     behind = ""
     if last_revision is not None and last_revision > backup.revision:
         count = last_revision - backup.revision
         behind = f" ({count} revision{'' if count == 1 else 's'} up to {last_revision}, the last one seen)"
-    age = format_duration(now - backup.taken_at)
-    return (
-        f"every change after {backup.taken_at:%Y-%m-%d %H:%M} UTC, {age} ago, that is after revision "
-        f"{backup.revision}{behind}"
-    )
+    if isinstance(backup, PointInTime):
+        time, age = f"{backup.time:%Y-%m-%d %H:%M:%S}", format_duration(now - backup.time)
+    else:
+        time, age = f"{backup.taken_at:%Y-%m-%d %H:%M}", format_duration(now - backup.taken_at)
+    return f"every change after {time} UTC, {age} ago, that is after revision {backup.revision}{behind}"
 
 
 def with_local_volumes(

@@ -46,6 +46,8 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
     def validate(self, request: RecoverRequest) -> None:
         validators.require_same_cluster(self.cluster, request)
         validators.require_running(self.cluster)
+        if request.at and request.date:
+            raise invalid_request("at", "conflicts with date", "leave one of them out")
         if request.source == self.cluster.name and request.date is None:
             raise invalid_request(
                 "from",
@@ -131,7 +133,9 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
                 attempt_id=attempt_id, instance_ids=result.old, automatic=self._is_automatic
             )
         self.cluster.update_record(machines=[result.machine])
-        self.cluster.add_notes(f"{RECOVERED_FROM} {plan.backup.date} of {plan.source}", *notes)
+        self.cluster.add_notes(
+            f"{RECOVERED_FROM} {plan.backup.date} of {plan.source}{plan.describe_replay()}", *notes
+        )
         self.state.record = plan.apply_settings(self.cluster.record).with_network(result.network)
         self._settle_change()
         await self._save_phase(Phase.RUNNING, "Record the recovered cluster in the index")
@@ -183,7 +187,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
 
     def _log(self, started: datetime, failure: str = "", note: str = "") -> None:
         plan, why = self._offer.plan, f"approved by {self._offer.approved_by}"
-        subject = f"from backup {plan.backup.date} of {plan.source}"
+        subject = f"from backup {plan.backup.date} of {plan.source}{plan.describe_replay()}"
         self.cluster.log_operation(
             self.name, subject, why, started, failure, note=note, by=self._offer.approved_by
         )

@@ -27,6 +27,8 @@ from workflows.common.run_activity import ActivityMethod, Argument, Result, run_
 OFFER_INTERVAL = timedelta(minutes=10)
 """An offer is stale after this time. It is also the pause between the offers that wdrip makes by itself."""
 PLAN_DEADLINE = timedelta(minutes=1)
+_PLAN_AT_DEADLINE = timedelta(minutes=3)
+"""For a chosen time, all of whose deltas are verified first."""
 _BACKUP_DEADLINE = timedelta(minutes=2)
 """Short, because a cluster that has lost its quorum may never answer."""
 
@@ -60,7 +62,7 @@ class Offers:
         """Plan a recovery and offer it. For a recovery in place, first try to back up what etcd holds now.
 
         only_while_lost: the offer expires if the quorum returns. This is implied if a user requests a
-        recovery in place while the quorum is lost, and names no backup.
+        recovery in place while the quorum is lost, and names no backup or time.
 
         Raises ActivityError if there is nothing to recover from. Raises ApplicationError if another recovery
         was approved meanwhile, if `replaces` is no longer offered, or if shared resources were not allowed.
@@ -69,7 +71,8 @@ class Offers:
         if not request.source:
             # Back up even if the user names an older backup, in case that is the wrong one.
             notes = await self._back_up_current_state()
-            only_while_lost = only_while_lost or (request.date is None and self._is_quorum_lost())
+            is_newest = request.date is None and request.at is None
+            only_while_lost = only_while_lost or (is_newest and self._is_quorum_lost())
         offer = await self._plan(request, only_while_lost=only_while_lost)
         if self._state.progress.phase is Phase.RECOVERING:
             raise invalid_request("name", f"cluster {self._cluster.name} is Recovering", "see `wdrip watch`")
@@ -119,6 +122,8 @@ class Offers:
         if offer.plan.check_sharing(allowed=request.allow_shared_resources):
             offer = offer.model_copy(update={"request": request.model_copy(update={"consented": False})})
         self._publish(offer)
+        if self.is_approved and failed.plan.point:
+            return f"backup {offer.plan.backup.date} is used instead, which loses {offer.plan.loss}"
         if self.is_approved:
             return "the next good backup is used instead"
         flag = f" {ALLOW_SHARED_RESOURCES}" if offer.plan.check_sharing(allowed=False) else ""
@@ -140,7 +145,8 @@ class Offers:
             only_while_lost=only_while_lost,
         )
         summary = f"Plan a recovery of {self._cluster.name}"
-        plan = await self._run_with_record(RecoveryOffers.offer_recovery, task, summary, PLAN_DEADLINE)
+        deadline = _PLAN_AT_DEADLINE if request.at else PLAN_DEADLINE
+        plan = await self._run_with_record(RecoveryOffers.offer_recovery, task, summary, deadline)
         return Offer(request=request, plan=plan, at=workflow.now(), change=position)
 
     def _publish(self, offer: Offer) -> None:

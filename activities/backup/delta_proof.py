@@ -1,0 +1,82 @@
+"""The second part of a drill: checks that the previous snapshot and its deltas add up to this snapshot."""
+
+from collections.abc import Callable
+from datetime import timedelta
+from functools import partial
+
+from activities.backup.replay import publish_changes
+from activities.support import clock
+from activities.support.waiting import pause
+from wdrip.errors import WdripError
+from wdrip.models.backup.deltas import HEARTBEAT_SECONDS, UPLOAD_SECONDS
+from wdrip.models.backup.index import BackupEntry, BackupIndex, DeltaProof, ProofOutcome, Verification
+from wdrip.nodes.replay import ReplayFile, find_key_digest
+from wdrip.store.backups import BackupStore
+from wdrip.store.deltas import DamagedDeltaError
+from wdrip.store.timeline import TimelineStore
+
+_UPLOAD_DELAY = timedelta(seconds=HEARTBEAT_SECONDS + 15)
+"""How long after a snapshot the delta with its revision can arrive."""
+
+
+def find_previous(index: BackupIndex, entry: BackupEntry) -> BackupEntry | None:
+    """Return the last good snapshot before this one in the same history, if there is one."""
+    own = (other for other in index.of_cluster(entry.cluster_uid).entries if other.history == entry.history)
+    earlier = (other for other in own if other.good and other.revision < entry.revision)
+    return next(earlier, None) if entry.history else None
+
+
+def prove_deltas(
+    store: TimelineStore,
+    base: BackupEntry,
+    entry: BackupEntry,
+    log: str,
+    replay: Callable[[ReplayFile], tuple[Verification, str]],
+) -> DeltaProof:
+    """Replay the deltas from `base` to `entry`, and compare all keys and values. Errors are results too.
+
+    log: of the drill of `entry`. replay: runs a drill of `base` with these changes. Both hash their keys.
+    """
+    result = partial(DeltaProof, base=base.date)
+    try:
+        if problem := _check_coverage(store, base, entry):
+            return problem
+        with (
+            BackupStore(store.bucket, base.name).use(base.date, "proof"),
+            publish_changes(store.bucket, base, entry.revision) as changes,
+        ):
+            verification, replay_log = replay(changes)
+    except DamagedDeltaError as error:
+        return result(outcome=ProofOutcome.DAMAGED, reason=str(error))
+    except (WdripError, OSError) as error:
+        return result(outcome=ProofOutcome.UNKNOWN, reason=str(error))
+    expected, found = find_key_digest(log), find_key_digest(replay_log)
+    if expected is None or found is None:
+        bad = f"backup {base.date} is bad: {verification.reason}"
+        return result(
+            outcome=ProofOutcome.UNKNOWN, reason="etcd did not list its keys" if verification.ok else bad
+        )
+    if found != expected:
+        reason = f"the {found.keys} replayed keys and values differ from the snapshot's {expected.keys}"
+        return result(outcome=ProofOutcome.MISMATCH, reason=reason)
+    return result(outcome=ProofOutcome.MATCH, keys=found.keys)
+
+
+def _check_coverage(store: TimelineStore, base: BackupEntry, entry: BackupEntry) -> DeltaProof | None:
+    """Return a result if the deltas between the snapshots are incomplete. Wait for those of a new one."""
+    timeline = store.load()
+    while (
+        not timeline.list_after(entry.history, entry.revision - 1)
+        and abs(clock.now() - entry.uploaded_at) < _UPLOAD_DELAY
+    ):
+        pause(UPLOAD_SECONDS / 2)
+        store.refresh()
+        timeline = store.load()
+    chain = timeline.find_chain(base.history, base.revision)
+    reached = chain.last_revision if chain else base.revision
+    if reached >= entry.revision:
+        return None
+    damaged = (span for span in timeline.damaged if span.history == base.history)
+    is_damaged = any(span.overlaps(reached + 1, reached + 1) for span in damaged)
+    outcome = ProofOutcome.DAMAGED if is_damaged else ProofOutcome.GAP
+    return DeltaProof(base=base.date, outcome=outcome, reason=timeline.describe_gap(base.history, reached))

@@ -1,0 +1,103 @@
+"""Chooses the point in time of a recovery, and makes it fall back to the snapshot if the deltas fail."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from time import monotonic
+from typing import TypeVar
+
+from temporalio import activity
+from temporalio.exceptions import ApplicationError
+
+from wdrip import names
+from wdrip.clients.oss import Bucket
+from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.failures import BACKUP_REFUSED
+from wdrip.models.backup.deltas import Delta, deltas_folder
+from wdrip.models.backup.index import BackupEntry, BackupIndex
+from wdrip.models.backup.timeline import PointInTime, Span
+from wdrip.models.base.text import truncate
+from wdrip.models.recovery.plan import RecoveryPlan
+from wdrip.planning.backup.timeline import format_time, resolve_newest
+from wdrip.store.deltas import DamagedDeltaError
+from wdrip.store.timeline import TimelineStore
+
+VERIFY_SECONDS = 15
+"""How long an offer reads deltas; it must be planned within a minute. The replay verifies all of them."""
+
+OFFER_ATTEMPTS = 3
+REPLAY_ATTEMPTS = 15
+"""From these attempts of their activities on, a temporary error counts as a failure of the deltas."""
+
+_Object = TypeVar("_Object", Span, Delta)
+
+
+class _TimeLimitedStore(TimelineStore):
+    """Raises TemporaryError instead of downloading deltas for longer than VERIFY_SECONDS."""
+
+    def __init__(self, bucket: Bucket, base: BackupEntry, index: BackupIndex) -> None:
+        super().__init__(bucket, base.name, base.cluster_uid, index)
+        self._deadline = monotonic() + VERIFY_SECONDS
+
+    def download(self, deltas: Iterable[_Object]) -> Iterator[tuple[_Object, bytes | None]]:
+        for downloaded in super().download(deltas):
+            if monotonic() >= self._deadline:
+                raise TemporaryError("the deltas were not verified in time")
+            yield downloaded
+
+
+def find_newest_point(bucket: Bucket, base: BackupEntry, index: BackupIndex) -> PointInTime | None:
+    """Return the newest state after the snapshot; None if nothing was recorded after it.
+
+    If the deltas cannot be used, this is the snapshot's own state, with a warning.
+    """
+    if not base.history:
+        return None
+    try:
+        if (failure := bucket.get(_failure_key(base))) is not None:
+            return _without_deltas(base, failure.decode(errors="replace"))
+        store = _TimeLimitedStore(bucket, base, index)
+        with suppress(TemporaryError):
+            return store.resolve_newest(base)
+        return resolve_newest(store.load(), base)
+    except WdripError as error:
+        if isinstance(error, TemporaryError) and activity.info().attempt < OFFER_ATTEMPTS:
+            raise
+        return _without_deltas(base, str(error))
+
+
+@contextmanager
+def falling_back(bucket: Bucket, plan: RecoveryPlan, point: PointInTime) -> Iterator[None]:
+    """Turn a failed replay into BACKUP_REFUSED, after which the workflow offers another recovery.
+
+    That offer ends before the damaged delta, or has no deltas. A time that the user chose has no substitute,
+    so its failure is a PermanentError.
+    """
+    try:
+        yield
+    except (WdripError, OSError) as error:
+        if isinstance(error, TemporaryError) and activity.info().attempt < REPLAY_ATTEMPTS:
+            raise
+        base = plan.backup
+        message = f"the changes after backup {base.date} cannot be replayed: {error}"
+        if plan.at is not None:
+            raise PermanentError(f"{message}; `--backup {base.date}` restores the snapshot alone") from error
+        folder = deltas_folder(base.name, base.cluster_uid)
+        is_marked = isinstance(error, DamagedDeltaError) and error.delta.key.startswith(folder)
+        if not is_marked:
+            reason = f"their replay has failed (`--at {format_time(point.time)}` tries again): {error}"
+            bucket.put(_failure_key(base), reason.encode())
+        raise ApplicationError(truncate(message), type=BACKUP_REFUSED, non_retryable=True) from None
+
+
+def _failure_key(base: BackupEntry) -> str:
+    return names.backup_replay_failure_key(base.name, base.date)
+
+
+def _without_deltas(base: BackupEntry, reason: str) -> PointInTime:
+    return PointInTime(
+        date=base.date,
+        history=base.history,
+        revision=base.revision,
+        time=base.taken_at,
+        warning=f"the deltas are not used: {reason}",
+    )

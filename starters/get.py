@@ -233,8 +233,13 @@ def _read_management(
 def _show_backups(provider: Provider, name: str | None, date: str, output: str) -> None:
     if name is None:
         raise InvalidInput("--name", "backups belong to one cluster", "add `-n NAME`")
-    from starters.client.backup_index import read_backup_details, read_backups, warn_of_bucket_settings
-    from starters.view.backups import backup_table
+    from starters.client.backup_index import (
+        read_backup_details,
+        read_backups,
+        report_recording,
+        warn_of_bucket_settings,
+    )
+    from starters.view.backups import backup_table, describe_recording
     from wdrip.store.second_copies import second_bucket
 
     bucket = open_bucket(provider)
@@ -247,14 +252,24 @@ def _show_backups(provider: Provider, name: str | None, date: str, output: str) 
         page = read_backup_details(bucket, index, name, date)
         form = "yaml" if output in TABLES else output
         print(format_document("Backup", page, form))
-    elif output in TABLES:
-        print(backup_table(index.entries, name, index.not_understood, output))
+        return
+    recording = report_recording(bucket, index)
+    entries = [entry for entry in index.entries if not entry.base_only]
+    bases = [entry.date for entry in index.entries if entry.base_only]
+    if output in TABLES:
+        print(backup_table(entries, name, index.not_understood, output))
+        # These lines go to stderr, because scripts read the table's rows.
+        for line in describe_recording(recording) if recording else ():
+            log(line)
+        if bases:
+            log(f"also retained, as base snapshots: {', '.join(bases)}")
     else:
         items: list[Mapping[str, object]] = [
-            entry.model_dump(mode="json", by_alias=True) for entry in index.entries
+            entry.model_dump(mode="json", by_alias=True) for entry in entries
         ]
         items += [{"name": name, "date": date, "notUnderstood": True} for date in index.not_understood]
-        print(format_list("Backup", items, output))
+        state = recording and {**recording.model_dump(mode="json"), "base_snapshots": bases}
+        print(format_list("Backup", items, output, {"continuous_backup": state} if state else None))
 
 
 def _show_certificates(provider: Provider, name: str | None, output: str) -> None:

@@ -39,7 +39,9 @@ from wdrip.names import (
     METRIC_LAST_GOOD_BACKUP,
     METRIC_LISTED,
     METRIC_MANAGED,
+    METRIC_NEWEST_DELTA,
     METRIC_PASSES_DELAY,
+    METRIC_RECOVERABLE_SINCE,
     METRIC_THROTTLED_CALLS,
     logs_prefix,
 )
@@ -130,6 +132,7 @@ async def assert_documented_metrics_are_served(address: str) -> None:
     named = set(re.findall(r"`((?:temporal|wdrip)_\w+)`", page.read_text(encoding="utf-8")))
     # A refused call and a backup are counted in tests/activities.
     named -= {METRIC_THROTTLED_CALLS, METRIC_LAST_GOOD_BACKUP, METRIC_BACKUP_ALARMS}
+    named -= {METRIC_NEWEST_DELTA, METRIC_RECOVERABLE_SINCE}
     # So are those of etcd, which this cloud does not run.
     named = {item for item in named if not item.startswith("wdrip_etcd_")}
     # tests/deploy/test_monitoring.py checks the series of clusters.

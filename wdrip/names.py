@@ -51,6 +51,8 @@ MEMO_CLUSTER_UID = "wdrip-cluster-uid"
 """The memo key for the cluster's uid, on workflows whose ID has only the cluster's name."""
 
 METRIC_LAST_GOOD_BACKUP = "wdrip_last_good_backup_timestamp_seconds"
+METRIC_RECOVERABLE_SINCE = "wdrip_recoverable_since_timestamp_seconds"
+METRIC_NEWEST_DELTA = "wdrip_newest_delta_timestamp_seconds"
 METRIC_BACKUP_ALARMS = "wdrip_backup_alarms"
 METRIC_ETCD_SIZE = "wdrip_etcd_size_bytes"
 METRIC_ETCD_IN_USE = "wdrip_etcd_in_use_bytes"

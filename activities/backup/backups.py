@@ -6,6 +6,7 @@ from temporalio import activity
 
 from activities.backup.shared_resources import list_shared_resources
 from activities.backup.snapshots import LocalSnapshot, Snapshots
+from activities.backup.timeline import digest_settings, mark_bases, record_new_deltas
 from activities.store.index import require_own_entry
 from activities.store.memory import read_memory
 from activities.store.records import read_record
@@ -28,13 +29,16 @@ from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
 from wdrip.models.cluster.reference import find_mismatch
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.backup.continuous import plan_delta_retention
 from wdrip.planning.backup.health import uncopied_since
 from wdrip.planning.backup.retention import plan_retention
 from wdrip.planning.backup.versions import list_held_backups, record_of_master
 from wdrip.planning.ownership import require_installation
 from wdrip.security.encryption import read_key_id
 from wdrip.store.backups import BackupStore
+from wdrip.store.delta_maintenance import delete_all_deltas, delete_expired_deltas
 from wdrip.store.owners import find_owner
+from wdrip.store.timeline import TimelineStore
 
 
 class Backups(ActivityGroup):
@@ -68,8 +72,12 @@ class Backups(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def retain_backups(self, cluster: ClusterKey) -> RetentionResult:
-        """Delete the backups that the policy no longer needs. Raises PermanentError while etcd is split."""
+        """Record the hashes of new deltas, and delete the backups that the policy no longer needs.
+
+        Raises PermanentError while etcd is split.
+        """
         record = read_record(self._clients, cluster)
+        record_new_deltas(self._clients, record)
         if read_memory(self._clients, cluster).memory.split:
             # The newer backups may be from the side that will be discarded.
             raise PermanentError(
@@ -79,12 +87,13 @@ class Backups(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def remove_backups(self, record: ClusterRecord) -> None:
-        """Delete every backup of the cluster, the index first."""
+        """Delete every backup and delta of the cluster, the index first."""
         require_own_entry(self._clients.bucket(record.provider), record)
         store = self._store(record)
         store.delete(names.backup_index_key(record.name))
         for key in store.sizes():
             store.delete(key)
+        delete_all_deltas(store.bucket, record.name)
 
     def _store(self, record: ClusterRecord) -> BackupStore:
         return BackupStore(self._clients.bucket(record.provider), record.name)
@@ -121,6 +130,8 @@ class Backups(ActivityGroup):
         shared = list_shared_resources(self._clients, record) if sent.facts.marker else None
         copy = self._plan_copy(record, store, entry)
         entry = entry.model_copy(update={"second_copy": copy, "shared_resources": shared})
+        if record.config.backup.continuous:
+            entry = entry.model_copy(update={"settings_digest": digest_settings(bucket, source, entry)})
         store.write_entry(entry)
         if not discarded:
             snapshots.discard(claim.instance_id, date)
@@ -196,7 +207,7 @@ class Backups(ActivityGroup):
 
 
 def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResult:
-    """Delete the backups that the policy no longer needs, and the objects of unfinished backups.
+    """Delete the backups and deltas that the policy no longer needs, and the objects of unfinished backups.
 
     Entries that this version cannot read are preserved. So are objects under a retention policy of the
     bucket, until it expires. Raises TemporaryError if the bucket's listing is incomplete.
@@ -209,6 +220,13 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
     store.require_complete(sizes, index, in_flight)
     spared = in_flight | {entry.date for entry in list_held_backups(record, index, clock.now())}
     plan = plan_retention(record.name, record.uid, index, sizes, policy, spared, unread)
+    surplus, deltas = {entry.date for entry in plan.removed}, None
+    timeline = TimelineStore(
+        store.bucket, record.name, record.uid, index.without([e.date for e in plan.lost])
+    )
+    if policy.continuous is not None or timeline.index.is_continuous:
+        deltas = plan_delta_retention(timeline.load(), policy, clock.now(), in_flight)
+        plan = plan_retention(record.name, record.uid, index, sizes, policy, spared | deltas.bases, unread)
     deleted: set[str] = set()
     # Delete entries first, so that no entry is left without its snapshot. The oldest backup's protection
     # expires first; within a backup the entry's expires last, because it was written last.
@@ -223,6 +241,13 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
         if names.backup_date(record.name, key) not in protected:
             with suppress(ImmutableError):
                 store.delete(key)
+    if deltas is not None:
+        if store.indexed:
+            mark_bases(
+                store, plan.index.of_cluster(record.uid).without([*in_flight, *unread]).entries, surplus
+            )
+        # A backup that cannot be read may be the base of any delta.
+        delete_expired_deltas(timeline, deltas, only_old=bool(unread))
     return RetentionResult(
         removed=tuple(entry.date for entry in plan.removed if entry.date in deleted),
         lost=tuple(entry.date for entry in plan.lost if entry.date in deleted),

@@ -27,7 +27,12 @@ from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.nodes.backup_operations import PARTS_AHEAD, copy_snapshot, parse_uploaded_parts, remaining_parts
 from wdrip.store.backups import BackupStore
+from wdrip.store.delta_maintenance import copy_deltas
 from wdrip.store.keys.secrets_lock import lock_secrets
+from wdrip.store.timeline import TimelineStore
+
+_DELTAS_SECONDS = 300
+"""How long one copy may spend on deltas, during which no snapshot is copied. The next one continues."""
 
 
 class Copies(ActivityGroup):
@@ -35,8 +40,8 @@ class Copies(ActivityGroup):
     def copy_backup(self, task: CopyTask) -> None:
         """Copy a backup to the second bucket through a master, and record that in the backup's entry.
 
-        A retry resumes. Raises PermanentError if the backup is gone or damaged, or if the second bucket has
-        another cluster's backup under the same key.
+        Then copy the recorded deltas. A retry resumes. Raises PermanentError if the backup is gone or
+        damaged, or if the second bucket has another cluster's backup under the same key.
         """
         record = read_record(self._clients, task.cluster)
         first = self._clients.bucket(record.provider)
@@ -61,6 +66,9 @@ class Copies(ActivityGroup):
         entry = store.entry(task.date) or entry
         done = entry.second_copy and entry.second_copy.model_copy(update={"copied_at": clock.now()})
         store.write_entry(entry.model_copy(update={"second_copy": done}))
+        if entry.settings_digest:
+            source, target = (TimelineStore(bucket, record.name, record.uid) for bucket in (first, second))
+            copy_deltas(source, target, clock.now() - record.config.backup.recovery_window, _DELTAS_SECONDS)
 
     @activity.defn(no_thread_cancel_exception=True)
     def retain_copies(self, cluster: ClusterKey) -> RetentionResult:

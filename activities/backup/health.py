@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from temporalio import activity
 from temporalio.client import (
     Client,
+    ScheduleActionStartWorkflow,
     ScheduleDescription,
     WorkflowExecutionDescription,
     WorkflowExecutionStatus,
@@ -14,7 +15,14 @@ from temporalio.client import (
 )
 from temporalio.exceptions import FailureError
 
-from activities.backup.schedules import find_attempt, find_schedule, is_current, is_paused_by_recovery
+from activities.backup.schedules import (
+    find_attempt,
+    find_schedule,
+    is_current,
+    is_paused_by_recovery,
+    start_recording_backup,
+)
+from activities.backup.timeline import read_timeline, record_range_metrics
 from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import ActivityGroup
@@ -24,6 +32,7 @@ from wdrip.errors import WdripError
 from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import BackupIndex
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
+from wdrip.planning.backup.continuous import assess_recording, needs_snapshot
 from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup, find_public_access
 from wdrip.store.backups import BackupStore
 
@@ -41,7 +50,10 @@ class BackupHealthChecks(ActivityGroup):
 
     @activity.defn(name="look_at_backups")
     async def check_backups(self, cluster: ClusterKey) -> BackupHealth:
-        """Check the backups against the policy and record metrics. Raises TemporaryError if OSS is down."""
+        """Check the backups against the policy, record metrics, and start a backup if the deltas need one.
+
+        Raises TemporaryError if OSS is down.
+        """
         client = activity.client()
         record = await asyncio.to_thread(read_record, self._clients, cluster)
         schedule = await find_schedule(client, cluster)
@@ -49,6 +61,8 @@ class BackupHealthChecks(ActivityGroup):
         bucket = self._clients.bucket(record.provider)
         store = BackupStore(bucket, record.name)
         index = (await asyncio.to_thread(store.index)).of_cluster(record.uid)
+        timeline = await asyncio.to_thread(read_timeline, self._clients, record, index)
+        recording = assess_recording(timeline, record.config.backup, clock.now())
         health = evaluate_backup_health(
             index,
             record.config.backup,
@@ -58,6 +72,7 @@ class BackupHealthChecks(ActivityGroup):
             paused=schedule is not None and schedule.schedule.state.paused,
             failure=await _describe_failure(client, attempt, index),
             exposed=await asyncio.to_thread(self._describe_public_access, record, bucket),
+            recording=recording,
         ).model_copy(
             update={
                 "left_paused": schedule is not None and is_paused_by_recovery(schedule),
@@ -66,6 +81,16 @@ class BackupHealthChecks(ActivityGroup):
             }
         )
         _record_metrics(record.name, health)
+        record_range_metrics(record.name, recording)
+        action = schedule.schedule.action if schedule and not schedule.schedule.state.paused else None
+        # After a failed attempt, the schedule tries again.
+        is_idle = health.due is None and (attempt is None or attempt.status not in _UNSUCCESSFUL)
+        if (
+            isinstance(action, ScheduleActionStartWorkflow)
+            and is_idle
+            and needs_snapshot(timeline, record.config.backup, clock.now())
+        ):
+            await start_recording_backup(client, record, action.task_queue)
         return health
 
     def _describe_public_access(self, record: ClusterRecord, first: Bucket) -> str:

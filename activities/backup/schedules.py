@@ -191,6 +191,21 @@ async def _end_first_backup(client: Client, record: ClusterRecord) -> None:
             )
 
 
+async def start_recording_backup(client: Client, record: ClusterRecord, task_queue: str) -> None:
+    """Start a backup from which the deltas can continue, unless one is running. Does not wait for it."""
+    with suppress(WorkflowAlreadyStartedError):
+        await client.start_workflow(
+            "Backup",
+            _build_request(record).model_copy(update={"reason": "as a base for continuous backup"}),
+            id=names.backup_workflow_id(record.name),
+            task_queue=task_queue,
+            # Like the first backup, it never stands in for one that a user requests later.
+            memo={names.MEMO_CLUSTER_UID: record.uid, MEMO_FIRST_BACKUP: True},
+            static_summary=f"Base backup of {record.name}",
+            rpc_timeout=_RPC_TIMEOUT,
+        )
+
+
 async def find_schedule(client: Client, cluster: ClusterKey) -> ScheduleDescription | None:
     """Return the cluster's schedule; None if there is none, or if it belongs to another provider."""
     handle = client.get_schedule_handle(names.backup_schedule_id(cluster.name))

@@ -204,6 +204,16 @@ groups:
           summary: The backups of cluster {{ $labels.cluster }} do not meet its policy.
           runbook_url: docs/operations/runbook.md#wdripbackupsunhealthy
 
+      - alert: WdripRecordingBehind
+        expr: |
+          (time() - max by (job, cluster) (wdrip_newest_delta_timestamp_seconds))
+          and on (job, cluster) wdrip_cluster_backups_healthy{reason="RecordingBehind"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The newest delta of cluster {{ $labels.cluster }} is {{ $value | humanizeDuration }} old.
+          runbook_url: docs/operations/runbook.md#wdriprecordingbehind
+
       - alert: WdripCertificatesExpiring
         expr: cluster:wdrip_certificate_expiry_timestamp_seconds:latest - time() < 21 * 86400
         for: 1h

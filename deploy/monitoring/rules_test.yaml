@@ -379,6 +379,26 @@ tests:
         exp_samples:
           - {labels: '{alertname="WdripBackupsUnhealthy"}', value: 1}
 
+  - name: the recording stops, and resumes
+    interval: 1m
+    input_series:
+      - *up
+      - *running
+      - *observed
+      - {series: 'wdrip_newest_delta_timestamp_seconds{job="wdrip", instance="a", cluster="k8s"}', values: 0x20}
+      - {series: 'wdrip_cluster_backups_healthy{job="wdrip", instance="a", cluster="k8s", reason="RecordingBehind"}', values: _x6 0x6 stale}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="WdripRecordingBehind"}', value: 1}
+      - expr: *firing
+        eval_time: 14m
+        exp_samples: []
+
   - name: certificates expire, and one is renewed
     interval: 1m
     input_series:

@@ -10,6 +10,7 @@ from starters.runtime.logging import log, log_verbose
 from wdrip import names
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Verification, VerificationKind
+from wdrip.models.backup.timeline import Recording
 from wdrip.models.base.stored import NotUnderstoodError
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.planning.backup.health import evaluate_backup_health, find_public_access
@@ -53,6 +54,37 @@ def read_backups(bucket: "Bucket", cluster: str) -> BackupIndex:
         raise no_such_cluster(cluster)
     log(f"cluster {cluster} has no backups yet; take one with `wdrip backup -n {cluster}`")
     return index
+
+
+def read_recording(
+    bucket: "Bucket", index: BackupIndex, record: ClusterRecord | None = None
+) -> Recording | None:
+    """Return the state of the continuous backup of the cluster that took the newest backup, if it has one.
+
+    record: that of the cluster that has the name now; it is read if omitted.
+    """
+    if not index.entries or not index.of_cluster(index.entries[0].cluster_uid).is_continuous:
+        return None
+    from wdrip.planning.backup.continuous import assess_recording
+    from wdrip.store.timeline import TimelineStore
+
+    name, uid = index.entries[0].name, index.entries[0].cluster_uid
+    with suppress(NotUnderstoodError):
+        record = record or find_record(bucket, name)
+    policy = record.config.backup if record and record.uid == uid and record.phase is Phase.RUNNING else None
+    return assess_recording(TimelineStore(bucket, name, uid, index).load(), policy, datetime.now(UTC))
+
+
+def report_recording(bucket: "Bucket", index: BackupIndex) -> Recording | None:
+    """Return `read_recording`, and warn of its problem. The snapshots can be listed even if it fails."""
+    try:
+        recording = read_recording(bucket, index)
+    except WdripError as error:
+        log(f"warning: the deltas cannot be listed: {error}")
+        return None
+    if recording and recording.reason:
+        log(f"warning: {recording.reason}: {recording.message}")
+    return recording
 
 
 def read_backup_details(

@@ -6,6 +6,7 @@ from enum import StrEnum
 from pydantic import AwareDatetime, BaseModel, Field
 
 from wdrip.models.backup.index import Quality
+from wdrip.models.backup.timeline import Recording
 from wdrip.models.cluster.progress import ChangeProgress
 from wdrip.models.cluster.record import Phase, Versions
 from wdrip.models.reconcile.members import Health
@@ -114,6 +115,8 @@ class ClusterStatus(BaseModel):
     """The newest good backup."""
     last_verified_backup: BackupStatus | None = None
     """The newest backup that passed a restore test (drill)."""
+    continuous_backup: Recording | None = None
+    """None if no retained backup was taken with continuous backup."""
     full_drill: FullDrills | None = None
     """None if no full drill has ever begun."""
     sandboxes: list[SandboxMachine] = Field(default_factory=list)

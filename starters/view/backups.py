@@ -1,12 +1,16 @@
 """Tables and messages about a cluster's backups."""
 
 from collections.abc import Sequence
+from datetime import timedelta
 
 from starters.client.session import NOT_UNDERSTOOD
 from starters.view.tables import table
 from wdrip import names
 from wdrip.models.backup.index import BackupEntry, Quality
+from wdrip.models.backup.timeline import Recording
 from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.planning.backup.schedule import format_duration
+from wdrip.planning.backup.timeline import format_time
 
 _VERIFIED_CELLS = {
     Quality.BAD: "bad",
@@ -37,6 +41,17 @@ def describe_drill(entry: BackupEntry) -> str:
     if entry.marker:
         facts.append("the marker that was written before it was taken")
     return f"backup {entry.date} restores: it has {', '.join(facts)}"
+
+
+def describe_recording(recording: Recording, limit: int = 5) -> list[str]:
+    """Return lines with the newest recoverable ranges, and the age of the newest delta."""
+    ranges, lag = recording.ranges, recording.lag_seconds
+    lines = [f"older recoverable ranges: {len(ranges) - limit}, see `-o yaml`"] if len(ranges) > limit else []
+    for period in ranges[-limit:]:
+        note = "" if period.history == ranges[-1].history else " (before a recovery)"
+        lines.append(f"recoverable: {format_time(period.start)} to {format_time(period.end)}{note}")
+    age = "none" if lag is None else f"{format_duration(timedelta(seconds=lag))} old"
+    return [*lines, f"newest delta: {age}"]
 
 
 def backup_table(

@@ -19,12 +19,15 @@ def format_document(kind: str, content: Mapping[str, Any], output: str) -> str:
     return _serialize({"apiVersion": API_VERSION, "kind": kind, **camel_case_keys(content)}, output)
 
 
-def format_list(kind: str, contents: Sequence[Mapping[str, Any]], output: str) -> str:
-    """Return a `<kind>List` as `json` or `yaml`, even for a single item."""
+def format_list(
+    kind: str, contents: Sequence[Mapping[str, Any]], output: str, fields: Mapping[str, Any] | None = None
+) -> str:
+    """Return a `<kind>List` as `json` or `yaml`, even for a single item. fields: more keys of the list."""
     from wdrip.models.api.resources import API_VERSION
 
     items = [{"apiVersion": API_VERSION, "kind": kind, **camel_case_keys(content)} for content in contents]
-    return _serialize({"apiVersion": API_VERSION, "kind": f"{kind}List", "items": items}, output)
+    document = {"apiVersion": API_VERSION, "kind": f"{kind}List", "items": items}
+    return _serialize(document | camel_case_keys(fields or {}), output)
 
 
 def format_json_line(kind: str, content: Mapping[str, Any]) -> str:

@@ -13,6 +13,7 @@ from starters.client.cluster_status import Overview
 from starters.client.last_seen import GONE
 from starters.client.status_models import BackupStatus, ClusterHealth, ClusterStatus, MasterStatus, PoolStatus
 from starters.runtime.terminal import escape_controls
+from starters.view.backups import describe_recording
 from starters.view.progress import step_mark
 from starters.view.tables import table
 from wdrip.models.cluster.progress import ChangeProgress, describe_wait
@@ -109,6 +110,7 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
     backups = root.add("backups")
     backups.add(f"last good: {_describe_backup(status.last_backup, now)}")
     backups.add(f"last restored as a drill: {_describe_backup(status.last_verified_backup, now)}")
+    _add_recording(backups, status)
     add_sandboxes(backups, status, now)
     age = (
         f" ({describe_age(status.members_seen, now)})"
@@ -194,6 +196,12 @@ def _describe_pool(pool: PoolStatus) -> str:
     if pool.outdated and pool.machines:
         text += f", {pool.machines - pool.outdated} up to date"
     return f"{text}, autoscaling {pool.autoscaling}" if pool.autoscaling else text
+
+
+def _add_recording(branch: Tree, status: ClusterStatus) -> None:
+    if status.continuous_backup is not None:
+        for line in describe_recording(status.continuous_backup):
+            branch.add(line)
 
 
 def _describe_backup(backup: BackupStatus | None, now: datetime) -> str:

@@ -38,6 +38,10 @@ class BackupStore:
         self._cluster = cluster
         self.indexed = indexed
 
+    @property
+    def bucket(self) -> Bucket:
+        return self._bucket
+
     def index(self) -> BackupIndex:
         """Return the backups, newest first; from their entries if the index is missing or damaged."""
         return self.inspect_index()[0]

@@ -19,6 +19,7 @@ from wdrip.models.backup.deltas import Delta, DeltaEvent, deltas_folder
 from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.backup.timeline import DeltaManifest, PointInTime, Span, timeline_folder
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
+from wdrip.models.config.provider import Provider
 from wdrip.planning.backup.timeline import (
     CLOCK_TOLERANCE,
     Chain,
@@ -77,7 +78,7 @@ class TimelineStore:
         self.folder = timeline_folder(cluster, uid)
         self.deltas_folder = deltas_folder(cluster, uid)
         self.index = (BackupStore(bucket, cluster).index() if index is None else index).of_cluster(uid)
-        self._read_password = password or self._read_backup_key
+        self._read_password = password or (lambda entry: read_backup_key(bucket.provider, bucket, entry))
         self._passwords: dict[str, str] = {}
         self._damaged: dict[str, Span] = {}
         self._verified: set[str] = set()
@@ -169,9 +170,11 @@ class TimelineStore:
             recorded, unrecorded = group_consecutive(self.list_manifests()), []
             for history in dict.fromkeys(entry.history for entry in self.index.entries if entry.history):
                 groups = [group for group in recorded if group[0].history == history]
+                oldest = min(entry.revision for entry in self.index.entries if entry.history == history)
                 gaps = list(zip([[], *groups], [*(group[0] for group in groups), None], strict=True))
                 for before, following in gaps[-_OPEN_GAPS - 1 :]:
-                    unrecorded.append(self._list_between(history, before, following))
+                    if following is None or following.first_revision > oldest + 1:
+                        unrecorded.append(self._list_between(history, before, following))
             self._unrecorded = unrecorded
         return [
             replace(found, deltas=[delta for delta in found.deltas if delta.key not in self._damaged])
@@ -218,8 +221,11 @@ class TimelineStore:
         """Record in the bucket that a delta is damaged, so that its time is no longer offered."""
         self._exclude(error.delta)
         if error.delta.key.startswith(self.deltas_folder):
-            name = error.delta.key.removeprefix(self.deltas_folder)
-            self.bucket.put(f"{self.folder}{name}{_DAMAGED}", str(error).encode())
+            self.bucket.put(self.mark_key(error.delta.key), str(error).encode())
+
+    def mark_key(self, delta_key: str) -> str:
+        """Return the key of the object that marks a delta as damaged."""
+        return f"{self.folder}{delta_key.removeprefix(self.deltas_folder)}{_DAMAGED}"
 
     def _resolve(self, choose: Callable[[Timeline], _Point]) -> _Point:
         """Choose a point and verify its deltas. After each damaged one, choose again without it."""
@@ -303,7 +309,12 @@ class TimelineStore:
 
     def _without_damage(self, manifest: Span) -> list[Span]:
         revisions = manifest.first_revision, manifest.last_revision
-        if not any(s.history == manifest.history and s.overlaps(*revisions) for s in self._damaged.values()):
+        if not any(
+            # A forged delta can overlap all later manifests, which must not all be read.
+            span.last_revision <= manifest.last_revision or manifest.start <= span.end + _MAX_OVERLAP
+            for span in self._damaged.values()
+            if span.history == manifest.history and span.overlaps(*revisions)
+        ):
             return [manifest]
         try:
             return [delta for delta in self.expand(manifest) if delta.key not in self._damaged]
@@ -322,13 +333,15 @@ class TimelineStore:
     def _list_snapshots(self) -> tuple[BackupEntry, ...]:
         return tuple(entry for entry in self.index.entries if entry.good)
 
-    def _read_backup_key(self, entry: BackupEntry) -> str:
-        key = names.backup_secrets_key(entry.name, entry.date)
-        encrypted = self.bucket.get(key)
-        if encrypted is None:
-            raise PermanentError(f"{key} is missing from the bucket")
-        secrets = decrypt_object(encrypted, load_key(self.bucket.provider), names.secrets_key(entry.name))
-        return SecretsBundle.from_bytes(secrets).backup_key
+
+def read_backup_key(provider: Provider, bucket: Bucket, entry: BackupEntry) -> str:
+    """Return the key of a snapshot and of its history's deltas. Raises PermanentError."""
+    key = names.backup_secrets_key(entry.name, entry.date)
+    encrypted = bucket.get(key)
+    if encrypted is None:
+        raise PermanentError(f"{key} is missing from the bucket")
+    secrets = decrypt_object(encrypted, load_key(provider), names.secrets_key(entry.name))
+    return SecretsBundle.from_bytes(secrets).backup_key
 
 
 def require_unchanged(delta: Span, content: bytes | None) -> bytes:

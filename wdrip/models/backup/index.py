@@ -153,6 +153,10 @@ class BackupEntry(SnapshotFacts):
     """None: unknown, because an earlier version took the backup or the API server did not answer."""
     delta_proof: DeltaProof | None = Field(default=None, exclude_if=lambda proof: proof is None)
     """None unless a drill has checked the deltas before it. It does not affect the snapshot's quality."""
+    settings_digest: str = Field("", exclude_if=lambda digest: not digest)
+    """Changes with the versions, settings and keys that open the backup. Empty without continuous backup."""
+    base_only: bool = Field(False, exclude_if=lambda only: not only)
+    """True if the backup is retained only as a base for point-in-time recovery."""
 
     @model_validator(mode="after")
     def _validate_path(self) -> Self:
@@ -240,6 +244,11 @@ class BackupIndex(_Model):
     def of(cls, entries: Iterable[BackupEntry]) -> "BackupIndex":
         """Build an index from entries in any order."""
         return cls(entries=tuple(sorted(entries, key=lambda entry: entry.date, reverse=True)))
+
+    @property
+    def is_continuous(self) -> bool:
+        """True if one of the backups was taken with continuous backup, so that deltas may follow it."""
+        return any(entry.settings_digest for entry in self.entries)
 
     def find_entry(self, date: str) -> BackupEntry | None:
         """Return the entry with that date, or None."""

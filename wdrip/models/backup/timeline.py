@@ -33,6 +33,27 @@ class PointInTime(BaseModel):
     """Why this state is older than the requested one, and what is lost; normally empty."""
 
 
+class RecoverableRange(BaseModel):
+    """A period in which `--at` accepts every time."""
+
+    history: str
+    start: AwareDatetime
+    end: AwareDatetime
+
+
+class Recording(BaseModel):
+    """The state of a cluster's continuous backup."""
+
+    ranges: tuple[RecoverableRange, ...] = ()
+    """Oldest first. There are several after a gap or a recovery."""
+    newest_delta: AwareDatetime | None = None
+    """The time up to which the current history's changes are in the bucket."""
+    lag_seconds: int | None = None
+    reason: str = ""
+    """A reason of the condition `BackedUp`; empty if nothing is wrong."""
+    message: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class Span:
     """Consecutive revisions whose changes are in the bucket: in one delta, or in those of one manifest."""

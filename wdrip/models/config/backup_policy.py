@@ -102,6 +102,12 @@ class BackupPolicy(StoredDocument):
         "`wdrip apply` leaves it unchanged.",
         exclude_if=lambda continuous: continuous is None,
     )
+    recovery_window_seconds: _Seconds | None = Field(
+        None,
+        alias="recoveryWindowSeconds",
+        description="How far back point-in-time recovery reaches, from an hour to 7 days; by default a day.",
+        exclude_if=lambda seconds: seconds is None,
+    )
 
     @model_validator(mode="after")
     def _validate(self) -> Self:
@@ -133,7 +139,14 @@ class BackupPolicy(StoredDocument):
         if self.full_drill_every_seconds is not None and self.full_drill_every_seconds < 3600:
             remedy = "write 3600 or more, or leave it out for no full drills"
             raise field_error("is less than an hour", remedy, "fullDrillEverySeconds")
+        if self.recovery_window_seconds is not None and not 3600 <= self.recovery_window_seconds <= 604_800:
+            remedy = "write 3600 to 604800; `tiers` retains snapshots for longer"
+            raise field_error("is not between an hour and 7 days", remedy, "recoveryWindowSeconds")
         return self
+
+    @property
+    def recovery_window(self) -> timedelta:
+        return timedelta(seconds=self.recovery_window_seconds or 86_400)
 
     @property
     def is_understood(self) -> bool:

@@ -6,6 +6,7 @@ from itertools import takewhile
 from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, VerificationKind
+from wdrip.models.backup.timeline import Recording
 from wdrip.models.base.cron import Cron
 from wdrip.models.change.findings import Finding
 from wdrip.models.config.backup_policy import BackupPolicy
@@ -26,12 +27,14 @@ def evaluate_backup_health(
     paused: bool = False,
     failure: str = "",
     exposed: str = "",
+    recording: Recording | None = None,
 ) -> BackupHealth:
     """Check the cluster's backups against the policy.
 
     since: when the schedule was created; no backup was due before. failure: why the latest attempt failed, if
-    it did. exposed: the text of `find_public_access`, if any.
+    it did. exposed: the text of `find_public_access`, if any. recording: see `assess_recording`.
     """
+    recording = recording or Recording()
     good = next((entry for entry in index.entries if entry.good), None)
     # A backup dated in the future by a wrong clock must not hide that new ones are missing.
     past = [entry for entry in index.entries if entry.taken_at <= now + _GRACE]
@@ -53,6 +56,7 @@ def evaluate_backup_health(
         ),
         (bool(failure), Reason.BACKUP_FAILED, f"the latest attempt failed: {failure}"),
         (missed > 0, Reason.BACKUP_MISSED, f"{missed} missed"),
+        (bool(recording.reason), recording.reason, recording.message),
         (bool(uncopied), Reason.BACKUP_NOT_COPIED, uncopied),
         (
             now - drilled

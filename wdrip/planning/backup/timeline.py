@@ -198,7 +198,13 @@ def resolve_newest(timeline: Timeline, base: BackupEntry) -> PointInTime | None:
     chain = replace(timeline, snapshots=(base,)).find_chain(base.history, base.revision)
     revision, time = (chain.last_revision, chain.end) if chain else (base.revision, base.taken_at)
     warning = ""
-    if lost := timeline.list_after(base.history, revision):
+    # A forged delta can name any revision. It stands for no loss once the recording has passed its time.
+    lost = [
+        span
+        for span in timeline.list_after(base.history, revision)
+        if span.end >= time or span.first_revision == revision + 1 or span not in timeline.damaged
+    ]
+    if lost:
         period = f"{format_time(time)} to {format_time(max(time, *(span.end for span in lost)))}"
         warning = f"the changes from {period} are lost: {timeline.describe_gap(base.history, revision)}"
     return PointInTime(date=base.date, history=base.history, revision=revision, time=time, warning=warning)
@@ -243,9 +249,8 @@ def _explain(timeline: Timeline, at: datetime, now: datetime) -> str:
     reached = chain.last_revision if chain else base.revision
     if timeline.list_after(base.history, reached):
         return f"is in a gap: {timeline.describe_gap(base.history, reached)}"
-    if any(at < period.start for period in timeline.ranges):
-        return "is in a gap: nothing was recorded then"
-    return "is after the newest delta"
+    is_last = all(period.start < at for period in timeline.ranges)
+    return "is after the newest delta" if is_last else "is in a gap: nothing was recorded then"
 
 
 def _suggest(timeline: Timeline, at: datetime) -> str:

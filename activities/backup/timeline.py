@@ -1,0 +1,81 @@
+"""The worker's care of a continuous backup: hashes, base snapshots and metrics."""
+
+import hashlib
+from collections.abc import Collection
+from functools import partial
+
+from temporalio import activity
+
+from activities.support.clients import Clients
+from wdrip import names
+from wdrip.clients.oss import Bucket
+from wdrip.errors import WdripError
+from wdrip.models.backup.index import BackupEntry, BackupIndex
+from wdrip.models.backup.timeline import Recording
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.planning.backup.timeline import Timeline
+from wdrip.store.backups import BackupStore
+from wdrip.store.delta_maintenance import MANIFEST_DELTAS, record_hashes
+from wdrip.store.timeline import TimelineStore, read_backup_key
+
+_BACKUP_SECONDS = 180
+_CHECK_SECONDS = 5
+"""How long a backup and a health check may spend on recording hashes. The next one continues."""
+
+
+def record_new_deltas(clients: Clients, record: ClusterRecord) -> None:
+    """Record the hashes of the deltas since the last backup, if the cluster has ever had a recorder."""
+    if record.config.backup.continuous is not None:
+        _try_recording(_open(clients, record), _BACKUP_SECONDS)
+
+
+def read_timeline(clients: Clients, record: ClusterRecord, index: BackupIndex) -> Timeline:
+    """Return the timeline for a health check; it is empty without continuous backup."""
+    if not record.config.backup.continuous:
+        return Timeline()
+    store = _open(clients, record, index)
+    # With hours between backups, every check and `wdrip status` would otherwise list thousands of deltas.
+    if sum(len(found.deltas) for found in store.list_unrecorded()) >= MANIFEST_DELTAS:
+        _try_recording(store, _CHECK_SECONDS)
+    return store.load()
+
+
+def digest_settings(bucket: Bucket, source: ClusterRecord, entry: BackupEntry) -> str:
+    """Return the `settings_digest` of a new backup. source: the record that is stored with it."""
+    settings = f"{entry.kubernetes_version} {entry.etcd_version} {source.config.kubernetes.model_dump_json()}"
+    secrets = bucket.get(names.backup_secrets_key(entry.name, entry.date)) or b""
+    return hashlib.sha256(settings.encode() + secrets).hexdigest()[:16]
+
+
+def mark_bases(store: BackupStore, entries: Collection[BackupEntry], bases: Collection[str]) -> None:
+    """Set `base_only` of these entries to whether their date is among `bases`."""
+    for known in entries:
+        # The entry is read again, because a drill or a copy may have changed it.
+        if known.base_only != (known.date in bases) and (entry := store.entry(known.date)):
+            store.write_entry(entry.model_copy(update={"base_only": entry.date in bases}))
+
+
+def record_range_metrics(cluster: str, recording: Recording) -> None:
+    """Export the start of the newest range and the time of the newest delta."""
+    start = recording.ranges[-1].start if recording.ranges else None
+    for name, description, time in (
+        (names.METRIC_RECOVERABLE_SINCE, "When the newest recoverable range begins", start),
+        (names.METRIC_NEWEST_DELTA, "When the newest delta ends", recording.newest_delta),
+    ):
+        if time is not None:
+            gauge = activity.metric_meter().create_gauge(name, f"{description}, seconds since 1970", "s")
+            gauge.set(int(time.timestamp()), {"cluster": cluster})
+
+
+def _open(clients: Clients, record: ClusterRecord, index: BackupIndex | None = None) -> TimelineStore:
+    bucket = clients.bucket(record.provider)
+    password = partial(read_backup_key, clients.provider(record.provider), bucket)
+    return TimelineStore(bucket, record.name, record.uid, index, password)
+
+
+def _try_recording(store: TimelineStore, seconds: float) -> None:
+    """Record hashes. A failure must not stop the retention or the check that follows."""
+    try:
+        record_hashes(store, seconds)
+    except WdripError as error:
+        activity.logger.warning("the hashes of the newest deltas were not recorded: %s", error)

@@ -1,0 +1,154 @@
+"""What backups do for deltas: hashes, retention, copies, health checks and deletion."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from temporalio.runtime import MetricBuffer, Runtime, TelemetryConfig
+
+from activities.backup.backups import Backups, apply_retention
+from activities.backup.copies import Copies
+from activities.backup.schedules import find_attempt
+from activities.support import clock
+from activities.tasks import CopyTask
+from tests.activities.backup.harness import Harness, backed_up_cloud, running, store_members
+from tests.activities.backup.health_checks import check
+from tests.activities.backup.schedules import schedule
+from tests.recorded import RecordedCluster, TimedBucket, at
+from wdrip import names
+from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
+from wdrip.security.bundle import SecretsBundle
+from wdrip.security.encryption import encrypt_object, load_key
+from wdrip.store.backups import BackupStore
+from wdrip.store.delta_maintenance import copy_deltas
+
+HOUR = 3600
+
+
+def with_policy(record, **settings):
+    policy = BackupPolicy(**{"continuous": True, **settings})
+    return record.model_copy(update={"config": record.config.model_copy(update={"backup": policy})})
+
+
+@pytest.fixture
+def cluster(record, monkeypatch):
+    cluster = RecordedCluster(name=record.name, uid=record.uid)
+    monkeypatch.setattr(clock, "now", lambda: cluster.now)
+    cluster.snapshot()
+    return cluster
+
+
+def run_hours(cluster, record, hours, **changes):
+    """Record two deltas and take a backup each hour. Return the retained backups."""
+    store = BackupStore(cluster.bucket, cluster.name)
+    for _ in range(hours):
+        cluster.record(2, HOUR / 2)
+        cluster.snapshot(**changes)
+        cluster.record_hashes()
+        apply_retention(store, with_policy(record))
+    return store.index().entries
+
+
+def count(bucket, text):
+    return sum(text in key for key in bucket.objects)
+
+
+def test_a_day_stays_recoverable_with_few_bases(cluster, record):
+    entries = run_hours(cluster, record, 33)
+    assert [entry.base_only for entry in entries] == [False] * 4 + [True] * 6
+    assert cluster.ranges() == [(8 * HOUR, 33 * HOUR)]
+    assert (count(cluster.bucket, ".delta"), count(cluster.bucket, "/timeline/")) == (50, 25)
+    assert cluster.store().resolve_time(at(9 * HOUR), cluster.now).revision == 136
+
+
+def test_a_time_after_an_upgrade_keeps_a_base_of_the_new_version(cluster, record):
+    run_hours(cluster, record, 1)
+    run_hours(cluster, record, 8, settings_digest="upgraded")
+    dates = [cluster.store().resolve_time(at(hours * HOUR), cluster.now).date for hours in (1.5, 3.5)]
+    assert dates == ["20240301-0000", "20240301-0200"]
+
+
+def test_an_abandoned_history_expires_with_the_window(cluster, record):
+    run_hours(cluster, record, 2)
+    abandoned, cluster.history = cluster.history, "f" * 16
+    run_hours(cluster, record, 23)
+    assert cluster.store().resolve_time(at(HOUR), cluster.now).history == abandoned
+    run_hours(cluster, record, 2)
+    assert count(cluster.bucket, abandoned) == 0
+
+
+@pytest.mark.parametrize("limit", ["MAX_BASES", "MAX_RETAINED_BYTES"])
+def test_a_limit_shortens_the_range_unless_its_base_is_in_use(cluster, record, monkeypatch, limit):
+    oldest = run_hours(cluster, record, 5)[-1]
+    monkeypatch.setattr(f"wdrip.planning.backup.continuous.{limit}", 1)
+    with BackupStore(cluster.bucket, cluster.name).use(oldest.date):
+        run_hours(cluster, record, 1)
+    assert cluster.ranges() == [(0, 6 * HOUR)]
+    assert len(run_hours(cluster, record, 1)) == 4
+    assert count(cluster.bucket, ".delta") == 0
+
+
+def test_status_and_backups_touch_only_new_deltas(cluster, record):
+    cluster.record(1500, 4)
+    run_hours(cluster, record, 1)
+    cluster.bucket.deltas.clear()
+    run_hours(cluster, record, 1)
+    assert cluster.ranges() == [(0, 6000 + 2 * HOUR)]
+    assert cluster.bucket.deltas["read"] == 2
+    assert cluster.bucket.deltas["listed"] < 20
+
+
+def test_only_unchanged_deltas_are_copied_and_only_once(cluster):
+    second = TimedBucket()
+    RecordedCluster(second, cluster.name, cluster.uid).snapshot()
+    changed = cluster.record(4)[2]
+    cluster.record_hashes()
+    cluster.bucket.put(changed.key, b"changed")
+    for reads in (4, 0):
+        cluster.bucket.deltas.clear()
+        copy_deltas(cluster.store(), cluster.store(second), at(0), seconds=600)
+        assert cluster.bucket.deltas["read"] == reads
+        assert cluster.ranges() == cluster.ranges(second) == [(0, 120)]
+
+
+def test_activities_record_copy_and_delete_deltas(tmp_path, run, record):
+    cloud = backed_up_cloud(tmp_path)
+    record = with_policy(running(cloud, record), encrypt=False, copy_to=CopyTarget(bucket="wdrip-copies"))
+    harness, secrets, key = (
+        Harness(cloud, run, record),
+        SecretsBundle.new("token"),
+        names.secrets_key(record.name),
+    )
+    harness.objects[key] = encrypt_object(secrets.to_bytes(), load_key(cloud.provider("")), key)
+    harness.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
+    store_members(harness, False, True)
+    cluster = RecordedCluster(cloud.oss, record.name, record.uid, secrets.backup_key, now=datetime.now(UTC))
+    base = harness.take("first").model_copy(update={"history": cluster.history})
+    harness.store.write_entry(base)
+    cluster.record(2, 1)
+
+    harness.retain()
+    run(Copies(cloud.clients()).copy_backup, CopyTask(cluster=harness.key, date=base.date))
+    run(Backups(cloud.clients()).remove_backups, record)
+
+    assert count(cloud.oss, cluster.history) == 0
+    assert cluster.store(cloud.copies).resolve_newest(base).revision == 104
+
+
+async def test_the_check_reports_a_gap_and_starts_a_backup(client, cloud, unique):
+    record, start = with_policy(unique), datetime.now(UTC).replace(microsecond=0) - timedelta(minutes=3)
+    cluster = RecordedCluster(cloud.oss, record.name, record.uid, now=start)
+    cluster.snapshot()
+    deltas = cluster.record(3)
+    await schedule(client, cloud, record)
+    buffer = MetricBuffer(100)
+    assert (await check(client, cloud, record, Runtime(telemetry=TelemetryConfig(metrics=buffer)))).ok
+    metrics = {update.metric.name: update.value for update in buffer.retrieve_updates()}
+    assert metrics[names.METRIC_RECOVERABLE_SINCE] == start.timestamp()
+    assert metrics[names.METRIC_NEWEST_DELTA] == cluster.now.timestamp()
+    assert await find_attempt(client, record.name) is None
+
+    cloud.oss.delete(deltas[1].key)
+    health = await check(client, cloud, record)
+    assert health.reason == "RecordingGap"
+    assert "the newest recoverable range is" in health.message
+    assert (await find_attempt(client, record.name)).workflow_type == "Backup"

@@ -1,0 +1,202 @@
+"""Which times can be recovered, with and without recorded hashes, and why the others cannot."""
+
+from dataclasses import replace
+
+import pytest
+
+from tests.deltas import HISTORY, encode_delta, put
+from tests.recorded import RecordedCluster, at
+from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.planning.backup.continuous import assess_recording, needs_snapshot
+from wdrip.store.delta_maintenance import record_hashes
+
+POLICY = BackupPolicy(continuous=True)
+
+
+@pytest.fixture
+def cluster():
+    cluster = RecordedCluster()
+    cluster.snapshot()
+    return cluster
+
+
+@pytest.fixture(params=["unrecorded", "recorded"])
+def maybe_record(request, cluster):
+    return cluster.record_hashes if request.param == "recorded" else lambda: None
+
+
+def resolve(cluster, seconds):
+    return cluster.store().resolve_time(at(seconds), at(10_000))
+
+
+def refusal(cluster, seconds):
+    with pytest.raises(InvalidInput) as raised:
+        resolve(cluster, seconds)
+    return str(raised.value)
+
+
+def newest(cluster):
+    store = cluster.store()
+    return store.resolve_newest(store.index.entries[0])
+
+
+def health(cluster, seconds):
+    timeline, now = cluster.store().load(), at(seconds)
+    return assess_recording(timeline, POLICY, now).reason, needs_snapshot(timeline, POLICY, now)
+
+
+def test_a_time_selects_the_last_change_and_snapshot_before_it(cluster, maybe_record):
+    assert newest(cluster) is None
+    cluster.record(2)
+    second = cluster.snapshot()
+    cluster.record(2)
+    maybe_record()
+    for seconds in (0, 29.9, 30, 60, 119, 120, 151, 240):
+        point = resolve(cluster, seconds)
+        assert (point.revision, point.time) == (100 + seconds // 30, at(seconds))
+        assert (point.date == second.date) == (seconds >= 120)
+    assert (newest(cluster).revision, newest(cluster).warning) == (108, "")
+    assert cluster.store().resolve_revision(HISTORY, 102).time == at(89.999)
+
+
+def test_a_refused_time_names_the_cause_and_the_nearest_times(cluster, maybe_record):
+    assert "no changes are recorded" in refusal(cluster, 5)
+    cluster.bucket.delete(cluster.record(3)[1].key)
+    cluster.snapshot()
+    cluster.record()
+    maybe_record()
+    assert cluster.ranges() == [(0, 60), (180, 240)]
+    nearest = "; the nearest recoverable time is 2024-03-01T"
+    assert refusal(cluster, -1).endswith(f"is before the recoverable range{nearest}00:00:00Z")
+    assert refusal(cluster, 241).endswith(f"is after the newest delta{nearest}00:04:00Z")
+    assert refusal(cluster, 10_001).endswith(f"is in the future{nearest}00:04:00Z")
+    assert refusal(cluster, 150) == (
+        "--at: 2024-03-01T00:02:30Z is in a gap: the delta that follows revision 102 is missing; "
+        "the nearest recoverable times are 2024-03-01T00:01:00Z and 2024-03-01T00:03:00Z"
+    )
+    with pytest.raises(InvalidInput, match="revision 105 cannot be recovered"):
+        cluster.store().resolve_revision(HISTORY, 105)
+    with pytest.raises(PermanentError, match="have a gap"):
+        cluster.store().events(HISTORY, 100, 108)
+
+
+@pytest.mark.parametrize("damage", ["truncated", "forged", "repeated", "foreign"])
+def test_recovery_stops_before_a_damaged_delta(cluster, maybe_record, damage):
+    first, second, _ = cluster.record(3)
+    objects = cluster.bucket.objects
+    objects[second.key] = {
+        "truncated": objects[second.key][:-1],
+        "forged": encode_delta(second.key, [], "another key"),
+        "repeated": objects[first.key],
+        "foreign": objects[replace(cluster, uid="other", revision=102, now=at(60)).record()[0].key],
+    }[damage]
+    maybe_record()
+    before = dict(objects)
+    assert "the delta of revisions 103 to 104 is damaged" in refusal(cluster, 170)
+    assert newest(cluster).revision == 102
+    assert "from 2024-03-01T00:01:00Z to 2024-03-01T00:03:00Z are lost" in newest(cluster).warning
+    assert objects == before
+
+
+def test_a_master_cannot_rewrite_recorded_changes(cluster):
+    second = cluster.record(2)[1]
+    cluster.record_hashes()
+    cluster.write([put(revision, at(121), "/other") for revision in range(101, 106)])
+    keys = [event.key for event in cluster.store().events(HISTORY, 100, 105)]
+    assert keys == [b"/key"] * 4 + [b"/other"]
+    cluster.bucket.objects[second.key] = encode_delta(second.key, [], cluster.password)
+    assert newest(cluster).revision == 102
+
+
+def test_a_damaged_manifest_is_a_gap(cluster):
+    for _ in range(2):
+        cluster.record()
+        cluster.record_hashes()
+    cluster.bucket.put(cluster.store().list_manifests()[1].key, b"{")
+    assert newest(cluster).revision == 102
+
+
+def test_a_forged_delta_hides_no_real_one(cluster, maybe_record):
+    replace(cluster, password="another key").write([], revisions=(1, 10**12), times=(at(0), at(1)))
+    maybe_record()
+    cluster.record(2)
+    assert (newest(cluster).revision, newest(cluster).warning) == (104, "")
+
+
+def test_overlapping_deltas_give_each_change_once(cluster, maybe_record):
+    cluster.record(2)
+    maybe_record()
+    cluster.write([put(revision, at(125), "/key") for revision in (103, 104, 105, 105)])
+    maybe_record()
+    found = [(event.revision, event.received_at) for event in cluster.store().events(HISTORY, 102, 105)]
+    assert found == [(103, at(90)), (104, at(120)), (105, at(125)), (105, at(125))]
+
+
+def test_a_late_delta_closes_its_gap(cluster):
+    key = cluster.record(3)[1].key
+    content = cluster.bucket.objects.pop(key)
+    cluster.record_hashes()
+    assert cluster.ranges() == [(0, 60)]
+    cluster.bucket.put(key, content)
+    assert cluster.ranges() == [(0, 180)]
+
+
+def test_histories_are_not_mixed(cluster, maybe_record):
+    cluster.record(3)
+    cluster.history, cluster.revision, cluster.now = "0" * 16, 102, at(600)
+    cluster.snapshot()
+    cluster.record()
+    maybe_record()
+    assert cluster.ranges() == [(0, 180), (600, 660)]
+    assert (resolve(cluster, 180).history, resolve(cluster, 180).revision) == (HISTORY, 106)
+    assert (newest(cluster).history, newest(cluster).revision) == (cluster.history, 104)
+    assert "nothing was recorded then" in refusal(cluster, 300)
+
+
+@pytest.mark.parametrize("clock", [3600, -3600])
+def test_a_wrong_clock_loses_times_but_no_changes(cluster, maybe_record, clock):
+    cluster.record()
+    cluster.record(2, clock=clock)
+    maybe_record()
+    assert (newest(cluster).revision, newest(cluster).time) == (106, at(180))
+    assert health(cluster, 180) == ("RecordingClockWrong", False)
+    cluster.record(2)
+    assert cluster.ranges() == [(0, 60), (240, 300)]
+    assert "the clock of the recording master was wrong" in refusal(cluster, 100)
+    assert resolve(cluster, 270).revision == 109
+
+
+def test_an_outage_of_the_bucket_is_no_wrong_clock(cluster):
+    for delay in (0, 120, 60, 0):
+        cluster.record(delay=delay)
+    assert cluster.ranges() == [(0, 240)]
+
+
+def test_a_time_without_a_recorder_gives_the_state_before(cluster):
+    cluster.record()
+    cluster.now = at(200)
+    cluster.record()
+    point = resolve(cluster, 150)
+    assert (point.revision, point.time) == (102, at(60))
+    assert "no recorder ran" in point.warning
+
+
+def test_a_gap_or_a_stall_causes_one_snapshot(cluster):
+    deltas = cluster.record(3)
+    assert health(cluster, 200) == ("", False)
+    cluster.bucket.delete(deltas[1].key)
+    assert health(cluster, 200) == ("RecordingGap", True)
+    cluster.snapshot()
+    assert health(cluster, 300) == ("", False)
+    assert health(cluster, 500) == ("RecordingBehind", True)
+    cluster.now = at(500)
+    cluster.snapshot()
+    assert health(cluster, 900) == ("RecordingBehind", False)
+
+
+def test_recording_hashes_resumes_after_its_deadline(cluster):
+    cluster.record(3)
+    record_hashes(cluster.store(), seconds=0)
+    cluster.record_hashes()
+    assert [manifest.last_revision for manifest in cluster.store().list_manifests()] == [102, 106]

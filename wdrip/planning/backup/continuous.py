@@ -1,0 +1,146 @@
+"""Decides whether a continuous backup is healthy, and which base snapshots and deltas it must retain."""
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from itertools import groupby, takewhile
+
+from wdrip.models.api.conditions import Reason
+from wdrip.models.backup.index import BackupEntry
+from wdrip.models.backup.timeline import Recording, RecoverableRange
+from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.planning.backup.timeline import Timeline, format_time, resolve_newest
+
+MAX_LAG = timedelta(minutes=5)
+"""The age of the newest delta at which the recording counts as behind. A reboot takes less."""
+
+BASES_PER_WINDOW = 6
+"""One snapshot is retained for each such part of the recovery window, which limits the deltas to replay."""
+MAX_BASES = 24
+MAX_RETAINED_BYTES = 16 << 30
+"""The limit for all deltas of a cluster. Those after its newest snapshot are retained in any case."""
+
+_MIN_SNAPSHOT_AGE = timedelta(minutes=1)
+"""Prevents a loop of snapshots if they do not solve the problem."""
+
+
+def assess_recording(timeline: Timeline, policy: BackupPolicy | None, now: datetime) -> Recording:
+    """Return the recoverable ranges and what is wrong. policy: None if the cluster is not running."""
+    history = timeline.snapshots[0].history if timeline.snapshots else ""
+    newest = max((span.end for span in timeline.spans if span.history == history), default=None)
+    reason, message = _find_problem(timeline, now) if policy and policy.continuous else ("", "")
+    periods = timeline.ranges
+    if reason:
+        message += f"; the newest recoverable range is {periods[-1]}" if periods else ""
+    return Recording(
+        ranges=tuple(
+            RecoverableRange(
+                history=period.history, start=period.first_second, end=period.end.replace(microsecond=0)
+            )
+            for period in periods
+        ),
+        newest_delta=newest,
+        lag_seconds=None if newest is None else max(0, int((now - newest).total_seconds())),
+        reason=reason,
+        message=message,
+    )
+
+
+def needs_snapshot(timeline: Timeline, policy: BackupPolicy, now: datetime) -> bool:
+    """True if a snapshot must not wait for the schedule. It ends a gap, and starts a stopped recorder."""
+    if not policy.continuous or not timeline.snapshots:
+        return False
+    newest, last = timeline.snapshots[0], _find_last_progress(timeline)
+    if now - newest.uploaded_at < _MIN_SNAPSHOT_AGE:
+        return False
+    if last is None:
+        return True
+    reason, _ = _find_problem(timeline, now)
+    # If one snapshot has not restarted the recording, more of them would not either.
+    is_untried = reason == Reason.RECORDING_BEHIND and newest.uploaded_at <= last + MAX_LAG
+    return is_untried or reason == Reason.RECORDING_GAP
+
+
+def _find_last_progress(timeline: Timeline) -> datetime | None:
+    """Return the time of the newest delta, or of the snapshot that started the recording if that is later.
+
+    None if the newest snapshot was taken without continuous backup.
+    """
+    history = timeline.snapshots[0].history if timeline.snapshots else ""
+    recorded = list(takewhile(lambda e: e.settings_digest and e.history == history, timeline.snapshots))
+    if not recorded:
+        return None
+    return max([recorded[-1].uploaded_at, *(span.end for span in timeline.spans if span.history == history)])
+
+
+def _find_problem(timeline: Timeline, now: datetime) -> tuple[str, str]:
+    last = _find_last_progress(timeline)
+    if last is None:
+        return "", ""
+    base = timeline.snapshots[0]
+    point = resolve_newest(timeline, base)
+    if point is not None and point.warning:
+        cause = timeline.describe_gap(base.history, point.revision)
+        return Reason.RECORDING_GAP, f"changes since {format_time(point.time)} cannot be recovered: {cause}"
+    if now - last > MAX_LAG:
+        return Reason.RECORDING_BEHIND, f"no delta was uploaded since {format_time(last)}"
+    chain = timeline.find_chain(base.history, base.revision)
+    if chain is not None and not chain.spans[-1].timed:
+        return Reason.RECORDING_CLOCK_WRONG, "the times of the newest deltas contradict the bucket's clock"
+    return "", ""
+
+
+@dataclass(frozen=True)
+class DeltaRetention:
+    """What the recovery window needs."""
+
+    bases: frozenset[str]
+    """The dates of the snapshots to retain."""
+    expired: Mapping[str, int]
+    """For each history, the revision up to which its deltas are no longer needed."""
+    cutoff: datetime
+    """The start of the window. The deltas of any other history expire if they were uploaded before it."""
+
+
+def plan_delta_retention(
+    timeline: Timeline, policy: BackupPolicy, now: datetime, in_use: Collection[str] = ()
+) -> DeltaRetention:
+    """Plan which snapshots and deltas to retain. in_use: dates of snapshots whose deltas may be read now.
+
+    If the limits are exceeded, the oldest bases and their deltas are given up, which shortens the range.
+    """
+    cutoff = now - policy.recovery_window
+    wanted = {base.date for base in _select_bases(timeline, cutoff, policy.recovery_window)}
+    # A base outlives a listing that happens to omit its deltas.
+    wanted |= {entry.date for entry in timeline.snapshots if entry.base_only and entry.uploaded_at > cutoff}
+    bases = list(timeline.snapshots[:1])
+    candidates = [entry for entry in timeline.snapshots[1:] if entry.date in wanted]
+    for entry in candidates[: MAX_BASES - 1]:
+        oldest = _find_oldest_revisions([*bases, entry])
+        needed = (s for s in timeline.spans if s.last_revision > oldest.get(s.history, s.last_revision))
+        if sum(span.size for span in needed) > MAX_RETAINED_BYTES:
+            break
+        bases.append(entry)
+    given_up = {entry.history for entry in candidates}
+    expired = {chain.history: chain.last_revision for chain in timeline.chains if chain.history in given_up}
+    used = [entry for entry in timeline.snapshots if entry.date in in_use]
+    for history, revision in _find_oldest_revisions([*bases, *used]).items():
+        # A manifest stays complete, or its deleted deltas would count as recoverable.
+        later = (s for s in timeline.spans if s.history == history and s.last_revision > revision)
+        expired[history] = min([revision, *(span.first_revision - 1 for span in later)])
+    return DeltaRetention(frozenset(base.date for base in bases), expired, cutoff)
+
+
+def _select_bases(timeline: Timeline, cutoff: datetime, window: timedelta) -> Iterator[BackupEntry]:
+    """Yield the first snapshot of each chain, of each part of the window, and of new versions or keys."""
+    seconds = (window / BASES_PER_WINDOW).total_seconds()
+    for chain in timeline.chains:
+        groups = groupby(chain.bases, lambda e: (e.taken_at.timestamp() // seconds, e.settings_digest))
+        bases = [next(group) for _, group in groups]
+        ends = [*(base.uploaded_at for base in bases[1:]), chain.end]
+        yield from (base for base, end in zip(bases, ends, strict=True) if end > cutoff)
+
+
+def _find_oldest_revisions(entries: Collection[BackupEntry]) -> dict[str, int]:
+    """Return the lowest revision of these snapshots in each history."""
+    return {e.history: e.revision for e in sorted(entries, key=lambda e: -e.revision) if e.history}

@@ -1,0 +1,168 @@
+"""Records the hashes of new deltas, copies them to a second bucket, and deletes those that have expired.
+
+Each function handles only what has changed since its last call, and can be interrupted and repeated.
+"""
+
+import hashlib
+import re
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime
+from itertools import groupby, islice
+from logging import getLogger
+
+from wdrip.clients.errors import ImmutableError
+from wdrip.clients.oss import MAX_KEYS, Bucket
+from wdrip.errors import PermanentError
+from wdrip.models.backup.deltas import Delta, deltas_prefix
+from wdrip.models.backup.timeline import DeltaManifest, Span, timeline_prefix
+from wdrip.planning.backup.continuous import DeltaRetention
+from wdrip.planning.backup.timeline import group_consecutive, place_deltas
+from wdrip.store.deltas import DamagedDeltaError, decode_delta
+from wdrip.store.timeline import PARALLEL_REQUESTS, TimelineStore, require_unchanged
+
+_log = getLogger(__name__)
+
+MANIFEST_DELTAS = 300
+"""The most deltas in one manifest: twenty minutes of a busy cluster."""
+
+_REVISIONS = re.compile(r"([0-9a-f]{16})/(\d{19})-(\d{19})-", re.ASCII)
+"""How the names of deltas, manifests and marks of damage begin."""
+
+
+def record_hashes(store: TimelineStore, seconds: float) -> None:
+    """Verify the deltas that no manifest has yet, and write manifests of them. Stop after about `seconds`."""
+    deadline = time.monotonic() + seconds
+    for found in store.list_unrecorded():
+        if not found.deltas:
+            continue
+        try:
+            password = store.password(found.deltas[0].history)
+        except PermanentError as error:
+            _log.warning("the deltas in %s cannot be verified: %s", store.deltas_folder, error)
+            continue
+        previous, verified = found.previous, _verify(store, found.deltas, password, deadline)
+        while hashes := dict(islice(verified, MANIFEST_DELTAS)):
+            by_key = {delta.key: sha256 for delta, sha256 in hashes.items()}
+            spans = place_deltas(hashes, previous, found.following, store.index.entries)
+            _write_manifests(store, [replace(span, sha256=by_key[span.key]) for span in spans])
+            previous = spans[-1] if spans else previous
+        store.refresh()
+
+
+def _verify(
+    store: TimelineStore, deltas: Sequence[Delta], password: str, deadline: float
+) -> Iterator[tuple[Delta, str]]:
+    """Yield the good deltas with their hashes until the deadline, and mark the damaged ones."""
+    for delta, content in store.download(deltas):
+        if content is None:
+            continue
+        try:
+            for _ in decode_delta(delta, content, password):
+                pass
+        except DamagedDeltaError as error:
+            _log.warning("%s: %s", delta.key, error)
+            store.mark_damaged(error)
+        else:
+            yield delta, hashlib.sha256(content).hexdigest()
+        if time.monotonic() >= deadline:
+            return
+
+
+def _write_manifests(store: TimelineStore, deltas: Iterable[Span]) -> None:
+    for consecutive in group_consecutive(deltas):
+        for _, alike in groupby(consecutive, lambda delta: delta.timed):
+            manifest = DeltaManifest(deltas=tuple(alike))
+            # An immutable bucket refuses a repeated write.
+            with suppress(ImmutableError):
+                store.bucket.put(manifest.key_in(store.folder), manifest.model_dump_json().encode())
+
+
+def copy_deltas(first: TimelineStore, second: TimelineStore, since: datetime, seconds: float) -> None:
+    """Copy the recorded deltas that follow a snapshot of the second bucket, and then their manifests.
+
+    The newest are copied first, for about `seconds`. since: older ones are left out.
+    """
+    deadline = time.monotonic() + seconds
+    copied = group_consecutive(second.list_manifests())
+
+    def is_wanted(span: Span) -> bool:
+        bases = (entry for entry in second.index.entries if entry.history == span.history)
+        return any(base.revision < span.last_revision for base in bases) and not any(
+            group[0].first_revision <= span.first_revision and span.last_revision <= group[-1].last_revision
+            for group in copied
+            if group[0].history == span.history
+        )
+
+    def copy(delta: Span) -> Span | DamagedDeltaError:
+        try:
+            content = require_unchanged(delta, first.bucket.get(delta.key))
+        except DamagedDeltaError as error:
+            return error
+        with suppress(ImmutableError):
+            second.bucket.put(delta.key, content)
+        return delta
+
+    recorded = (span for span in first.load().spans if span.is_manifest or span.sha256)
+    with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
+        for span in sorted(filter(is_wanted, recorded), key=lambda span: span.end, reverse=True):
+            if span.end < since or time.monotonic() >= deadline:
+                return
+            try:
+                results = list(pool.map(copy, first.expand(span)))
+            except DamagedDeltaError as error:
+                results = [error]
+            _write_manifests(second, (result for result in results if isinstance(result, Span)))
+            for result in results:
+                if isinstance(result, DamagedDeltaError):
+                    _log.warning("%s is not copied: %s", result.delta.key, result)
+                    first.mark_damaged(result)
+
+
+def delete_expired_deltas(store: TimelineStore, plan: DeltaRetention, *, only_old: bool = False) -> None:
+    """Delete the deltas that the plan does not need. An immutable bucket keeps them until it allows that.
+
+    only_old: also keep whatever was uploaded within the recovery window.
+    """
+    timeline = store.load()
+    # Manifests go first, so that no time is offered without its deltas.
+    with suppress(ImmutableError):
+        for folder in (store.folder, store.deltas_folder):
+            _delete(store.bucket, _list_expired(store.bucket, folder, plan, only_old))
+        # A forged delta can name revisions that the cluster never reaches.
+        for span in timeline.damaged:
+            reached = (other.last_revision for other in timeline.spans if other.history == span.history)
+            manifests = (other for other in store.list_manifests() if other.history == span.history)
+            last = max([0, *reached, *(manifest.last_revision for manifest in manifests)])
+            if span.end < plan.cutoff and span.last_revision > last:
+                store.bucket.delete_many([span.key, store.mark_key(span.key)])
+
+
+def delete_all_deltas(bucket: Bucket, cluster: str) -> None:
+    """Delete the deltas and manifests of all clusters of this name."""
+    for prefix in (timeline_prefix(cluster), deltas_prefix(cluster)):
+        _delete(bucket, (found.key for found in bucket.list(prefix)))
+
+
+def _list_expired(bucket: Bucket, folder: str, plan: DeltaRetention, only_old: bool) -> Iterator[str]:
+    """Yield the expired keys. They come first in each history, so the rest of it is never listed."""
+    listing = bucket.list_after(folder, "")
+    while (found := next(listing, None)) is not None:
+        name = _REVISIONS.match(found.key.removeprefix(folder))
+        if name is None:
+            continue
+        history, first, last = name[1], int(name[2]), int(name[3])
+        limit = plan.expired.get(history)
+        is_too_new = (limit is None or only_old) and found.modified >= plan.cutoff
+        if is_too_new or (limit is not None and first > limit):
+            listing = bucket.list_after(folder, f"{folder}{history}/~")
+        elif limit is None or last <= limit:
+            yield found.key
+
+
+def _delete(bucket: Bucket, keys: Iterator[str]) -> None:
+    while batch := list(islice(keys, MAX_KEYS)):
+        bucket.delete_many(batch)

@@ -61,12 +61,13 @@ def _check(cluster: "ClusterConfig | None", warnings: tuple[str, ...], output: s
 
 
 def _print_policy(cluster: "ClusterConfig | None") -> int:
-    from wdrip.clients.credentials.policy import least_policy
+    from wdrip.clients.credentials.policy import least_policy, with_optional_actions
 
     buckets = [_find_bucket_name()]
     if cluster and cluster.backup.copy_to:
         buckets.append(cluster.backup.copy_to.bucket)
-    print(json.dumps(least_policy(buckets, creates_vpc=not (cluster and cluster.iaas.vpc)), indent=2))
+    policy = least_policy(buckets, creates_vpc=not (cluster and cluster.iaas.vpc))
+    print(json.dumps(with_optional_actions(policy, cluster.iaas) if cluster else policy, indent=2))
     return DONE
 
 

@@ -91,6 +91,12 @@ PARTS = {
     "preflight": Part("the preflight on a real API server", 3, _e2e("preflight"), (NEWEST_VERSION,)),
     "on-call": Part("notifications, history, a pause, diagnose", 25, _e2e("on_call"), _BOTH),
     "company": Part("an existing VPC, the least policy, expiring tokens", 15, _e2e("company_account")),
+    "disks": Part(
+        "data disks, and etcd on its own disk",
+        15,
+        ("tests/localcloud/machines/test_data_disks.py", *_e2e("disks")),
+        _BOTH,
+    ),
     "tutorial": Part("the commands of docs/tutorial.md", 15, _e2e("tutorial"), (NEWEST_VERSION,)),
     "examples": Part(
         "the programs in examples/, the dashboard", 15, (*_e2e("examples"), "tests/examples"), _BOTH

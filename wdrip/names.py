@@ -114,6 +114,8 @@ TAG_HELD = "wdrip/held"
 """On a retired machine that is kept because of its local volumes. The value identifies the volumes."""
 TAG_SPEC = "wdrip/spec"
 """The digest of the specification from which the machine was created."""
+TAG_DATA_DISKS = "wdrip/data-disks"
+"""The number of data disks with which a machine was launched. It is absent if there were none."""
 TAG_SANDBOX = "wdrip/sandbox"
 """The purpose of a sandbox's machine. Its role is ROLE_COMING, which no version of wdrip reconciles."""
 

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from temporalio import activity
 
 from activities.change.preflight.run import check_rollback, run_preflight
+from activities.create.references import require_references
 from activities.create.validation import require_command_fits, require_size
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
@@ -20,7 +21,12 @@ from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.planning.change.differences import with_value
-from wdrip.planning.change.machines import has_worker_of_other_version, list_outdated_masters, with_machines
+from wdrip.planning.change.machines import (
+    has_worker_of_other_version,
+    list_outdated_masters,
+    require_room_for_tags,
+    with_machines,
+)
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_findings, with_plan_digest
 from wdrip.planning.change.rollback import plan_finalize, plan_rollback, require_rollback
 from wdrip.planning.etcd.quorum import has_quorum
@@ -72,6 +78,13 @@ def _plan_forward(
         return plan
     if config is not None:
         require_command_fits(config, config.kubernetes.version.removeprefix("v"))
+        if config.iaas.tags.keys() - record.config.iaas.tags.keys():
+            require_room_for_tags(config.iaas.tags, read_stored_objects(clients, record))
+    if any(stage.kind.replaces_machines for stage in plan.stages):
+        notes = require_references(
+            clients.ecs(record.provider), (config or record.config).iaas, record.vpc_id
+        )
+        plan = plan.model_copy(update={"notes": [*plan.notes, *notes]})
     return with_findings(plan, run_preflight(clients, record, plan.stages), request.ignored_checks)
 
 

@@ -10,6 +10,7 @@ from ipaddress import IPv4Network
 
 from cryptography import x509
 
+from activities.create.references import has_references, require_references
 from activities.machine.run_command import LAUNCHER_SECONDS
 from activities.store.packages import read_manifest, read_package_index
 from activities.support.clients import Clients
@@ -120,6 +121,16 @@ def check_network(candidate: Candidate) -> Finding:
     )
 
 
+def check_references(candidate: Candidate) -> Finding:
+    iaas = candidate.config.iaas
+    if not has_references(iaas):
+        return Finding.passed("the file names no key pair, KMS key or group")
+    notes = require_references(candidate.ecs, iaas, iaas.vpc.id if iaas.vpc else "")
+    return Finding.passed(
+        "not all could be looked up" if notes else "the file's keys and groups exist", notes
+    )
+
+
 def check_stack(candidate: Candidate) -> Finding:
     cluster = candidate.config.clusterid
     if candidate.clients.ros(candidate.provider.key).find_stack(names.stack_name(cluster)):
@@ -201,6 +212,7 @@ CREATE_CHECKS = (
     Check("image", check_image, needs="machine"),
     Check("package", check_package, needs="bucket"),
     Check("network", check_network),
+    Check("references", check_references),
     Check("stack", check_stack, needs="name", in_command=False),
     Check("template", check_template, in_command=False, optional=True),
     Check("zone", check_zone, needs="machine", in_command=False, optional=True),

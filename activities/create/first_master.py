@@ -8,6 +8,7 @@ from activities.machine.run_command import describe_with_log
 from activities.support.clients import ActivityGroup
 from activities.tasks import HandoverTask, InitTask, MachineTask, NodeTask, StartedMachine
 from wdrip import names
+from wdrip.clients.ecs_options import MachineOptions
 from wdrip.errors import TemporaryError, WdripError
 from wdrip.models.change.template import Transition
 from wdrip.models.cluster.digests import master_digest
@@ -28,7 +29,8 @@ class Bootstrap(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def install_package(self, task: NodeTask) -> None:
-        """Fetch, verify and install the cluster's software package."""
+        """Mount etcd's disk, if there is one. Fetch, verify and install the cluster's software package."""
+        bootstrap.prepare_disks(self._clients, task)
         bootstrap.install_package(self._clients, task)
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -136,6 +138,7 @@ class Machines(ActivityGroup):
             tags={**cluster_tags(record), **tags},
             client_token=names.client_token(record.uid, "first-master"),
             metadata_tokens=iaas.metadata_tokens,
+            options=MachineOptions.of_master(iaas),
             deployment_set_id=task.outputs.deployment_set_id,
         )
 

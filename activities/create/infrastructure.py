@@ -32,7 +32,12 @@ class Infrastructure(ActivityGroup):
                 stack_template(record.config),
                 stack_parameters(record.name),
                 names.client_token(record.uid, "create-stack"),
-                {names.TAG_CLUSTER: stack_tag(record.name), names.TAG_CLUSTER_UID: record.uid},
+                {
+                    names.TAG_CLUSTER: stack_tag(record.name),
+                    names.TAG_CLUSTER_UID: record.uid,
+                    **record.config.iaas.tags,
+                },
+                record.config.iaas.resource_group_id,
             )
         except AlreadyExistsError:
             # An earlier attempt may have created it, with a client token that has expired since.

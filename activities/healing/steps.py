@@ -153,7 +153,7 @@ class MachineSteps:
         """Replace the system disk, and wait until Cloud Assistant responds."""
         record, ecs, instance_id = task.record, self._ecs(task), task.act.target.instance_id
         machine = self._require_machine(task)
-        token = names.client_token(record.uid, f"disk/{task.attempt_id}")
+        token, iaas = names.client_token(record.uid, f"disk/{task.attempt_id}"), record.config.iaas
         # Check what ECS would reject before the machine is stopped.
         gigabytes = max(ecs.system_disk_gigabytes(instance_id), self._desired_disk_gigabytes(task, machine))
         image = ecs.image(machine.image_id)
@@ -167,7 +167,9 @@ class MachineSteps:
             await_status(ecs, instance_id, "Stopped")
         try:
             # The token makes a retry idempotent: it only starts the machine again.
-            ecs.replace_system_disk(instance_id, machine.image_id, gigabytes, token)
+            ecs.replace_system_disk(
+                instance_id, machine.image_id, gigabytes, token, iaas.key_pair_name, iaas.tags
+            )
         except PermanentError:
             ecs.start_instance(instance_id)
             raise

@@ -4,6 +4,7 @@ Each function is idempotent on the machine. On failure it raises PermanentError 
 """
 
 import hashlib
+import re
 from collections.abc import Sequence
 from uuid import uuid4
 
@@ -18,9 +19,11 @@ from activities.store.packages import (
 )
 from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
+from activities.support.waiting import pause
 from activities.tasks import HandoverTask, NodeTask
 from wdrip import names
 from wdrip.errors import PermanentError
+from wdrip.models.base import patterns
 from wdrip.models.change.template import Transition
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
@@ -35,6 +38,9 @@ from wdrip.store.keys.package_hashes import require_trusted
 
 URL_SECONDS = 600
 """How long a machine may use a pre-signed URL; a later attempt gets a new one."""
+
+DISK_PAUSES = (0, 1, 2, 4, 8, 15)
+"""Seconds before each read of a machine's disks. ECS may list them later than the machine."""
 
 
 def run(clients: Clients, task: NodeTask, operation: NodeOperation) -> str:
@@ -51,6 +57,28 @@ def prepare_identity(clients: Clients, task: NodeTask) -> str:
         raise PermanentError(
             f"{task.machine.instance_id} printed no certificate: {log_tail(output)}"
         ) from error
+
+
+def prepare_disks(clients: Clients, task: NodeTask) -> None:
+    """Format and mount the data disks with which the machine was launched, whatever its spec says now."""
+    machine, uses = task.machine, f"etcd|containers|{patterns.MOUNT_PATH}"
+    if not machine.data_disks:
+        return
+    ecs = clients.ecs(task.record.provider)
+    for seconds in DISK_PAUSES:
+        pause(seconds)
+        disks = [disk for disk in ecs.own_disks(machine.instance_id) if re.fullmatch(uses, disk.use)]
+        if len(disks) == machine.data_disks:
+            run(
+                clients,
+                task,
+                operations.prepare_disks((disk.disk_id, disk.use, disk.encrypted) for disk in disks),
+            )
+            return
+    raise PermanentError(
+        f"{machine.instance_id} was launched with {machine.data_disks} data disks, but has {len(disks)}",
+        remedy="restore its disks and their descriptions in the ECS console, or replace the machine",
+    )
 
 
 def install_package(clients: Clients, task: NodeTask, *, with_other_images: bool = True) -> None:

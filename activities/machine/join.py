@@ -30,6 +30,8 @@ class NodeJoiner:
         secrets_key: the bucket key of the secrets to send; empty for the cluster's own.
         with_other_images: see `bootstrap.install_package`.
         """
+        # First, because both the images and the kubelet's keys may belong on a data disk.
+        bootstrap.prepare_disks(self._clients, node)
         run_both(
             partial(bootstrap.install_package, self._clients, node, with_other_images=with_other_images),
             partial(self._hand_over, node, secrets_key),

@@ -6,6 +6,7 @@ from activities.machine.lookup import cluster_tags
 from activities.support.clients import Clients
 from activities.support.waiting import Pending, wait_for
 from wdrip import names
+from wdrip.clients.ecs_options import MachineOptions
 from wdrip.errors import PermanentError
 from wdrip.infrastructure.template import parse_stack_outputs
 from wdrip.models.cluster.digests import master_digest
@@ -58,5 +59,6 @@ def run_master(
         tags={**cluster_tags(record), names.TAG_SPEC: master_digest(record), **tags},
         client_token=client_token,
         metadata_tokens=iaas.metadata_tokens,
+        options=MachineOptions.of_master(iaas),
         deployment_set_id=outputs.deployment_set_id,
     )

@@ -81,7 +81,11 @@ def find_machine(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> Mac
 
 def to_machine_record(instance: Instance, role: str) -> MachineRecord:
     return MachineRecord(
-        instance_id=instance.instance_id, private_ip=instance.private_ip, zone_id=instance.zone_id, role=role
+        instance_id=instance.instance_id,
+        private_ip=instance.private_ip,
+        zone_id=instance.zone_id,
+        role=role,
+        data_disks=instance.data_disks,
     )
 
 
@@ -262,6 +266,7 @@ def _to_state(instance: Instance, record: ClusterRecord) -> MachineState:
         instance_type=instance.type_id,
         image_id=instance.image_id,
         lock=instance.lock,
+        data_disks=instance.data_disks,
         spec=tags.get(names.TAG_SPEC, ""),
         discovery=Discovery.LISTED if complete else Discovery.BY_ID,
     )

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from datetime import datetime
 
+from activities.create.references import require_kms_keys
 from activities.observation.workload import ApiView
 from wdrip.clients.ecs import EcsClient
 from wdrip.errors import InvalidInput, WdripError
@@ -96,6 +97,7 @@ def _choose_instance_type(
     if known and complete and previous.generation == pool.generation:
         return previous.instance_type, previous.gpus, ""
     try:
+        require_kms_keys(ecs, pool.spec.infra.disks_by_field)
         best = list_suitable_types(ecs, plane.config, pool)[0]
     except InvalidInput as error:
         return "", None, str(error)
@@ -115,6 +117,7 @@ def estimate_type(
     if offer is None:
         return None
     disk, max_pods = pool.spec.infra.disk or config.iaas.disk, nodes[0].allocatable.get(PODS, 0)
+    disk = next((data for data in pool.spec.infra.data_disks if data.container_storage), disk)
     return estimate_allocatable(pool.spec, offer.cpu, offer.memory, disk.gigabytes, max_pods, offer.gpus)
 
 

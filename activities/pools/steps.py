@@ -39,6 +39,7 @@ from activities.support.parallel import run_parallel
 from activities.tasks import StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance, is_image_family
+from wdrip.clients.ecs_options import MachineOptions
 from wdrip.clients.errors import OutOfStockError, QuotaExceededError
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError
@@ -265,6 +266,7 @@ def _launch_machine(
                 ),
                 spot=spot,
                 metadata_tokens=record.config.iaas.metadata_tokens,
+                options=MachineOptions.of_worker(record.config.iaas, infra),
             )
         except (OutOfStockError, QuotaExceededError) as error:
             # Quotas apply per instance type and addresses per vSwitch, so the next offer may succeed.

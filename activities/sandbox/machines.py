@@ -17,6 +17,7 @@ from activities.store.records import read_record
 from activities.support.clients import ActivityGroup, Clients
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
+from wdrip.clients.ecs_options import MachineOptions
 from wdrip.clients.errors import ForbiddenError, OutOfStockError, QuotaExceededError
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.infrastructure.sandbox_rules import sandbox_egress
@@ -79,7 +80,10 @@ class SandboxMachines(ActivityGroup):
         groups, name = ecs.security_groups, f"wdrip-{record.name}-sandbox-{task.purpose}"
         try:
             group_id = min(groups.find(_tags(task)), default="") or groups.create(
-                name, outputs.vpc_id, cluster_tags(record) | _tags(task)
+                name,
+                outputs.vpc_id,
+                record.config.iaas.tags | cluster_tags(record) | _tags(task),
+                record.config.iaas.resource_group_id,
             )
             groups.add_egress(group_id, sandbox_egress(record.config, outputs, oss_url))
         except (ForbiddenError, QuotaExceededError) as error:
@@ -122,6 +126,7 @@ class SandboxMachines(ActivityGroup):
                     tags=tags,
                     client_token=client_token,
                     metadata_tokens=iaas.metadata_tokens,
+                    options=MachineOptions.of_sandbox(iaas),
                     release_at=listed.release_at,
                 )
             except (OutOfStockError, QuotaExceededError) as error:

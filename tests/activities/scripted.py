@@ -420,7 +420,7 @@ class ScriptedMachines(MemoryMachines):
     def system_disk_gigabytes(self, instance_id: str) -> int:
         return self.disks.get(instance_id, 40)
 
-    def replace_system_disk(self, instance_id: str, image_id: str, gigabytes: int, client_token: str) -> None:
+    def replace_system_disk(self, instance_id: str, image_id: str, gigabytes: int, *_: object) -> None:
         if gigabytes < self.system_disk_gigabytes(instance_id):
             raise PermanentError("InvalidSystemDiskSize.LessThanMinSize")
         assert self.machines[instance_id].status == "Stopped"

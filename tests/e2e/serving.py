@@ -61,17 +61,18 @@ def serving_cluster(
     version: str = NEWEST_VERSION,
     kubernetes: str = "",
     addons: str = "",
+    iaas: str = "",
 ) -> Iterator[LiveCluster]:
     """One master and one worker, until the block ends; their files are in `folder`.
 
     version: of Kubernetes. kubernetes: further lines of that section of the configuration. addons: the
-    optional ones.
+    optional ones. iaas: further lines of that section.
     """
     kubectl, kubeconfig = folder / "kubectl", folder / "config.txt"
     build = ("build", "--kubernetes", version, "--upload", "--extract", "kubectl", str(kubectl))
     stack.wdrip(*build, seconds=1800)
     config = ExampleConfig(stack, folder).write(name)
-    text = with_version(config.read_text(), version, kubernetes)
+    text = with_version(config.read_text(), version, kubernetes).replace("iaas:\n", f"iaas:\n{iaas}", 1)
     config.write_text(f"{text}addons: {{{addons}manifests: [web.yaml]}}\n")
     (folder / "web.yaml").write_text(WEB.replace("{version}", version))
     stack.wdrip("create", "--wait", "--config", str(config))

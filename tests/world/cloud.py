@@ -148,6 +148,7 @@ class MemoryStacks:
         parameters: Mapping[str, str],
         client_token: str,
         tags: Mapping[str, str],
+        resource_group_id: str | None = None,
     ) -> str:
         if client_token in self.tokens:
             return self.tokens[client_token]
@@ -189,6 +190,7 @@ class MemoryStacks:
         parameters: Mapping[str, str],
         client_token: str,
         may_replace: bool = False,
+        tags: Mapping[str, str] | None = None,
     ) -> None:
         self.stacks[stack_id] = replace(self.stacks[stack_id], parameters=dict(parameters))
         if self.parameters[stack_id] == parameters:
@@ -211,7 +213,7 @@ class MemorySecurityGroups:
     def find(self, tags: Mapping[str, str]) -> dict[str, Mapping[str, str]]:
         return {group_id: own for group_id, own in self.tags.items() if tags.items() <= own.items()}
 
-    def create(self, name: str, vpc_id: str, tags: Mapping[str, str]) -> str:
+    def create(self, name: str, vpc_id: str, tags: Mapping[str, str], resource_group_id: str | None) -> str:
         self.tags[f"sg-{name}"] = tags
         return f"sg-{name}"
 

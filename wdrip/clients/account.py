@@ -1,11 +1,12 @@
 """Reads an account's identity and quotas, and asks ECS which machines it could buy."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import Any
 
 from wdrip.clients.alibaba import CloudCalls, EcsSdk, Parameters, RpcSender, sdk_config, unwrap
+from wdrip.clients.ecs_options import MachineOptions
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
 
@@ -133,6 +134,8 @@ class OffersClient(EcsSdk):
             http_tokens=iaas.metadata_tokens,
             tag=[models.RunInstancesRequestTag(key=key, value=value) for key, value in tags.items()],
         )
+        # The borrowed network may have a kind of security group that excludes the additional ones.
+        replace(MachineOptions.of_master(iaas), security_group_ids=()).add_to(request, models)
         self._call(self._send_dry_run, request, f"launch {iaas.instance} in {iaas.zoneid}")
 
     def _send_dry_run(self, request: Any) -> Any:

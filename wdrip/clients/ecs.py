@@ -13,8 +13,11 @@ from typing import Any
 from wdrip import names
 from wdrip.clients.alibaba import parse_time, sdk_list
 from wdrip.clients.ecs_assistant import AssistantClient
+from wdrip.clients.ecs_options import USE_PREFIX, MachineOptions
+from wdrip.clients.ecs_references import ReferenceClient
 from wdrip.clients.ecs_security_groups import SecurityGroupClient
 from wdrip.clients.errors import NotFoundError, TokenUsedUpError
+from wdrip.errors import PermanentError
 from wdrip.models.api.node_pool import SpotOptions
 from wdrip.models.config.provider import Provider
 from wdrip.models.reconcile.system_events import SystemEvent
@@ -98,9 +101,27 @@ class Instance:
     expires: datetime | None = None
     spot: bool = False
 
+    @property
+    def data_disks(self) -> int:
+        """The number of data disks with which wdrip launched it."""
+        count = self.tags.get(names.TAG_DATA_DISKS, "")
+        return int(count) if count.isdecimal() else 0
+
     def is_subscribed(self, now: datetime) -> bool:
         """True if the machine has an unexpired subscription. ECS does not delete such a machine."""
         return self.charge_type == "PrePaid" and (self.expires is None or now < self.expires)
+
+
+@dataclass(frozen=True)
+class MachineDisk:
+    """A disk that wdrip created with a machine."""
+
+    disk_id: str
+    use: str
+    """A mount path, `containers` or `etcd`; empty for the system disk."""
+    gigabytes: int
+    encrypted: bool
+    kms_key_id: str
 
 
 class EcsClient(AssistantClient):
@@ -116,6 +137,10 @@ class EcsClient(AssistantClient):
     @cached_property
     def security_groups(self) -> SecurityGroupClient:
         return SecurityGroupClient(self._provider, self._ecs, self._models)
+
+    @cached_property
+    def references(self) -> ReferenceClient:
+        return ReferenceClient(self._provider)
 
     def zones(self) -> list[Zone]:
         """Return the region's zones. Raises NotFoundError when there is no such region."""
@@ -199,6 +224,7 @@ class EcsClient(AssistantClient):
         metadata_tokens: str = "optional",
         deployment_set_id: str = "",
         release_at: datetime | None = None,
+        options: MachineOptions | None = None,
         spot: SpotOptions | None = None,
     ) -> str:
         """Launch one machine, pay-as-you-go or spot, without public address or password; returns its id.
@@ -236,6 +262,8 @@ class EcsClient(AssistantClient):
             request.spot_strategy = "SpotWithPriceLimit" if spot.price_limit else "SpotAsPriceGo"
             # The protected first hour keeps a machine from being reclaimed while it joins.
             request.spot_price_limit, request.spot_duration = spot.price_limit, 1
+        if options is not None:
+            options.add_to(request, models)
         body = self._call_idempotent(
             self._ecs.run_instances, request, f"start machine {name} ({type_id} in {zone_id})"
         )
@@ -288,47 +316,88 @@ class EcsClient(AssistantClient):
         self._call(self._ecs.reboot_instance, request, f"restart machine {instance_id}")
 
     def delete_instance(self, instance_id: str) -> None:
-        """Delete a machine with its system disk, running or not; one that is gone counts as deleted."""
+        """Delete a machine with its disks, running or not; one that is gone counts as deleted."""
         request = self._models.DeleteInstanceRequest(instance_id=instance_id, force=True)
         with suppress(NotFoundError):
             self._call(self._ecs.delete_instance, request, f"delete machine {instance_id}")
 
     def tag_instances(self, instance_ids: Sequence[str], tags: Mapping[str, str]) -> None:
         """Set these tags on machines, replacing the values of existing keys."""
-        for start in range(0, len(instance_ids), _MAX_TAGGED_PER_CALL):
-            batch = list(instance_ids[start : start + _MAX_TAGGED_PER_CALL])
-            request = self._models.TagResourcesRequest(
-                region_id=self._region,
-                resource_type="instance",
-                resource_id=batch,
-                tag=[
-                    self._models.TagResourcesRequestTag(key=key, value=value) for key, value in tags.items()
-                ],
+        self.change_tags("instance", instance_ids, tags)
+
+    def change_tags(
+        self, kind: str, ids: Sequence[str], tags: Mapping[str, str], removed: Sequence[str] = ()
+    ) -> None:
+        """Remove the keys `removed` from resources of the kind `instance` or `disk`, and then set `tags`."""
+        models = self._models
+        pairs = [models.TagResourcesRequestTag(key=key, value=value) for key, value in tags.items()]
+        for start in range(0, len(ids), _MAX_TAGGED_PER_CALL):
+            batch = list(ids[start : start + _MAX_TAGGED_PER_CALL])
+            scope = {"region_id": self._region, "resource_type": kind, "resource_id": batch}
+            what = f"{'machines' if kind == 'instance' else 'disks'} {', '.join(batch)}"
+            if removed:
+                request = models.UntagResourcesRequest(**scope, tag_key=list(removed))
+                self._call(self._ecs.untag_resources, request, f"untag {what}")
+            if pairs:
+                self._call(
+                    self._ecs.tag_resources, models.TagResourcesRequest(**scope, tag=pairs), f"tag {what}"
+                )
+
+    def own_disks(self, instance_id: str) -> list[MachineDisk]:
+        """Return a machine's system disk and wdrip's data disks, but not those of a CSI driver or a user."""
+        request = self._models.DescribeDisksRequest(
+            region_id=self._region, instance_id=instance_id, max_results=_PAGE_SIZE
+        )
+        body = self._call(self._ecs.describe_disks, request, f"read the disks of {instance_id}")
+        return [
+            MachineDisk(
+                disk_id=disk.disk_id,
+                use="" if disk.type == "system" else disk.description.removeprefix(USE_PREFIX),
+                gigabytes=int(disk.size),
+                encrypted=bool(disk.encrypted),
+                kms_key_id=disk.kmskey_id or "",
             )
-            self._call(self._ecs.tag_resources, request, f"tag machines {', '.join(batch)}")
+            for disk in sdk_list(body.disks, "disk")
+            if disk.type == "system" or (disk.description or "").startswith(USE_PREFIX)
+        ]
 
     def system_disk_gigabytes(self, instance_id: str) -> int:
         """Return the size of a machine's system disk. Raises NotFoundError when ECS shows none."""
-        request = self._models.DescribeDisksRequest(region_id=self._region, instance_id=instance_id)
-        body = self._call(self._ecs.describe_disks, request, f"read the disks of {instance_id}")
-        sizes = [int(disk.size) for disk in sdk_list(body.disks, "disk") if disk.type == "system"]
-        if not sizes:
-            raise NotFoundError(f"machine {instance_id} has no system disk")
-        return sizes[0]
+        return self._system_disk(instance_id).gigabytes
 
-    def replace_system_disk(self, instance_id: str, image_id: str, gigabytes: int, client_token: str) -> None:
+    def _system_disk(self, instance_id: str) -> MachineDisk:
+        for disk in self.own_disks(instance_id):
+            if not disk.use:
+                return disk
+        raise NotFoundError(f"machine {instance_id} has no system disk")
+
+    def replace_system_disk(
+        self,
+        instance_id: str,
+        image_id: str,
+        gigabytes: int,
+        client_token: str,
+        key_pair_name: str | None = None,
+        tags: Mapping[str, str] | None = None,
+    ) -> None:
         """Replace the system disk of a stopped machine with a new one from an image; the old one is
-        deleted. ECS rejects a size below the old one's."""
-        models = self._models
+        deleted. The new one is encrypted like the old one. ECS rejects a size below the old one's."""
+        models, old = self._models, self._system_disk(instance_id)
         request = models.ReplaceSystemDiskRequest(
             instance_id=instance_id,
             image_id=image_id,
             system_disk=models.ReplaceSystemDiskRequestSystemDisk(size=gigabytes),
+            encrypted=old.encrypted or None,
+            kmskey_id=old.kms_key_id or None,
+            key_pair_name=key_pair_name,
             client_token=client_token,
         )
-        self._call_idempotent(
+        body = self._call_idempotent(
             self._ecs.replace_system_disk, request, f"replace the system disk of {instance_id}"
         )
+        # The caller takes a PermanentError to mean that the machine still has its old disk.
+        with suppress(PermanentError):
+            self.change_tags("disk", [body.disk_id], tags or {})
 
     def system_events(self, instance_ids: Sequence[str]) -> list[SystemEvent]:
         """Return the machines' events that have not ended."""

@@ -32,12 +32,15 @@ class SecurityGroupClient:
         }
         return {group_id: own for group_id, own in found.items() if tags.items() <= own.items()}
 
-    def create(self, name: str, vpc_id: str, tags: Mapping[str, str]) -> str:
+    def create(
+        self, name: str, vpc_id: str, tags: Mapping[str, str], resource_group_id: str | None = None
+    ) -> str:
         """Create a basic group, which admits only its own members and allows all outbound traffic."""
         tag = self._models.CreateSecurityGroupRequestTag
         request = self._models.CreateSecurityGroupRequest(
             region_id=self._region,
             vpc_id=vpc_id,
+            resource_group_id=resource_group_id,
             security_group_name=name,
             security_group_type="normal",
             tag=[tag(key=key, value=value) for key, value in tags.items()],

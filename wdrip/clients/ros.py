@@ -84,6 +84,7 @@ class RosClient:
         parameters: Mapping[str, str],
         client_token: str,
         tags: Mapping[str, str],
+        resource_group_id: str | None = None,
     ) -> str:
         """Start the creation of a stack; returns its id. The same `client_token` returns the same stack.
 
@@ -97,6 +98,7 @@ class RosClient:
             parameters=self._parameters(self._models.CreateStackRequestParameters, parameters),
             client_token=client_token,
             disable_rollback=True,
+            resource_group_id=resource_group_id,
             timeout_in_minutes=TIMEOUT_MINUTES,
             tags=[self._models.CreateStackRequestTags(key=key, value=value) for key, value in tags.items()],
         )
@@ -110,10 +112,12 @@ class RosClient:
         client_token: str,
         *,
         may_replace: bool = False,
+        tags: Mapping[str, str] | None = None,
     ) -> None:
         """Start an update. Give every parameter: it is not clear which earlier value ROS uses for others.
 
         may_replace: lets ROS delete and create a resource whose change is not possible in place.
+        tags: replace all tags of the stack, and ROS passes them on to its resources. None keeps them.
         Raises NothingToChangeError when the stack already has these values, TemporaryError while another
         operation is running.
         """
@@ -123,6 +127,7 @@ class RosClient:
             template_body=json.dumps(template),
             parameters=self._parameters(self._models.UpdateStackRequestParameters, parameters),
             use_previous_parameters=True,
+            tags=tags and [self._models.UpdateStackRequestTags(key=key, value=tags[key]) for key in tags],
             replacement_option="Enabled" if may_replace else None,
             client_token=client_token,
             timeout_in_minutes=TIMEOUT_MINUTES,

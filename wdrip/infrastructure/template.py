@@ -138,6 +138,11 @@ def _tags(config: ClusterConfig) -> list[dict[str, Any]]:
     return [{"Key": names.TAG_CLUSTER, "Value": _ref(parameter)}]
 
 
+def _resource_group(config: ClusterConfig) -> dict[str, str]:
+    """Return the property for the types that have it. A vSwitch or NAT gateway is in the group of its VPC."""
+    return {"ResourceGroupId": config.iaas.resource_group_id} if config.iaas.resource_group_id else {}
+
+
 def _vswitch(zone: str) -> str:
     """Logical id of a zone's vSwitch: letters and digits only."""
     return "VSwitch" + "".join(character for character in zone.title() if character.isalnum())
@@ -168,7 +173,7 @@ def _network(config: ClusterConfig) -> dict[str, Any]:
         for zone in iaas.all_zones
     }
     vpc = {"VpcName": _ref("ClusterName"), "CidrBlock": str(iaas.vpccidr), "Tags": _tags(config)}
-    return {"Vpc": _resource("ECS::VPC", vpc), **vswitches}
+    return {"Vpc": _resource("ECS::VPC", vpc | _resource_group(config)), **vswitches}
 
 
 def _security_group(config: ClusterConfig) -> dict[str, Any]:
@@ -203,6 +208,7 @@ def _security_group(config: ClusterConfig) -> dict[str, Any]:
             "SecurityGroupName": _ref("ClusterName"),
             "SecurityGroupType": "normal",
             "SecurityGroupIngress": ingress,
+            **_resource_group(config),
             "Tags": _tags(config),
         },
     )
@@ -262,6 +268,7 @@ def _load_balancer(config: ClusterConfig, changes_allow_list: bool) -> dict[str,
                 "VSwitchId": _vswitch_id(config, config.iaas.zoneid),
                 # Pay-by-specification load balancers have not been sold since 2025-06-01.
                 "InstanceChargeType": "PayByCLCU",
+                **_resource_group(config),
                 "Tags": _tags(config),
             },
         ),
@@ -306,7 +313,7 @@ def _allow_list(config: ClusterConfig) -> dict[str, Any]:
     # One listener serves both addresses, and the cluster's own machines connect to the private one.
     entries = [{"Entry": source} for source in dict.fromkeys((str(config.iaas.vpccidr), *sources))]
     properties = {"AclName": _name("apiserver"), "AclEntries": entries, "Tags": _tags(config)}
-    return {"ApiAllowList": _resource("SLB::AccessControl", properties)}
+    return {"ApiAllowList": _resource("SLB::AccessControl", properties | _resource_group(config))}
 
 
 def _deployment_set() -> dict[str, Any]:
@@ -339,6 +346,7 @@ def _address(config: ClusterConfig, suffix: str) -> dict[str, Any]:
             "Bandwidth": EIP_BANDWIDTH,
             "InternetChargeType": "PayByTraffic",
             "InstanceChargeType": "Postpaid",
+            **_resource_group(config),
             "Tags": _tags(config),
         },
     )

@@ -56,7 +56,7 @@ class ExitCode(IntEnum):
     NOT_IN_TIME = 76
     """Something did not become healthy before its deadline; the output says what and shows its log."""
     DATA_IN_THE_WAY = 77
-    """The machine has etcd data that did not come from this snapshot; it was not touched."""
+    """The machine has etcd data of another origin, or a disk with unknown content. It was not touched."""
     WRONG_KEY = 78
     """EX_CONFIG: the machine lacks the key that encrypted the backup. The backup may still be good."""
     MACHINE_FAILED = 79

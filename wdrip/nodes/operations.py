@@ -2,6 +2,7 @@
 
 import ipaddress
 import re
+from collections.abc import Iterable
 from types import MappingProxyType
 
 from wdrip.nodes.launcher import NodeOperation, read_unit, render, render_standalone
@@ -29,6 +30,29 @@ def parse_certificate(output: str) -> str:
 def prepare_identity(machine_name: str) -> NodeOperation:
     """Create the machine's RSA key and self-signed certificate once; print the certificate (PEM)."""
     return render("prepare-identity", {"MACHINE_NAME": machine_name}, parts=("requirements",))
+
+
+def prepare_disks(disks: Iterable[tuple[str, str, bool]]) -> NodeOperation:
+    """Format the blank data disks, and mount all of them, now and at every boot.
+
+    disks: the id of each, its use (a mount path, `containers` or `etcd`), and whether it is encrypted. On a
+    new system disk, the state of containerd, the kubelet and etcd is deleted. Fails with DATA_IN_THE_WAY or
+    NOT_IN_TIME.
+    """
+    # A disk's serial number is its id without the prefix.
+    lines = "\n".join(
+        f"{disk_id.removeprefix('d-')} {use} {'yes' if encrypted else 'no'}"
+        for disk_id, use, encrypted in sorted(disks)
+    )
+    program = render("mount-disks", {"DISKS": lines}, parts=("disks",)).script
+    parameters = {
+        "DISKS": lines,
+        "PROGRAM": program,
+        "UNIT": read_unit("mount-disks.service"),
+        "DROP_IN": read_unit("needs-disks.conf"),
+    }
+    # Not cached: after a reboot, the caller must wait until the disks are mounted again.
+    return render("prepare-disks", parameters, parts=("disks",), caches_success=False)
 
 
 def install_package(

@@ -1,13 +1,14 @@
 """The stages that change the ROS stack and the running machines in place."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import partial
 
 from temporalio import activity
 
 from activities.api.session import cluster_api
 from activities.machine import bootstrap
-from activities.machine.lookup import find_machine, machines_in_service
+from activities.machine.lookup import cluster_tags, find_machine, machines_in_service
 from activities.store.index import reject_former_owner
 from activities.store.memory import read_memory
 from activities.support.clients import Clients
@@ -16,7 +17,8 @@ from activities.support.parallel import run_parallel
 from activities.support.waiting import pause
 from activities.tasks import NodeTask
 from wdrip import names
-from wdrip.clients.errors import CredentialsError, ThrottledError
+from wdrip.clients.ecs import EcsClient
+from wdrip.clients.errors import CredentialsError, NotFoundError, ThrottledError
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.infrastructure.template import stack_template
 from wdrip.models.base.text import abbreviate_list
@@ -124,5 +126,25 @@ def update_cluster_stack(clients: Clients, record: ClusterRecord) -> list[str]:
     info = activity.info()
     template = stack_template(record.config, first_zones=record.first_zones)
     attempt_id = f"change/{info.workflow_run_id}/{info.activity_id}"
-    update_stack(clients.ros(record.provider), record, template, {}, attempt_id)
+    before = (record.change.origin.config if record.change else None) or record.config
+    former_tags = before.iaas.tags if before.iaas.tags != record.config.iaas.tags else None
+    if former_tags is not None:
+        _retag_machines(clients.ecs(record.provider), record, former_tags)
+    update_stack(clients.ros(record.provider), record, template, {}, attempt_id, former_tags=former_tags)
     return []
+
+
+def _retag_machines(ecs: EcsClient, record: ClusterRecord, former: Mapping[str, str]) -> None:
+    """Replace the former `iaas.tags` with the record's on every machine and its disks."""
+    tags = record.config.iaas.tags
+    removed = sorted(former.keys() - tags.keys())
+    for machine in ecs.instances(tags=cluster_tags(record)):
+        # The machine is tagged after its disks, so a retry can skip it.
+        if tags.items() <= machine.tags.items() and machine.tags.keys().isdisjoint(removed):
+            continue
+        pause(0)  # Raises if the activity was cancelled.
+        with suppress(NotFoundError):
+            ecs.change_tags(
+                "disk", [disk.disk_id for disk in ecs.own_disks(machine.instance_id)], tags, removed
+            )
+            ecs.change_tags("instance", [machine.instance_id], tags, removed)

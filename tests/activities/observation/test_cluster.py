@@ -3,6 +3,7 @@
 from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -121,6 +122,14 @@ def test_size_that_no_zone_sells_is_reported(cloud: ScriptedCloud, run: Run, rec
     cloud.api.pools["p"] = pool_item(desired=1)
     cloud.api.pools["p"]["spec"]["infra"] |= {"cpu": 3, "memory": 5}
     assert "3 vCPU" in observe_once(cloud, run, record).pools["p"].refusal
+
+
+def test_unknown_kms_key_is_reported(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
+    disk = {"size": "40G", "type": "cloud_essd", "mountPath": "/data", "encrypted": True, "kmsKeyId": "key-1"}
+    cloud.machines.references = SimpleNamespace(kms_key_state=lambda _: None)
+    cloud.api.pools["p"] = pool_item(desired=1)
+    cloud.api.pools["p"]["spec"]["infra"]["dataDisks"] = [disk]
+    assert "spec.infra.dataDisks[0].kmsKeyId: " in observe_once(cloud, run, record).pools["p"].refusal
 
 
 def test_observation_returns_the_objects_to_store(

@@ -33,6 +33,7 @@ REPOSITORY = "registry-vpc.cn-hangzhou.aliyuncs.com/acs"
 def every_operation() -> list[NodeOperation]:
     return [
         operations.prepare_identity(NODE),
+        operations.prepare_disks((f"d-{number:020}", f"/{number:0200}", True) for number in range(16)),
         operations.install_package(
             LONG_URL, "0" * 64, "v1.20.2", "registry-vpc.cn-hangzhou.aliyuncs.com/acs"
         ),

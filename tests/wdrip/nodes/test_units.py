@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from wdrip.nodes.operations import configure_pod_network, install_package
+from wdrip.nodes.operations import configure_pod_network, install_package, prepare_disks
 from wdrip.nodes.sandbox_operations import isolate_services
 
 OLDEST = 219
 
 SINCE = {
-    "Unit": {"Description": 1, "After": 1, "Wants": 1, "ConditionPathExists": 1},
+    "Unit": {"Description": 1, "After": 1, "Wants": 1, "Requires": 1, "ConditionPathExists": 1},
     "Service": {
         "Delegate": 218,
         "Environment": 1,
@@ -27,6 +27,7 @@ SINCE = {
         "KillMode": 1,
         "LimitNOFILE": 1,
         "OOMScoreAdjust": 1,
+        "RemainAfterExit": 1,
         "Restart": 1,
         "RestartSec": 1,
         "TasksMax": 227,
@@ -43,7 +44,7 @@ VALUES = {
     "TimeoutStartSec": r"0|[1-9]\d*",
     "RestartSec": r"[1-9]\d*",
     "Delegate": r"yes",  # a list of controllers since 236
-    "Type": r"notify|simple",  # exec since 240, notify-reload since 253
+    "Type": r"notify|simple|oneshot",  # exec since 240, notify-reload since 253
     "Restart": r"always|on-failure|no",
     "KillMode": r"process|control-group|mixed|none",
     "LimitNOFILE": r"\d+",  # two values since 227
@@ -110,6 +111,7 @@ def test_every_unit_file_is_checked_and_installed() -> None:
     assert len(written) == len(_UNITS)
     sent = (
         install_package("http://b/p", "0" * 64, "v1.20.2", "r").script
+        + prepare_disks([]).script
         + configure_pod_network("node", "172.16.0.0/16").script
         + isolate_services("192.168.0.1").script
     )

@@ -6,6 +6,8 @@ from fnmatch import fnmatchcase
 from importlib import resources
 from typing import Any
 
+from wdrip.models.config.cluster import Iaas
+
 BUCKET_PLACEHOLDER = "BUCKET"
 
 
@@ -24,6 +26,30 @@ def least_policy(
             continue
         named = (arn.replace(BUCKET_PLACEHOLDER, name) for name in buckets for arn in statement["Resource"])
         statements.append({**statement, "Resource": list(dict.fromkeys(named))})
+    return {**policy, "Statement": statements}
+
+
+def with_optional_actions(policy: dict[str, Any], iaas: Iaas) -> dict[str, Any]:
+    """Return the policy with the actions that the cluster's optional settings need."""
+    actions = []
+    if iaas.key_pair_name:
+        actions.append("ecs:DescribeKeyPairs")
+    if any(disk.encrypted for disk in iaas.disks_by_field.values()):
+        actions.append("kms:DescribeKey")
+    if iaas.resource_group_id:
+        # The API's reference does not say which of the two services authorizes it.
+        actions += ["ram:GetResourceGroup", "resourcemanager:GetResourceGroup"]
+    if iaas.tags:
+        # ROS changes the tags of its resources with the caller's permissions.
+        actions += ["ros:TagResources", "ros:UntagResources", "tag:UntagResources", "vpc:UnTagResources"]
+    statements = [
+        {**statement, "Action": [*statement["Action"], "ram:UntagResources"]}
+        if iaas.tags and "ram:TagResources" in statement["Action"]
+        else statement
+        for statement in policy["Statement"]
+    ]
+    if actions:
+        statements.append({"Effect": "Allow", "Action": actions, "Resource": ["*"]})
     return {**policy, "Statement": statements}
 
 

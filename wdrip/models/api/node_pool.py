@@ -8,9 +8,10 @@ import json
 from collections.abc import Mapping
 from datetime import datetime
 from enum import StrEnum
+from pathlib import PurePosixPath
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import BeforeValidator, Field, Strict, StringConstraints, model_validator
+from pydantic import BeforeValidator, Field, Strict, StringConstraints, field_validator, model_validator
 
 from wdrip.models.api.conditions import Condition
 from wdrip.models.base import patterns
@@ -41,6 +42,7 @@ MIN_PRICE = 0.001
 MAX_PRICE = 10000
 """The bounds of a spot price limit. ECS accepts three decimals."""
 
+MAX_DATA_DISKS = 16
 MAX_TAINTS = 32
 MAX_LABELS = 64
 MAX_ARGUMENTS = 64
@@ -99,6 +101,30 @@ class SpotOptions(Document):
     """If True, pay-as-you-go instances are bought while no spot instance is available."""
 
 
+class DataDisk(Disk):
+    """An item of `spec.infra.dataDisks`. It has either `mountPath` or `containerStorage`."""
+
+    size: Annotated[str, StringConstraints(pattern=anchor(patterns.DATA_DISK_SIZE))]
+    mount_path: Annotated[str, StringConstraints(pattern=anchor(patterns.MOUNT_PATH))] | None = Field(
+        default=None, alias="mountPath", exclude_if=lambda path: path is None
+    )
+    container_storage: Annotated[bool, Strict()] = Field(
+        default=False, alias="containerStorage", exclude_if=lambda used: not used
+    )
+    """If True, the disk holds the directories of containerd and the kubelet."""
+
+    @field_validator("size")
+    @classmethod
+    def _validate_size(cls, size: str) -> str:
+        """Accept any size. The limits depend on the category, so the pool's condition reports them."""
+        return size
+
+    @property
+    def use(self) -> str:
+        """The normalized mount path, or `containers`."""
+        return str(PurePosixPath(self.mount_path)) if self.mount_path else "containers"
+
+
 class PoolInfrastructure(Document):
     """`spec.infra`: the machines of the pool."""
 
@@ -122,10 +148,19 @@ class PoolInfrastructure(Document):
     """Empty: all zones of the cluster."""
     disk: Disk | None = None
     """The system disk. None: the cluster's disk settings."""
+    data_disks: Annotated[list[DataDisk], Field(max_length=MAX_DATA_DISKS)] = Field(
+        default_factory=list, alias="dataDisks", exclude_if=lambda disks: not disks
+    )
     tags: Annotated[dict[str, _TagValue], Field(max_length=MAX_TAGS)] = Field(default_factory=dict)
     """ECS tags, in addition to wdrip's own."""
     spot: SpotOptions | None = Field(default=None, exclude_if=lambda spot: spot is None)
     """None: pay-as-you-go."""
+
+    @property
+    def disks_by_field(self) -> dict[str, Disk]:
+        """The disks that the pool specifies, by their path in the NodePool."""
+        data = {f"spec.infra.dataDisks[{index}]": disk for index, disk in enumerate(self.data_disks)}
+        return {**({"spec.infra.disk": self.disk} if self.disk else {}), **data}
 
 
 class Taint(Document):

@@ -13,7 +13,7 @@ from wdrip.models.api import node_pool
 from wdrip.models.api.stored_objects import StoredObject
 from wdrip.models.base import patterns
 from wdrip.models.base.patterns import anchor
-from wdrip.models.config.cluster import DISK_TYPES
+from wdrip.models.config.cluster import DISK_TYPES, PERFORMANCE_LEVELS
 
 GROUP = "alibabacloud.com"
 VERSION = "v1"
@@ -249,18 +249,25 @@ def _infrastructure() -> _Schema:
                 "maxItems": node_pool.MAX_ZONES,
                 "items": {"type": "string", "pattern": anchor(patterns.REGION_OR_ZONE)},
             },
-            "disk": {
-                "type": "object",
-                "description": "System disk. Defaults to the cluster's disk settings.",
-                "required": ["size", "type"],
-                "properties": {
-                    "size": _string("Size in GiB, e.g. 40G; 20G to 2048G.", anchor(patterns.DISK_SIZE)),
-                    "type": {
-                        "type": "string",
-                        "enum": list(DISK_TYPES),
-                        "description": "Disk category, e.g. cloud_essd.",
+            "disk": _disk(
+                "System disk. Defaults to the cluster's disk settings.",
+                size=_string("Size in GiB, e.g. 40G; 20G to 2048G.", anchor(patterns.DISK_SIZE)),
+            ),
+            "dataDisks": {
+                "type": "array",
+                "description": "Additional disks of each machine. They are deleted with the machine.",
+                "maxItems": node_pool.MAX_DATA_DISKS,
+                "items": _disk(
+                    "A data disk. Set either mountPath or containerStorage.",
+                    size=_string("Size in GiB, e.g. 200G.", anchor(patterns.DATA_DISK_SIZE)),
+                    mountPath=_string(
+                        "Where to mount the disk, e.g. /mnt/data.", anchor(patterns.MOUNT_PATH)
+                    ),
+                    containerStorage={
+                        "type": "boolean",
+                        "description": "Use the disk for containerd and the kubelet.",
                     },
-                },
+                ),
             },
             "spot": _spot(),
             "tags": {
@@ -289,6 +296,32 @@ def _spot() -> _Schema:
                 "type": "boolean",
                 "description": "If true, pay-as-you-go instances are bought while spot is sold out.",
             },
+        },
+    }
+
+
+def _disk(description: str, **properties: _Schema) -> _Schema:
+    return {
+        "type": "object",
+        "description": description,
+        "required": ["size", "type"],
+        "properties": {
+            **properties,
+            "type": {
+                "type": "string",
+                "enum": list(DISK_TYPES),
+                "description": "Disk category, e.g. cloud_essd.",
+            },
+            "performanceLevel": {
+                "type": "string",
+                "enum": list(PERFORMANCE_LEVELS),
+                "description": "Performance level of a cloud_essd disk. ECS defaults to PL1.",
+            },
+            "encrypted": {"type": "boolean", "description": "Encrypt the disk."},
+            "kmsKeyId": _string(
+                "KMS key of an encrypted disk. ECS defaults to the account's service key.",
+                anchor(patterns.KMS_KEY),
+            ),
         },
     }
 

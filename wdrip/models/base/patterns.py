@@ -21,6 +21,10 @@ IMAGE_OR_NONE = rf"({IMAGE})?"
 
 DISK_GIGABYTES = range(20, 2049)
 """System disk sizes that every category allows, except at its lowest performance levels (RunInstances)."""
+KMS_KEY = r"[A-Za-z0-9][A-Za-z0-9-]{0,63}"
+MOUNT_PATH = r"/[A-Za-z0-9_./-]{0,200}"
+DATA_DISK_SIZE = r"[1-9][0-9]{0,4}(G|GB|GiB)?"
+
 DISK_SIZE = r"(2[0-9]|[3-9][0-9]|[1-9][0-9]{2}|1[0-9]{3}|20[0-3][0-9]|204[0-8])(G|GB|GiB)?"
 """A size within DISK_GIGABYTES, e.g. `40G`."""
 

@@ -16,6 +16,7 @@ from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.change.template import Template, Transition, UntaggedSpecs
 from wdrip.models.cluster.record import ClusterRecord, Versions
+from wdrip.models.config.cluster import Disk
 from wdrip.models.package import PackageEntry
 
 _LENGTH = 10
@@ -72,7 +73,7 @@ def master_digest(record: ClusterRecord) -> str:
         **(record.transition or Transition()).model_dump(mode="json", exclude_defaults=True),
     }
     package = _digest([versions.kubernetes, versions.etcd, versions.runtime])
-    return package + _join_parts(record, software, config.iaas.instance)
+    return package + _join_parts(record, software, config.iaas.instance, config.iaas.etcd_disk)
 
 
 def worker_digest(record: ClusterRecord) -> str:
@@ -91,7 +92,8 @@ def pool_digest(pool: NodePoolSpec) -> str:
         "instanceType": infra.instance_type,
         "imageId": infra.image_id,
         "spot": infra.spot is not None,
-        "disk": infra.disk and [infra.disk.type, infra.disk.gigabytes],
+        "disk": infra.disk and _describe_disk(infra.disk),
+        "dataDisks": {disk.use: _describe_disk(disk) for disk in infra.data_disks},
         "kubeletArguments": pool.kubelet_arguments,
     }
     return _digest({name: value for name, value in fields.items() if value})
@@ -142,10 +144,26 @@ def _versions(record: ClusterRecord, package: PackageEntry | None) -> Versions:
     return Versions.of_package(package) if package else record.actual or record.asked
 
 
-def _join_parts(record: ClusterRecord, software: object, instance_type: str) -> str:
+def _join_parts(
+    record: ClusterRecord, software: object, instance_type: str, etcd_disk: Disk | None = None
+) -> str:
     iaas = record.config.iaas
-    machine = [instance_type, iaas.metadata_tokens]
-    return "-".join(map(_digest, (software, iaas.image, [iaas.disk.type, iaas.disk.gigabytes], machine)))
+    optional = _list_set_fields(
+        etcdDisk=etcd_disk and _describe_disk(etcd_disk),
+        keyPairName=iaas.key_pair_name,
+        securityGroupIds=sorted(set(iaas.security_group_ids)),
+    )
+    machine = [instance_type, iaas.metadata_tokens, *optional]
+    return "-".join(map(_digest, (software, iaas.image, _describe_disk(iaas.disk), machine)))
+
+
+def _describe_disk(disk: Disk) -> list[object]:
+    optional = _list_set_fields(level=disk.performance_level, encrypted=disk.encrypted, key=disk.kms_key_id)
+    return [disk.type, disk.gigabytes, *optional]
+
+
+def _list_set_fields(**fields: object) -> list[object]:
+    return [[name, value] for name, value in fields.items() if value]
 
 
 def _digest(value: object) -> str:

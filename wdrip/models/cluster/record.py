@@ -61,6 +61,8 @@ class MachineRecord(Stored):
     private_ip: str
     zone_id: str
     role: str
+    data_disks: int = Field(default=0, exclude_if=lambda count: not count)
+    """The number of data disks with which it was launched."""
 
     @property
     def node_name(self) -> str:

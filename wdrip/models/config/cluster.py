@@ -18,6 +18,7 @@ from pydantic import (
     model_validator,
 )
 
+from wdrip.errors import InvalidInput
 from wdrip.models.base import cidrs, patterns
 from wdrip.models.base.files.shapes import Ascii, Verbatim
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error, read_yaml
@@ -31,6 +32,7 @@ from wdrip.models.config.maintenance import MAX_WINDOWS, MaintenanceWindow
 from wdrip.models.config.manifests import Addons
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.config.registries import Registries
+from wdrip.models.config.tags import MAX_CLUSTER_TAGS, find_cluster_tag_problem
 
 MASTERS_EXPECTED = 7
 """The largest recommended number of masters; the pod range must have room for them."""
@@ -45,6 +47,12 @@ DISK_TYPES = (
     "ephemeral_ssd",
 )
 """Categories of system disk (ECS RunInstances, `SystemDisk.Category`). Not every zone sells each."""
+
+PERFORMANCE_LEVELS = {"PL0": 1, "PL1": 20, "PL2": 461, "PL3": 1261}
+"""The smallest ESSD of each performance level, in GiB."""
+
+MAX_SECURITY_GROUPS = 4
+"""A machine can be in five security groups, and one is the cluster's own."""
 
 _NODE_MASKS = range(17, 29)
 """/28 leaves a node 13 pod addresses, about the minimum for a node with daemons."""
@@ -119,8 +127,33 @@ def _version(example: str) -> AfterValidator:
     return _must_match(patterns.VERSION, "is not a version", f"write one such as {example}")
 
 
+_KmsKey = Annotated[
+    str, _must_match(patterns.KMS_KEY, "is not the id of a KMS key", "write the id, not an alias or an ARN")
+]
+_KeyPair = Annotated[
+    str,
+    _must_match(
+        r"[^\W\d_][\w.:-]{1,127}", "is not the name of a key pair", "write its name in ECS, not the key"
+    ),
+]
+_SecurityGroup = Annotated[
+    str,
+    _must_match(r"sg-[a-z0-9]{1,60}", "is not the id of a security group", "write one such as sg-bp1a2b3c4d"),
+]
+_ResourceGroup = Annotated[
+    str,
+    _must_match(
+        r"rg-[A-Za-z0-9]{1,60}", "is not the id of a resource group", "write one such as rg-acfm1a2b3c"
+    ),
+]
+
+
+def _is_unset(value: object) -> bool:
+    return not value
+
+
 class Disk(StoredDocument):
-    """System disk of every machine."""
+    """A cloud disk that is created and deleted with its machine."""
 
     size: Annotated[
         str,
@@ -128,6 +161,21 @@ class Disk(StoredDocument):
         spellings.DISK_SIZE,
     ] = Field(description="Size in GiB, e.g. `40G`, `40Gi` or `40`; 20G to 2048G.")
     type: Annotated[str, OneOf(DISK_TYPES)] = Field(description="Disk category, e.g. `cloud_essd`.")
+    performance_level: Annotated[str, OneOf(tuple(PERFORMANCE_LEVELS))] | None = Field(
+        default=None,
+        alias="performanceLevel",
+        description="Performance level of a `cloud_essd` disk. ECS defaults to `PL1`.",
+        exclude_if=_is_unset,
+    )
+    encrypted: Annotated[bool, Strict()] = Field(
+        default=False, description="Encrypt the disk.", exclude_if=_is_unset
+    )
+    kms_key_id: _KmsKey | None = Field(
+        default=None,
+        alias="kmsKeyId",
+        description="KMS key of an encrypted disk. ECS defaults to the account's service key.",
+        exclude_if=_is_unset,
+    )
 
     @field_validator("size")
     @classmethod
@@ -141,6 +189,21 @@ class Disk(StoredDocument):
     def gigabytes(self) -> int:
         """The size as a number, in GiB."""
         return _gigabytes(self.size)
+
+    def find_problem(self) -> InvalidInput | None:
+        """Return an error if the fields contradict each other. Its field is relative to the disk."""
+        if self.performance_level and self.type != "cloud_essd":
+            problem = f"a {self.type} disk has no performance level"
+            return InvalidInput("performanceLevel", problem, "leave it out, or choose the type cloud_essd")
+        level = self.performance_level or "PL1"
+        if self.type == "cloud_essd" and self.gigabytes < (least := PERFORMANCE_LEVELS.get(level, 0)):
+            remedy = f"choose {least}G or more, or a lower performanceLevel"
+            return InvalidInput("size", f"{self.gigabytes}G is too small for {level}", remedy)
+        if self.kms_key_id and not self.encrypted:
+            return InvalidInput(
+                "kmsKeyId", "is set for a disk that is not encrypted", "add `encrypted: true`"
+            )
+        return None
 
 
 def _gigabytes(size: str) -> int:
@@ -162,7 +225,13 @@ class Iaas(StoredDocument):
             patterns.IMAGE, "is not an image id", "choose one that the ECS call `DescribeImages` lists"
         ),
     ] = Field(description="[Image](operations/images.md) id, or a family (`acs:…`).")
-    disk: Disk
+    disk: Disk = Field(description="System disk of every machine.")
+    etcd_disk: Disk | None = Field(
+        default=None,
+        alias="etcdDisk",
+        description="A separate disk for etcd on every master.",
+        exclude_if=_is_unset,
+    )
     region: _Region = Field(description="Region id, e.g. `cn-hangzhou`.")
     zoneid: _Zone = Field(description="Zone of the first master, e.g. `cn-hangzhou-k`.")
     zones: list[_Zone] = Field(
@@ -190,6 +259,36 @@ class Iaas(StoredDocument):
         description="`required`: the machines' metadata service answers only requests with a token.",
         exclude_if=lambda tokens: tokens == "optional",
     )
+    key_pair_name: _KeyPair | None = Field(
+        default=None,
+        alias="keyPairName",
+        description="ECS key pair for SSH logins to the machines.",
+        exclude_if=_is_unset,
+    )
+    security_group_ids: list[_SecurityGroup] = Field(
+        default_factory=list,
+        alias="securityGroupIds",
+        max_length=MAX_SECURITY_GROUPS,
+        description="Additional security groups of the machines: up to four basic groups of their VPC.",
+        exclude_if=_is_unset,
+    )
+    resource_group_id: _ResourceGroup | None = Field(
+        default=None,
+        alias="resourceGroupId",
+        description="Resource group of the stack, its resources and the machines.",
+        exclude_if=_is_unset,
+    )
+    tags: dict[str, str] = Field(
+        default_factory=dict,
+        max_length=MAX_CLUSTER_TAGS,
+        description="Up to ten tags for the stack, its resources, the machines and their disks.",
+        exclude_if=_is_unset,
+    )
+
+    @property
+    def disks_by_field(self) -> dict[str, Disk]:
+        """The disks of a master, by their path in the configuration file."""
+        return {"iaas.disk": self.disk} | ({"iaas.etcdDisk": self.etcd_disk} if self.etcd_disk else {})
 
     @property
     def all_zones(self) -> tuple[str, ...]:
@@ -211,6 +310,15 @@ class Iaas(StoredDocument):
             )
         if self.vpc is not None:
             self.vpc.require_fit(self.all_zones, has_range="vpccidr" in self.model_fields_set)
+        return self
+
+    @model_validator(mode="after")
+    def _validate_disks_and_tags(self) -> Self:
+        for field, disk in self.disks_by_field.items():
+            if error := disk.find_problem():
+                raise field_error(error.problem, error.remedy, f"{field.removeprefix('iaas.')}.{error.field}")
+        if problem := find_cluster_tag_problem(self.tags):
+            raise field_error(problem, "choose another key or value", "tags")
         return self
 
 

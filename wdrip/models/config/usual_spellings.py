@@ -16,6 +16,7 @@ def with_usual_spellings(config: ClusterConfig) -> ClusterConfig:
         section["version"] = prefix + section["version"].removeprefix("v")
     document["iaas"]["zones"] = list(config.iaas.all_zones[1:])
     _sort(document, "sans")
+    _sort(document["iaas"], "securityGroupIds")
     _sort(document.get("apiEndpoint", {}), "allowedSources")
     runtime.get("registries", []).sort(key=lambda registry: registry["host"])
     for section in (*runtime.get("registries", ()), kubernetes["oidc"]):

@@ -85,6 +85,8 @@ class MachineState(WorkflowState):
     """Its tag `names.TAG_SPEC`, which `DesiredSpecs` interprets; empty if it has none."""
     lost_spec: bool = Field(False, exclude_if=lambda lost: not lost)
     """True if that tag is missing, and `spec` comes from the memory."""
+    data_disks: int = Field(default=0, exclude_if=lambda count: not count)
+    """The number of data disks with which it was launched."""
 
     @property
     def is_confirmed(self) -> bool:
@@ -100,7 +102,11 @@ class MachineState(WorkflowState):
     def record(self) -> MachineRecord:
         """The fields that are stored in the cluster's record in the bucket."""
         return MachineRecord(
-            instance_id=self.instance_id, private_ip=self.private_ip, zone_id=self.zone_id, role=self.role
+            instance_id=self.instance_id,
+            private_ip=self.private_ip,
+            zone_id=self.zone_id,
+            role=self.role,
+            data_disks=self.data_disks,
         )
 
 

@@ -31,11 +31,13 @@ EFFECTS: Mapping[str, Effect] = MappingProxyType(
         **{ClusterConfig.model_fields[name].alias or name: Effect.SETTING for name in SETTING_FIELDS},
         "iaas.zones": Effect.STACK,
         "iaas.vpc": Effect.STACK,
+        "iaas.tags": Effect.STACK,
         "apiEndpoint.allowedSources": Effect.STACK,
         "runtime.registries": Effect.IN_PLACE,
         "addons.metricsServer": Effect.ADDONS,
         "addons.networkPolicy": Effect.ADDONS,
         "iaas.instance": Effect.MASTERS,
+        "iaas.etcdDisk": Effect.MASTERS,
         "sans": Effect.MASTERS,
         "kubernetes.apiServer": Effect.MASTERS,
         "kubernetes.controllerManager": Effect.MASTERS,
@@ -45,6 +47,8 @@ EFFECTS: Mapping[str, Effect] = MappingProxyType(
         "kubernetes.encryptSecrets": Effect.MASTERS,
         "iaas.image": Effect.MACHINES,
         "iaas.disk": Effect.MACHINES,
+        "iaas.keyPairName": Effect.MACHINES,
+        "iaas.securityGroupIds": Effect.MACHINES,
         "iaas.metadataTokens": Effect.MACHINES,
         "kubernetes.kubelet": Effect.MACHINES,
     }
@@ -67,6 +71,7 @@ FIXED: Mapping[str, str] = MappingProxyType(
         "iaas.zoneid": "the load balancer is in that zone",
         "iaas.vpccidr": "the machines have their addresses from that range",
         "iaas.deploymentSet": "the deployment set is created and deleted with the cluster",
+        "iaas.resourceGroupId": "wdrip does not move existing resources to another group",
         "registry": "it is part of the image names in the add-ons and on every machine",
         "network.mode": "kube-proxy would leave the rules of the old mode on every machine",
         "network.plugin": "pods on two networks could not reach each other",
@@ -149,7 +154,8 @@ def _find_path(field: str) -> str | None:
 def _list_values(config: ClusterConfig) -> dict[str, object]:
     config = with_usual_spellings(config)
     document, kubernetes = config.model_dump(mode="json", by_alias=True), config.kubernetes
-    document["iaas"]["disk"]["size"] = f"{config.iaas.disk.gigabytes}G"
+    for field, disk in config.iaas.disks_by_field.items():
+        document["iaas"][field.removeprefix("iaas.")]["size"] = f"{disk.gigabytes}G"
     # `model_dump` omits these fields at their defaults, but the plan should show their values.
     document["iaas"] |= {
         "deploymentSet": config.iaas.deployment_set,

@@ -1,6 +1,6 @@
 """Determines which machines a change replaces, and in which order."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Self
@@ -8,6 +8,7 @@ from typing import Self
 from pydantic import ValidationError
 
 from wdrip import names
+from wdrip.errors import InvalidInput
 from wdrip.models.api.node_pool import NodePoolSpec, Strategy
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.apply.plan import ChangePlan, PlannedPool
@@ -19,6 +20,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory, PoolMemory
 from wdrip.planning.pools.outdated import select_replaced
+from wdrip.planning.pools.spec import find_tag_count_problems
 
 
 @dataclass(frozen=True)
@@ -104,6 +106,13 @@ def with_machines(
             "notes": [*plan.notes, *[note] * bool(unchanged)],
         }
     )
+
+
+def require_room_for_tags(tags: Collection[str], objects: StoredObjects | None) -> None:
+    """Raise InvalidInput if the machines of a pool would have too many tags with these as `iaas.tags`."""
+    for name, spec in _list_pools(objects):
+        if problems := find_tag_count_problems(spec, tags):
+            raise InvalidInput("iaas.tags", f"NodePool {name}: {problems[0].message}", problems[0].remedy)
 
 
 def _list_pools(objects: StoredObjects | None) -> Iterator[tuple[str, NodePoolSpec]]:

@@ -71,7 +71,8 @@ def require_zones(config: ClusterConfig, zones: Sequence[ZoneOffer]) -> None:
             remedy = f"choose one of {suggest_alternatives(zone, offers)}"
             raise InvalidInput(field, f"region {iaas.region} has no zone {zone}", remedy)
         _require_sold("iaas.instance", "instance type", iaas.instance, zone, offers[zone].instance_types)
-        _require_sold("iaas.disk.type", "disk type", iaas.disk.type, zone, offers[zone].disk_types)
+        for path, disk in iaas.disks_by_field.items():
+            _require_sold(f"{path}.type", "disk type", disk.type, zone, offers[zone].disk_types)
 
 
 def require_image(config: ClusterConfig, image: ImageOffer | None) -> None:

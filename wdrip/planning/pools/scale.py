@@ -32,7 +32,7 @@ from wdrip.planning.pools.machines import classify_machines, find_replacements
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.shrink import list_held
 from wdrip.planning.pools.size import contested_until, effective_size
-from wdrip.planning.pools.spec import find_name_problems, find_spec_problems
+from wdrip.planning.pools.spec import find_name_problems, find_spec_problems, find_tag_count_problems
 from wdrip.planning.pools.surge import remove_unused_surge
 
 MIN_DRAIN_TIME = timedelta(minutes=2)
@@ -89,6 +89,7 @@ def plan_pool(
         return shrink.plan_deletion(context)
     problems = (
         *find_name_problems(pool.name),
+        *find_tag_count_problems(pool.spec, plane.config.iaas.tags),
         *find_spec_problems(pool.spec, tuple(cluster_zones), plane.config.kubernetes.version),
     )
     if problems:

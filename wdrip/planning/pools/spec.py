@@ -1,13 +1,15 @@
 """Checks of a pool's spec that its schema cannot express."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
-from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.api.node_pool import MAX_TAGS_BESIDE_SPEC, NodePoolSpec
 from wdrip.models.base import patterns
 from wdrip.models.base.version import minor
 from wdrip.models.change.findings import Finding
 from wdrip.models.config.kubelet_arguments import SINCE, find_disallowed_flags
+from wdrip.models.config.tags import find_tag_problem
+from wdrip.planning.pools.disks import find_disk_problems
 
 MAX_BYTES = 6000
 """The size limit of all labels, taints and kubelet flags. They are sent to the machine in one command, which
@@ -20,14 +22,8 @@ _MAX_QUOTED_LENGTH = 40
 
 _SET_ELSEWHERE = {"node-labels": "use spec.labels", "register-with-taints": "use spec.taints"}
 
-_WDRIP_PREFIX = "wdrip/"
-
 _KUBELET_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
 """Kubernetes' label domains in which a kubelet may set labels itself (NodeRestriction)."""
-
-_MAX_TAG_KEY_LENGTH = 128
-_RESERVED_TAG_PREFIXES = ("aliyun", "acs:")
-"""Tag keys must not begin with these, nor contain a URL (ECS, TagResources)."""
 
 
 def zones_for(spec: NodePoolSpec, cluster_zones: Sequence[str]) -> tuple[str, ...]:
@@ -42,6 +38,7 @@ def find_spec_problems(
     return (
         *_check_zones(spec, cluster_zones),
         *_check_tags(spec),
+        *find_disk_problems(spec.infra),
         *_check_labels(spec),
         *_check_taints(spec),
         *_check_arguments(spec, kubernetes),
@@ -60,6 +57,16 @@ def find_name_problems(name: str) -> tuple[Finding, ...]:
     return (Finding(problem, "create the pool under a shorter name", field="metadata.name"),)
 
 
+def find_tag_count_problems(spec: NodePoolSpec, cluster_tags: Collection[str]) -> tuple[Finding, ...]:
+    """Check that a machine has room for the tags of its pool, of the cluster and of wdrip."""
+    # A machine with data disks also has the tag that counts them.
+    count, room = len({*spec.infra.tags, *cluster_tags}), MAX_TAGS_BESIDE_SPEC - bool(spec.infra.data_disks)
+    if count <= room or not (cluster_tags or spec.infra.data_disks):
+        return ()
+    problem = f"the pool and iaas.tags have {count} tags together, and a machine has room for {room}"
+    return (Finding(problem, f"remove {count - room}", field="spec.infra.tags"),)
+
+
 def _check_zones(spec: NodePoolSpec, cluster_zones: tuple[str, ...]) -> list[Finding]:
     remedy = f"choose from {', '.join(cluster_zones)}, or add the zone to the cluster's configuration"
     return [
@@ -70,20 +77,8 @@ def _check_zones(spec: NodePoolSpec, cluster_zones: tuple[str, ...]) -> list[Fin
 
 
 def _check_tags(spec: NodePoolSpec) -> list[Finding]:
-    problems = []
-    for key, value in spec.infra.tags.items():
-        if key.startswith(_WDRIP_PREFIX):
-            problem = f"{key} is reserved for wdrip"
-        elif not key or len(key) > _MAX_TAG_KEY_LENGTH:
-            problem = f"a key has {len(key)} characters; 1 to {_MAX_TAG_KEY_LENGTH} are allowed"
-        elif key.lower().startswith(_RESERVED_TAG_PREFIXES):
-            problem = f"{key} begins with a word that Alibaba Cloud reserves"
-        elif any(scheme in text for text in (key, value) for scheme in ("http://", "https://")):
-            problem = f"{key} contains a URL, which Alibaba Cloud rejects"
-        else:
-            continue
-        problems.append(Finding(problem, "choose another key or value", field="spec.infra.tags"))
-    return problems
+    problems = filter(None, (find_tag_problem(key, value) for key, value in spec.infra.tags.items()))
+    return [Finding(problem, "choose another key or value", field="spec.infra.tags") for problem in problems]
 
 
 def _check_labels(spec: NodePoolSpec) -> list[Finding]:

@@ -95,6 +95,19 @@ def _has_workload_settings(spec: Mapping[str, object]) -> bool:
     return isinstance(drain, dict) and not fields.isdisjoint(drain)
 
 
+def _has_disk_or_account_settings(cluster: StoredCluster) -> bool:
+    iaas = cluster.record.config.iaas
+    disks = iaas.etcd_disk or iaas.disk.performance_level or iaas.disk.encrypted
+    return bool(disks or iaas.key_pair_name or iaas.security_group_ids or iaas.resource_group_id or iaas.tags)
+
+
+def _has_disk_settings(spec: Mapping[str, object]) -> bool:
+    infra = spec.get("infra")
+    return isinstance(infra, dict) and (
+        "dataDisks" in infra or bool(set(infra.get("disk") or ()) - {"size", "type"})
+    )
+
+
 FEATURES: Mapping[str, Feature] = {
     "encrypt-secrets": Feature("kubernetes.encryptSecrets", _encrypts_secrets),
     "key-rotation": Feature("a rotated encryption key", _has_rotated_key),
@@ -114,6 +127,15 @@ FEATURES: Mapping[str, Feature] = {
     "network-settings": Feature(
         "iaas.vpc, iaas.deploymentSet, iaas.metadataTokens, apiEndpoint or runtime.registries",
         _has_network_settings,
+    ),
+    "disk-and-account-settings": Feature(
+        "iaas.etcdDisk, iaas.disk.performanceLevel, iaas.disk.encrypted, iaas.keyPairName, "
+        "iaas.securityGroupIds, iaas.resourceGroupId or iaas.tags",
+        _has_disk_or_account_settings,
+    ),
+    "pool-disks": Feature(
+        "a NodePool with dataDisks, or with a disk's performance level or encryption",
+        _any_pool(_has_disk_settings),
     ),
     "wildcard-san": Feature(
         "a name with `*` in sans", lambda cluster: any("*" in name for name in cluster.record.config.sans)

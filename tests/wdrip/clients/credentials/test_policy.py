@@ -23,6 +23,8 @@ from wdrip.infrastructure import template
 ADD = "add it to wdrip/clients/credentials/ram-policy.json"
 SERVICES = {"ecs": "ecs", "ros": "ros", "vpc": "vpc", "slb": "slb", "account": "ecs"}
 """By the first word of the name of a module or folder in wdrip/clients."""
+OPTIONAL_APIS = ("DescribeKey", "DescribeKeyPairs", "GetResourceGroup")
+"""Only the policy for a file that needs them has these; see test_machine_options.py."""
 OSS_ACTIONS = {
     "get_bucket_info": ["GetBucketInfo"],
     "create_bucket": ["PutBucket"],
@@ -55,7 +57,7 @@ def called_actions() -> set[str]:
                 found |= {f"oss:{action}" for action in OSS_ACTIONS[name[2]]}
             elif name[-1].endswith("Request") and "wdrip.clients.alibaba" in source:
                 api = name[-1].removesuffix("Request")
-                if api not in ("OpenApi", "GetCallerIdentity"):
+                if api not in ("OpenApi", "GetCallerIdentity", *OPTIONAL_APIS):
                     assert module in SERVICES, f"add the service that {path.name} calls to SERVICES"
                     found.add(f"{SERVICES[module]}:{api}")
     return found

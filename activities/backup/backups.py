@@ -4,6 +4,7 @@ from contextlib import suppress
 
 from temporalio import activity
 
+from activities.backup.recorders import Recorders
 from activities.backup.shared_resources import list_shared_resources
 from activities.backup.snapshots import LocalSnapshot, Snapshots
 from activities.backup.timeline import digest_settings, mark_bases, record_new_deltas
@@ -108,7 +109,8 @@ class Backups(ActivityGroup):
     ) -> BackupEntry:
         """Take and upload the snapshot, and write its entry. min_revision: see `Snapshots.choose_source`."""
         bucket = self._clients.bucket(record.provider)
-        snapshots = Snapshots(self._clients.ecs(record.provider), bucket, record)
+        recorders = Recorders(self._clients, record)
+        snapshots = Snapshots(self._clients.ecs(record.provider), bucket, record, recorders)
         sent, discarded = claim.sent, False
         if sent is None:
             claim, machine, snapshot = self._take_snapshot(snapshots, store, date, claim, min_revision)
@@ -135,6 +137,9 @@ class Backups(ActivityGroup):
         store.write_entry(entry)
         if not discarded:
             snapshots.discard(claim.instance_id, date)
+        # A recovery must not wait for the masters that it is about to replace.
+        if min_revision is None:
+            recorders.start(claim.instance_id)
         return entry
 
     def _take_snapshot(

@@ -15,6 +15,7 @@ from temporalio.client import (
 )
 from temporalio.exceptions import FailureError
 
+from activities.backup.recorders import COMMAND_SECONDS, Recorders
 from activities.backup.schedules import (
     find_attempt,
     find_schedule,
@@ -91,6 +92,9 @@ class BackupHealthChecks(ActivityGroup):
             and needs_snapshot(timeline, record.config.backup, clock.now())
         ):
             await start_recording_backup(client, record, action.task_queue)
+        with suppress(TimeoutError):
+            # A slow cloud must not make this check miss its deadline.
+            await asyncio.wait_for(asyncio.to_thread(Recorders(self._clients, record).renew), COMMAND_SECONDS)
         return health
 
     def _describe_public_access(self, record: ClusterRecord, first: Bucket) -> str:

@@ -3,7 +3,9 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 
+from activities.backup.recorders import Recorders
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
 from activities.machine.run_command import run_operation, start_unattended
@@ -56,6 +58,8 @@ class Snapshots:
     ecs: EcsClient
     bucket: Bucket
     record: ClusterRecord
+    recorders: Recorders | None = None
+    """If given, the command that takes a snapshot also renews their credential."""
 
     def guess_source(self, memory: Memory) -> MachineState | None:
         """Choose the machine for a snapshot from the last known etcd members; None if they have no quorum.
@@ -122,10 +126,12 @@ class Snapshots:
             self.record.uid,
             quorum=quorum,
             encrypt=encrypt,
+            continuous=bool(self.record.config.backup.continuous),
             upload_id=upload_id,
             urls=self._urls(date, upload_id, range(1, operations.PARTS_AHEAD + 1)),
         )
-        output = run_operation(self.ecs, machine.instance_id, operation)
+        run = partial(run_operation, self.ecs, machine.instance_id)
+        output = self.recorders.run_with_credential(run, operation) if self.recorders else run(operation)
         with parsing_output(f"{machine.instance_id} did not report its snapshot"):
             facts = operations.parse_snapshot_facts(output)
             ciphertext = operations.parse_ciphertext_facts(output) if encrypt else None

@@ -2,6 +2,7 @@
 
 from functools import partial
 
+from activities.backup.recorders import Recorders
 from activities.machine import bootstrap
 from activities.machine.run_command import run_operation
 from activities.support.clients import Clients
@@ -54,6 +55,7 @@ class NodeJoiner:
         self._join(
             node, operations.join_control_plane(config, machine.node_name, *endpoint, machine.private_ip)
         )
+        Recorders(self._clients, record).install(machine.instance_id)
 
     def join_worker(self, node: NodeTask, pool: str, spec: NodePoolSpec) -> None:
         """Install the software, join the machine to the pool, and configure the pod network."""

@@ -12,6 +12,7 @@ from types import MappingProxyType
 
 from pydantic import BaseModel, ConfigDict, TypeAdapter
 
+from wdrip.models.backup.deltas import RECORDER_PREFIX
 from wdrip.models.backup.index import BackupEntry, ObjectFacts, SnapshotFacts, Verification, VerificationKind
 from wdrip.models.recovery.plan import RestoredEtcd
 from wdrip.nodes.launcher import NodeOperation, curl_config, render
@@ -53,6 +54,7 @@ def take_snapshot(
     *,
     quorum: bool = True,
     encrypt: bool = False,
+    continuous: bool = False,
     upload_id: str = "",
     urls: Mapping[int, str] = MappingProxyType({}),
     part_bytes: int = PART_BYTES,
@@ -61,7 +63,8 @@ def take_snapshot(
 
     quorum: False for a surviving member that cannot write; no marker is written then, and live keys are not
     counted. A full etcd gets no marker either. encrypt: with the cluster's backup key, which only masters
-    have. urls: pre-signed URLs by part number; those beyond the end of the file are ignored.
+    have. urls: pre-signed URLs by part number; those beyond the end of the file are ignored. continuous:
+    False stops the recorders; otherwise, see `with_credential`.
 
     Parts are uploaded while the snapshot is written, or afterwards if it is encrypted. A failed part is no
     error: `upload_parts` retries it. The machine deletes the file once every part is uploaded; otherwise
@@ -75,11 +78,13 @@ def take_snapshot(
             "IP": ip,
             "QUORUM": "yes" if quorum else "no",
             "ENCRYPT": "yes" if encrypt else "no",
+            "CONTINUOUS": "yes" if continuous else "no",
+            "PREFIX": RECORDER_PREFIX,
             "MARKER_KEY": MARKER_KEY,
             "MARKER": f"{cluster_uid}/{date}",
             **upload_parameters(upload_id, urls, part_bytes),
         },
-        parts=("etcd", "snapshot", "upload"),
+        parts=("etcd", "snapshot", "upload", "recording"),
         private=part_url_files(urls),
     )
 

@@ -80,8 +80,9 @@ class BackupMachines(ScriptedMachines):
             bucket = self.oss if found[1] == self.oss.name else self.copies
             ok = bucket.objects[found[2]] == good
             output = "wdrip-result " + json.dumps({"ok": ok, "reason": "" if ok else DAMAGED})
-        else:
+        elif name != "renew-recorder":
             return super().command_result(invocation_id, instance_id)
+        output += _confirm_credential(content)
         return CommandResult(instance_id, "Success", 0, output, 0, "", "")
 
     def _sent(self, content: str, file: bytes) -> str:
@@ -92,6 +93,11 @@ class BackupMachines(ScriptedMachines):
         bucket = self.oss if found[1] in self.oss.uploads else self.copies
         bucket.uploads[found[1]][1] = file
         return f'"1":"{hashlib.md5(file).hexdigest()}"'
+
+
+def _confirm_credential(content: str) -> str:
+    found = re.search(r"'(# wdrip/deltas/[^']+)'", content)
+    return "\nwdrip-credential " + hashlib.sha256(f"{found[1]}\n".encode()).hexdigest() if found else ""
 
 
 def _facts(content: str) -> str:

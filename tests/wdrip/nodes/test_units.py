@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from wdrip.nodes.operations import configure_pod_network, install_package, prepare_disks
+from wdrip.nodes.recorder_operations import install_recorder
 from wdrip.nodes.sandbox_operations import isolate_services
 
 OLDEST = 219
@@ -32,6 +33,7 @@ SINCE = {
         "RestartSec": 1,
         "TasksMax": 227,
         "TimeoutStartSec": 188,
+        "TimeoutStopSec": 188,
         "Type": 1,
     },
     "Install": {"WantedBy": 1},
@@ -113,6 +115,7 @@ def test_every_unit_file_is_checked_and_installed() -> None:
         install_package("http://b/p", "0" * 64, "v1.20.2", "r").script
         + prepare_disks([]).script
         + configure_pod_network("node", "172.16.0.0/16").script
+        + install_recorder().script
         + isolate_services("192.168.0.1").script
     )
     # As a quoted parameter, in which an apostrophe looks otherwise.

@@ -29,7 +29,12 @@ class Settings(BaseModel):
 
     def apply_to(self, config: ClusterConfig) -> ClusterConfig:
         """Return the configuration with these settings."""
-        return config.model_copy(update={name: value for name, value in self if value is not None})
+        changes = {name: value for name, value in self if value is not None}
+        if policy := self.backup:
+            continuous = config.backup.continuous if policy.continuous is None else policy.continuous
+            # Off is stored as no key, so that 0.4.0 knows the whole policy again.
+            changes["backup"] = policy.model_copy(update={"continuous": continuous or None})
+        return config.model_copy(update=changes)
 
     @property
     def description(self) -> str:

@@ -90,9 +90,11 @@ def complete_config(present: ClusterConfig, written: ClusterConfig) -> ClusterCo
     # A zone's position decides its address range, so new zones come last wherever they were written.
     zones = sorted(written.iaas.all_zones[1:], key=[*present.iaas.all_zones, *written.iaas.zones].index)
     desired = with_value(written, "iaas.zones", zones)
-    # Commands also set these two fields. Applying an older file that omits them must not reset them.
+    # Commands also set these three fields. Applying an older file that omits them must not reset them.
     if "deletion_protection" not in written.model_fields_set:
         desired = with_value(desired, "deletionProtection", present.deletion_protection)
+    if written.backup.continuous is None:
+        desired = with_value(desired, "backup.continuous", present.backup.continuous)
     times = filter(None, (present.certificates_after, written.certificates_after))
     return with_value(desired, "certificatesAfter", max(times, default=None))
 
@@ -161,6 +163,7 @@ def _list_values(config: ClusterConfig) -> dict[str, object]:
         "deploymentSet": config.iaas.deployment_set,
         "metadataTokens": config.iaas.metadata_tokens,
     }
+    document["backup"]["continuous"] = bool(config.backup.continuous)
     document["apiEndpoint"] = {"public": config.api_endpoint.public, **document.get("apiEndpoint", {})}
     document["kubernetes"] |= {
         "encryptSecrets": kubernetes.encrypt_secrets,

@@ -31,6 +31,11 @@ elif [[ $WDRIP_QUORUM == yes ]]; then
     wait_until 20 "etcd to take a write" etcd_at "$endpoint" put "$WDRIP_MARKER_KEY" "$WDRIP_MARKER" ||
         fail "$NOT_IN_TIME" "etcd: the member at $endpoint cannot write"
     marker=$WDRIP_MARKER
+    if [[ $WDRIP_CONTINUOUS == no ]]; then
+        etcd_at "$endpoint" del "${WDRIP_PREFIX}credential" &>/dev/null || true
+    elif [[ -f $PRIVATE/credential ]]; then
+        publish_credential || say "the recorders got no new credential"
+    fi
 fi
 say "taking a snapshot of $size bytes at most"
 # etcdctl writes to this file, and renames it at the end.

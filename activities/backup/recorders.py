@@ -1,0 +1,134 @@
+"""Installs the recorders on a cluster's masters, and renews their credential.
+
+This work is part of other activities, and never makes them fail: snapshots do not depend on it, the next
+backup tries again, and the age of the newest delta shows that recording has stopped.
+"""
+
+import hashlib
+import secrets
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+
+from temporalio import activity
+
+from activities.machine.run_command import query_machine
+from activities.support.clients import Clients
+from activities.support.parallel import run_parallel
+from wdrip import names
+from wdrip.clients.oss_forms import sign_upload_form
+from wdrip.errors import WdripError
+from wdrip.models.backup.deltas import MAX_DELTA_BYTES, deltas_folder
+from wdrip.models.backup.recorder import CredentialFacts, RecorderState, recorder_key
+from wdrip.models.base.stored import NotUnderstoodError, read_stored
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.nodes import recorder_operations as operations
+from wdrip.nodes.launcher import NodeOperation
+from wdrip.planning.backup.recorder import is_renewal_due
+
+COMMAND_SECONDS = 10
+"""How long to wait for a machine. It continues an operation that takes longer."""
+
+
+class Recorders:
+    """The recorders of one cluster. Without `backup.continuous`, no method calls the cloud."""
+
+    def __init__(self, clients: Clients, record: ClusterRecord) -> None:
+        self._clients, self._record = clients, record
+        self._enabled = bool(record.config.backup.continuous)
+        self._masters = {one.instance_id for one in record.machines if one.role == names.ROLE_MASTER}
+        self._delivered: CredentialFacts | None = None
+
+    def run_with_credential(self, run: Callable[[NodeOperation], str], snapshot: NodeOperation) -> str:
+        """Run the operation that takes a snapshot, with a new credential if possible. Return its output."""
+        credential, facts = "", None
+        if self._enabled:
+            with self._logging_failure():
+                credential, facts = self._sign()
+                snapshot = operations.with_credential(snapshot, credential)
+        output = run(snapshot)
+        if operations.is_delivered(credential, output):
+            self._delivered = facts
+        return output
+
+    def start(self, instance_id: str) -> None:
+        """After a snapshot on this master: make sure that all masters have the service and a credential."""
+        if not self._enabled:
+            return
+        with self._logging_failure(), self._updating_state() as state:
+            # After a recovery, all masters are new, and the credential is that of the previous history.
+            state.credential = self._delivered or (
+                state.credential if instance_id in state.installed else None
+            )
+            masters = self._masters | {instance_id}
+            state.installed = {one: digest for one, digest in state.installed.items() if one in masters}
+            if self._delivered is None:
+                self._renew_if_due(state, instance_id)
+            self._install(state, masters)
+
+    def install(self, instance_id: str) -> None:
+        """Install the service on a new master, so that it can take over before the next snapshot."""
+        if self._enabled:
+            with self._logging_failure(), self._updating_state() as state:
+                self._install(state, [instance_id])
+
+    def renew(self) -> None:
+        """Renew a credential that would not last until the next snapshot."""
+        if not self._enabled:
+            return
+        with self._logging_failure(), self._updating_state() as state:
+            if masters := sorted(self._masters & state.installed.keys()):
+                # A random choice does not ask the same broken master every time.
+                self._renew_if_due(state, secrets.choice(masters))
+
+    def _install(self, state: RecorderState, masters: Collection[str]) -> None:
+        operation = operations.install_recorder()
+        missing = sorted(one for one in masters if state.installed.get(one) != operation.digest)
+        outputs = run_parallel([partial(self._run, one, operation) for one in missing], len(missing))
+        for instance_id, output in zip(missing, outputs, strict=True):
+            if output is not None:
+                state.installed[instance_id] = operation.digest
+
+    def _renew_if_due(self, state: RecorderState, instance_id: str) -> None:
+        credential, facts = self._sign()
+        if is_renewal_due(state.credential, facts):
+            output = self._run(instance_id, operations.renew_recorder(credential))
+            if operations.is_delivered(credential, output or ""):
+                state.credential = facts
+
+    def _sign(self) -> tuple[str, CredentialFacts]:
+        folder = deltas_folder(self._record.name, self._record.uid)
+        form = sign_upload_form(self._clients.provider(self._record.provider), folder, MAX_DELTA_BYTES)
+        signer = hashlib.sha256(form.access_key_id.encode()).hexdigest()[:16]
+        facts = CredentialFacts(signer=signer, signed_at=form.signed_at, expires_at=form.expires_at)
+        return operations.render_credential(form.url, form.fields, folder, form.expires_at), facts
+
+    def _run(self, instance_id: str, operation: NodeOperation) -> str | None:
+        """Return the operation's output, or None if it did not succeed in time."""
+        ecs = self._clients.ecs(self._record.provider)
+        result = query_machine(ecs, instance_id, operation, COMMAND_SECONDS)
+        if result.output is None:
+            reason = result.refused or "it failed, or did not end in time"
+            activity.logger.warning("%s on %s: %s", operation.name, instance_id, reason)
+        return result.output
+
+    @contextmanager
+    def _updating_state(self) -> Iterator[RecorderState]:
+        """Yield the stored state, and store it again if the block has changed it."""
+        bucket, key = self._clients.bucket(self._record.provider), recorder_key(self._record.name)
+        state = RecorderState(cluster_uid=self._record.uid)
+        with suppress(NotUnderstoodError):
+            stored = read_stored(RecorderState, bucket.get(key) or b"", key)
+            state = stored if stored.cluster_uid == state.cluster_uid else state
+        before = state.model_dump_json()
+        yield state
+        if (after := state.model_dump_json()) != before:
+            bucket.put(key, after.encode())
+
+    @contextmanager
+    def _logging_failure(self) -> Iterator[None]:
+        try:
+            yield
+        # ValueError: the security token is too long for a command.
+        except (WdripError, ValueError) as error:
+            activity.logger.warning("the recorders of %s were not updated: %s", self._record.name, error)

@@ -1,0 +1,158 @@
+"""The recorder's script, with a real etcd and the local cloud's OSS."""
+
+import signal
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from tests.localcloud.running import running_cloud, wait_until
+from tests.wdrip.clients.conftest import provider_of
+from tests.wdrip.nodes.recording import STATE, Recording, await_log, read_log, start_recorder, stop_recorder
+from wdrip.clients.oss import Bucket
+from wdrip.models.backup.deltas import RECORDER_PREFIX
+from wdrip.nodes.recorder_operations import renew_recorder
+
+__all__ = ["provider_of"]
+
+# They need the software package.
+pytestmark = pytest.mark.machines
+
+
+@pytest.fixture
+def cloud(tmp_path):
+    with running_cloud(tmp_path / "cloud") as running:
+        yield running
+
+
+@pytest.fixture
+def recording(tmp_path, programs, bundle, cloud, provider_of):
+    provider = provider_of(cloud.access, "deltas")
+    endpoints = provider.endpoints.model_copy(update={"oss_internal": cloud.access.oss})
+    recording = Recording(tmp_path, programs, bundle, Bucket(replace(provider, endpoints=endpoints)))
+    recording.bucket.ensure()
+    yield recording
+    logs = [read_log(master) for master in recording.masters]
+    for master in recording.masters:
+        master.close()
+    assert not [log for log in logs if "ERROR" in log]
+
+
+def break_bucket(cloud):
+    cloud.admin.add_fault("oss", "PostObject", "error", count=None, code="ServiceUnavailable", status=503)
+
+
+def write_large_values(recording, count):
+    master = recording.masters[0]
+    flags = f"--endpoints https://{master.ip}:2379 --cacert ca.crt --cert server.crt --key server.key"
+    put = f"head -c 1400000 /dev/urandom | etcdctl {flags} put /large/$((n % 2))"
+    assert master.run(f"set -e; cd /etc/etcd/pki; for n in {{1..{count}}}; do {put}; done").code == 0
+
+
+def test_deltas_continue_the_snapshot_until_recording_is_turned_off(recording):
+    master = recording.add_master()
+    snapshot = recording.take_snapshot()
+    recording.write("put", "/registry/secrets/early", "before the service started")
+    start_recorder(master)
+    recording.write("put", "/registry/events/default/noise", "left out")
+    recording.write("put", "/registry/eventsources/kept", "")
+    deleted = recording.write("del", "/registry/pods/", "--prefix")
+    write_large_values(recording, 1)
+    last = recording.write("put", "/registry/pods/p1", '{"key":"again"}')
+
+    recording.assert_complete(snapshot.revision, last)
+    assert {delta.history for delta in recording.deltas()} == {snapshot.history}
+    assert [event.value for event in recording.events() if event.revision == deleted] == [None] * 4
+    assert "x-oss" not in master.etcdctl("get", RECORDER_PREFIX, "--prefix")
+    # Deltas go on although nothing else writes to etcd.
+    assert wait_until(lambda: recording.deltas()[-1].first_revision > last + 1)
+
+    recording.take_snapshot(continuous=False)
+    await_log(master, "recording is off")
+
+
+@pytest.mark.long
+def test_another_master_records_what_a_lost_one_could_not_upload(recording, cloud):
+    first, second = recording.add_master(), recording.add_master()
+    snapshot = recording.take_snapshot()
+    start_recorder(first)
+    recording.await_revision(recording.write("put", "/a", "1"))
+    start_recorder(second)
+    break_bucket(cloud)
+    recording.write("put", "/b", "2")
+    await_log(first, "HTTP status 503")
+    stop_recorder(first, signal.SIGKILL)
+    cloud.admin.clear_faults()
+
+    recording.assert_complete(snapshot.revision, recording.write("del", "/a"))
+
+
+@pytest.mark.long
+def test_a_full_spool_pauses_recording_and_survives_a_restart(recording, cloud):
+    master = recording.add_master(spool_bytes=1_000_000)
+    snapshot = recording.take_snapshot()
+    break_bucket(cloud)
+    start_recorder(master)
+    write_large_values(recording, 1)
+    await_log(master, "no room for more deltas")
+    stop_recorder(master)
+    last = recording.write("put", "/later", "1")
+    cloud.admin.clear_faults()
+    start_recorder(master)
+
+    recording.assert_complete(snapshot.revision, last)
+
+
+@pytest.mark.long
+def test_no_change_is_lost_when_the_watch_or_etcd_restarts(recording):
+    master = recording.add_master()
+    snapshot = recording.take_snapshot()
+    start_recorder(master)
+    write_large_values(recording, 20)
+    recording.await_revision(recording.write("put", "/a", "1"))
+    watch = master.path(f"{STATE}/watch")
+    assert wait_until(lambda: master.run(f"test $(stat -c %s {watch}) -lt 30000000").code == 0)
+    master.run(
+        "systemctl stop etcd; while ! flock -n /var/lib/etcd/member-data/member/snap/db true; do :; done"
+    )
+    master.run("systemctl start etcd")
+
+    recording.assert_complete(snapshot.revision, recording.write("del", "/a", "--command-timeout=25s"))
+
+
+@pytest.mark.long
+def test_compacted_revisions_are_a_gap(recording):
+    master = recording.add_master()
+    recording.take_snapshot()
+    lost = recording.write("del", "/registry/pods/p1")
+    master.etcdctl("compact", str(lost), "--physical")
+    start_recorder(master)
+
+    recording.assert_complete(lost, recording.write("put", "/a", "1"))
+    assert lost not in recording.revisions()
+
+
+@pytest.mark.long
+def test_times_follow_the_bucket_if_the_clock_of_the_master_is_wrong(recording):
+    master = recording.add_master()
+    recording.take_snapshot()
+    master.program("date", '#!/bin/bash\n[[ $1 == -d ]] || set -- -d "30 days" "$@"\nexec /bin/date "$@"\n')
+    start_recorder(master)
+    recording.await_revision(recording.write("put", "/a", "1"))
+
+    [event] = recording.events()
+    assert abs(event.received_at - datetime.now(UTC)) < timedelta(minutes=5)
+
+
+@pytest.mark.long
+def test_the_credential_of_another_history_is_ignored_until_it_is_renewed(recording):
+    master = recording.add_master()
+    snapshot, key = recording.take_snapshot(), f"{RECORDER_PREFIX}credential"
+    start_recorder(master)
+    await_log(master, "recording after")
+    value = master.etcdctl("get", key, "--print-value-only").strip()
+    recording.write("put", key, value.replace(snapshot.history, "0" * 16))
+    await_log(master, "recording is off")
+
+    assert master.launch(renew_recorder(recording.credential())).code == 0
+    recording.assert_complete(snapshot.revision, recording.write("put", "/a", "1"))

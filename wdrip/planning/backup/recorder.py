@@ -1,0 +1,25 @@
+"""Decides when the recorders' credential needs a command of its own. Every snapshot renews it without one."""
+
+from datetime import timedelta
+
+from wdrip.models.backup.recorder import CredentialFacts
+
+_MARGIN = timedelta(minutes=18)
+"""More than the time between two checks of the backups. It is less than what remains of a one-hour token
+between two snapshots, so that the default policy needs no command."""
+
+_MAX_TOKEN_LIFETIME = timedelta(hours=12)
+_MAX_AGE = timedelta(days=1)
+_MAX_AGE_WITH_OTHER_KEY = timedelta(minutes=29)
+
+
+def is_renewal_due(present: CredentialFacts | None, new: CredentialFacts) -> bool:
+    """True if a credential that was signed just now must replace the one that the masters have."""
+    if present is None:
+        return True
+    now = new.signed_at
+    if present.expires_at - present.signed_at <= _MAX_TOKEN_LIFETIME:
+        lasts_longer = new.expires_at - present.expires_at > timedelta(minutes=1)
+        return lasts_longer and present.expires_at - now < _MARGIN
+    # The previous key may be revoked soon, or be a token whose source stated no expiry.
+    return now - present.signed_at >= (_MAX_AGE if new.signer == present.signer else _MAX_AGE_WITH_OTHER_KEY)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from temporalio.service import RPCError
 
+from starters.client.backup_index import read_recording
 from starters.client.health import Facts, build_status
 from starters.client.last_seen import read_memory
 from starters.client.management import connect_or_explain, describe_other_owner, observe_management
@@ -123,7 +124,21 @@ async def _read_statuses(
     )
     now = datetime.now(UTC)
     statuses = [build_status(cluster, management.get(cluster.record.name), context, now) for cluster in facts]
+    pairs = zip(statuses, facts, strict=True)
+    await asyncio.gather(*(asyncio.to_thread(_add_recording, bucket, *pair) for pair in pairs))
     return [status.model_copy(update={"reminders": reminders}) for status in statuses]
+
+
+def _add_recording(bucket: "Bucket", status: ClusterStatus, facts: Facts) -> None:
+    """Add the state of the continuous backup. Its problem is a warning, because the snapshots go on."""
+    try:
+        recording = read_recording(bucket, facts.backups or BackupIndex(), facts.record)
+    except WdripError as error:
+        status.notes.append(f"deltas cannot be read: {error}")
+        return
+    status.continuous_backup = recording
+    if recording and recording.reason:
+        status.warnings.append(f"{recording.reason}: {recording.message}")
 
 
 async def _read_facts(client: Service | str, bucket: "Bucket", record: ClusterRecord) -> Facts:

@@ -46,7 +46,7 @@ def test_readme_links_every_page(readme: Path) -> None:
 _CODE = ("activities", "benchmarks", "hack", "starters", "tests", "wdrip", "workflows")
 _BUCKET_KEY = re.compile(
     r"wdrip/(backup|clusters|history|keys|last-applied|evicted-workloads|lists|logs|memory|nodepool|objects|owners|packages"
-    r"|held|paused|secrets|spec)\b"
+    r"|held|paused|secrets|spec|timeline)\b"
 )
 
 

@@ -100,10 +100,6 @@ class MemoryBucket:
     def list_after(self, prefix: str, after: str) -> Iterator[ObjectInfo]:
         return (item for item in self.list(prefix) if item.key > after)
 
-    def delete_many(self, keys: Sequence[str]) -> None:
-        for key in keys:
-            self.delete(key)
-
     def begin_parts(self, key: str) -> str:
         upload_id = f"upload-{uuid4().hex}"
         self.uploads[upload_id] = {}

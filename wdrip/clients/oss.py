@@ -1,7 +1,7 @@
 """The bucket with index, packages, secrets and backups: a typed interface to the OSS SDK."""
 
 import hashlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -25,7 +25,7 @@ PART_BYTES = 8 * 1024 * 1024
 """Part size of multipart uploads; OSS allows 100 KB to 5 GB and 10 000 parts: files of up to 80 GB."""
 
 MAX_KEYS = 1000
-"""The most objects that one request can list or delete."""
+"""The most objects that one request can list."""
 
 _SHA256 = "x-oss-meta-sha256"
 
@@ -174,12 +174,6 @@ class Bucket:
         """Delete an object; a missing one counts as deleted."""
         with suppress(NotFoundError), self._calling(f"delete {self._url(key)}"):
             self._oss.delete_object(key)
-
-    def delete_many(self, keys: Sequence[str]) -> None:
-        """Delete objects, a thousand with each request; missing ones count as deleted."""
-        for start in range(0, len(keys), MAX_KEYS):
-            with suppress(NotFoundError), self._calling(f"delete {self._url(keys[start])} and others"):
-                self._oss.batch_delete_objects([*keys[start : start + MAX_KEYS]])
 
     def list(self, prefix: str) -> Iterator[ObjectInfo]:
         """List the objects whose key starts with `prefix`, in order. Empty if there is no bucket."""

@@ -138,7 +138,8 @@ def delete_expired_deltas(store: TimelineStore, plan: DeltaRetention, *, only_ol
             manifests = (other for other in store.list_manifests() if other.history == span.history)
             last = max([0, *reached, *(manifest.last_revision for manifest in manifests)])
             if span.end < plan.cutoff and span.last_revision > last:
-                store.bucket.delete_many([span.key, store.mark_key(span.key)])
+                store.bucket.delete(span.key)
+                store.bucket.delete(store.mark_key(span.key))
 
 
 def delete_all_deltas(bucket: Bucket, cluster: str) -> None:
@@ -164,5 +165,7 @@ def _list_expired(bucket: Bucket, folder: str, plan: DeltaRetention, only_old: b
 
 
 def _delete(bucket: Bucket, keys: Iterator[str]) -> None:
-    while batch := list(islice(keys, MAX_KEYS)):
-        bucket.delete_many(batch)
+    # DeleteMultipleObjects addresses the bucket, but the RAM policy allows deletions only below a prefix.
+    with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
+        while batch := list(islice(keys, MAX_KEYS)):
+            list(pool.map(bucket.delete, batch))

@@ -243,6 +243,8 @@ class Reason(StrEnum):
     """A delta after the newest snapshot is missing or damaged. wdrip takes a new snapshot."""
     RECORDING_CLOCK_WRONG = "RecordingClockWrong"
     """The newest deltas have wrong times. Their changes can be recovered, but not selected with `--at`."""
+    RECORDING_BAD = "RecordingBad"
+    """The last drill of the deltas found them damaged, or they did not reproduce the next snapshot."""
     DRILL_MISSED = "DrillMissed"
     """A restore test (drill) is overdue."""
     BACKUPS_NOT_UNDERSTOOD = "BackupsNotUnderstood"

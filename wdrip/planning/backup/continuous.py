@@ -87,6 +87,9 @@ def _find_problem(timeline: Timeline, now: datetime) -> tuple[str, str]:
     chain = timeline.find_chain(base.history, base.revision)
     if chain is not None and not chain.spans[-1].timed:
         return Reason.RECORDING_CLOCK_WRONG, "the times of the newest deltas contradict the bucket's clock"
+    proof = next((entry.delta_proof for entry in timeline.snapshots if entry.delta_proof), None)
+    if proof is not None and proof.failed:
+        return Reason.RECORDING_BAD, proof.describe()
     return "", ""
 
 

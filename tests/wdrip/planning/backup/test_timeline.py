@@ -7,6 +7,7 @@ import pytest
 from tests.deltas import HISTORY, encode_delta, put
 from tests.recorded import RecordedCluster, at
 from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.backup.index import DeltaProof, ProofOutcome
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.planning.backup.continuous import assess_recording, needs_snapshot
 from wdrip.store.delta_maintenance import record_hashes
@@ -193,6 +194,13 @@ def test_a_gap_or_a_stall_causes_one_snapshot(cluster):
     cluster.now = at(500)
     cluster.snapshot()
     assert health(cluster, 900) == ("RecordingBehind", False)
+
+
+def test_a_failed_drill_is_reported_until_one_passes(cluster):
+    for outcome, reason in ((ProofOutcome.MISMATCH, "RecordingBad"), (ProofOutcome.MATCH, "")):
+        cluster.record()
+        cluster.snapshot(delta_proof=DeltaProof(base="20240301-0000", outcome=outcome))
+        assert health(cluster, 200) == (reason, False)
 
 
 def test_recording_hashes_resumes_after_its_deadline(cluster):

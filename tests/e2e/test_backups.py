@@ -21,7 +21,8 @@ from wdrip.store.backups import BackupStore
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(600)]
 
 NAME = "backed-up"
-POLICY = "backup:\n  intervalSeconds: 86400\n  keep: 4\n  encrypt: true\n"
+# Continuous backup would retain base snapshots that the list does not show.
+POLICY = "backup:\n  intervalSeconds: 86400\n  keep: 4\n  encrypt: true\n  continuous: false\n"
 """Rarely, so that no backup but the tests' own is likely to come."""
 
 WHOLE = {"backup.json", "claim.json", "cluster.json", "objects.json", "secrets.sealed", "snapshot.db"}

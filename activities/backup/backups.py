@@ -4,10 +4,10 @@ from contextlib import suppress
 
 from temporalio import activity
 
-from activities.backup.recorders import Recorders
 from activities.backup.shared_resources import list_shared_resources
 from activities.backup.snapshots import LocalSnapshot, Snapshots
 from activities.backup.timeline import digest_settings, mark_bases, record_new_deltas
+from activities.machine.recorders import Recorders
 from activities.store.index import require_own_entry
 from activities.store.memory import read_memory
 from activities.store.records import read_record

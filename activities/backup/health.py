@@ -15,7 +15,6 @@ from temporalio.client import (
 )
 from temporalio.exceptions import FailureError
 
-from activities.backup.recorders import COMMAND_SECONDS, Recorders
 from activities.backup.schedules import (
     find_attempt,
     find_schedule,
@@ -24,6 +23,7 @@ from activities.backup.schedules import (
     start_recording_backup,
 )
 from activities.backup.timeline import read_timeline, record_range_metrics
+from activities.machine.recorders import COMMAND_SECONDS, Recorders
 from activities.store.records import read_record
 from activities.support import clock
 from activities.support.clients import ActivityGroup

@@ -5,9 +5,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 
-from activities.backup.recorders import Recorders
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
+from activities.machine.recorders import Recorders
 from activities.machine.run_command import run_operation, start_unattended
 from activities.support import clock
 from wdrip import names

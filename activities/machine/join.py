@@ -2,8 +2,8 @@
 
 from functools import partial
 
-from activities.backup.recorders import Recorders
 from activities.machine import bootstrap
+from activities.machine.recorders import Recorders
 from activities.machine.run_command import run_operation
 from activities.support.clients import Clients
 from activities.support.parallel import run_both, run_parallel

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from activities.backup.recorders import Recorders
+from activities.machine.recorders import Recorders
 from tests.activities.backup.backed_up import cloud, harness, record
 from tests.activities.backup.harness import commands
 from wdrip.models.backup.recorder import CredentialFacts, RecorderState, recorder_key

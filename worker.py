@@ -50,6 +50,7 @@ from activities.metrics.server import MetricsServer
 from activities.objects.apply import Restores
 from activities.objects.compare import ObjectComparisons
 from activities.objects.plan import RestorePlans
+from activities.objects.points import ObjectPoints
 from activities.objects.search import ObjectSearches
 from activities.pools.steps import PoolSteps
 from activities.reconcile.reconcile import Reconcile
@@ -181,6 +182,7 @@ def activities(clients: Clients) -> list[Callable[..., Any]]:
         Drills,
         Copies,
         ObjectSearches,
+        ObjectPoints,
         ObjectComparisons,
         RestorePlans,
         Restores,

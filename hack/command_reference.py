@@ -80,10 +80,12 @@ EXAMPLES = {
     "backup policy": {"prod": "show it", "prod --set keep=8 --set tiers.daily=7": "change it"},
     "backup download": {"prod -w snapshot.db --write-encryption-config encryption.yaml": ""},
     "backup diff": {"prod": "since the newest backup", "prod --backup 20211002-1024 --namespace shop": ""},
+    "backup log": {"prod --namespace shop": "the last hour", "prod deployment/web --since 8h": ""},
     "backup export": {"prod --namespace shop -w shop.yaml": "", "prod secret/db --namespace shop -w -": ""},
     "restore": {
         "prod --namespace shop": "undo `kubectl delete namespace shop`",
         "prod --namespace shop configmap/settings --overwrite": "undo a change",
+        "prod --namespace shop --at 15m --overwrite": "as it was 15 minutes ago",
         "test -f prod --namespace shop --to-namespace copy --dry-run": "plan a copy in another cluster",
     },
     "recover": {

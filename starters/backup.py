@@ -12,7 +12,7 @@ from click.shell_completion import CompletionItem
 from starters.runtime.commands import find_similar, unknown_word_error
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
-from starters.runtime.times import at_option, format_utc_and_local
+from starters.runtime.times import at_option, format_utc_and_local, parse_since
 from starters.shared.options import (
     backup_option,
     complete_names,
@@ -51,13 +51,23 @@ class _BackupGroup(click.Group):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Remove a cluster name from the arguments before click looks for a subcommand."""
         _, rest, _ = self.make_parser(ctx).parse_args(list(args))
-        if rest and rest[0] not in self.commands:
+        if rest and (rest[0] not in self.commands or self._names_cluster_log(ctx, rest)):
             if len(rest) > 1 and rest[1] not in self.commands and not rest[1].startswith("-"):
                 near = find_similar(rest[0], self.commands)
                 raise unknown_word_error("command", f"backup {rest[0]}", near and f"backup {near}", ctx)
             ctx.meta[_ARGUMENT], *rest = rest
             args = [*args[: len(args) - len(rest) - 1], *rest]
         return super().parse_args(ctx, args)
+
+    def _names_cluster_log(self, ctx: click.Context, words: list[str]) -> bool:
+        """True for `backup log` without a name, which backs up a cluster named `log`, as in 0.4.0."""
+        if words[0] != "log" or ctx.resilient_parsing:
+            return False
+        try:
+            options, rest, _ = self.make_parser(ctx).parse_args(words[1:])
+        except click.UsageError:
+            return False
+        return not rest and "name" not in options and set(words).isdisjoint(ctx.help_option_names)
 
 
 @click.group(
@@ -191,10 +201,11 @@ def download_command(name: str, date: str, at: datetime | None, path: str, confi
 )
 @name_argument()
 @backup_option("the newest that has the namespace")
+@at_option
 @namespace_option
 @output_option()
 @context_option
-def diff(name: str, date: str, namespace: str | None, output: str) -> int:
+def diff(name: str, date: str, at: datetime | None, namespace: str | None, output: str) -> int:
     """List the objects that were deleted, changed and added since a backup.
 
     Ignores status, leases, events and controller-owned objects. Lists the fields that differ, never their
@@ -206,7 +217,7 @@ def diff(name: str, date: str, namespace: str | None, output: str) -> int:
     from wdrip.models.objects.requests import DIFF_WORKFLOW, DiffRequest, FindRequest
     from wdrip.planning.objects.selection import check_request
 
-    request = DiffRequest(cluster=name, date=date, namespace=require_value("--namespace", namespace))
+    request = DiffRequest(cluster=name, date=date, at=at, namespace=require_value("--namespace", namespace))
     check_request(FindRequest.of(request))
     with open_session() as session:
         result = session.start(DIFF_WORKFLOW, "diff", request, BackupDiff).result()
@@ -216,8 +227,45 @@ def diff(name: str, date: str, namespace: str | None, output: str) -> int:
     return DONE
 
 
+@command.command(name="log", short_help="list when objects were created, changed and deleted")
+@name_argument()
+@click.argument("resources", metavar="[KIND[/NAME]]...", nargs=-1)
+@namespace_option
+@click.option(
+    "--since",
+    metavar="TIME",
+    default="1h",
+    show_default=True,
+    help="List the changes since TIME: 8h or 2026-01-31T14:00+08:00. A time without a zone is in UTC.",
+)
+@output_option()
+@context_option
+def log_command(name: str, resources: tuple[str, ...], namespace: str | None, since: str, output: str) -> int:
+    """List when objects were created, changed and deleted, to find a time for --at.
+
+    Reads the deltas of continuous backup, and never shows a value. Leases and events are not recorded. Needs
+    no sandbox, and neither Temporal nor the cluster.
+    """
+    from starters.client.change_log import read_changes
+    from starters.client.session import load_config, open_bucket
+    from starters.view.objects import print_changes
+    from wdrip.models.objects.requests import FindRequest
+    from wdrip.planning.objects.changes import parse_patterns
+    from wdrip.planning.objects.selection import check_request
+
+    namespace = require_value("--namespace", namespace)
+    check_request(FindRequest(cluster=name, namespace=namespace, resources=resources))
+    start, patterns = parse_since(since, datetime.now(UTC)), parse_patterns(namespace, resources)
+    changes = read_changes(open_bucket(load_config().provider()), name, start, patterns)
+    print_changes(changes, output)
+    if not changes:
+        log(f"no change since {start:%Y-%m-%dT%H:%M:%SZ} matches; check the spelling, or widen --since")
+    return DONE
+
+
 @command.command(name="export", short_help="write objects of a backup as YAML for `kubectl apply`")
 @selection_options
+@at_option
 @click.option(
     "-w",
     "--write",
@@ -239,6 +287,7 @@ def export(
     name: str,
     resources: tuple[str, ...],
     date: str,
+    at: datetime | None,
     namespace: str,
     selector: str,
     path: str,
@@ -262,6 +311,7 @@ def export(
         cluster=cluster,
         source="" if cluster == name else name,
         date=date,
+        at=at,
         namespace=namespace,
         resources=resources,
         selector=selector,
@@ -285,10 +335,8 @@ def export(
     for reason, count in omitted.items():
         log(f"left out: {count} ({reason})")
     secrets = f" (Secrets, with their values: {written['secrets']})" if written["secrets"] else ""
-    log(
-        f"write objects of backup [{found.dump.date}] of cluster [{name}] to file [{path}]: "
-        f"{written.total()}{secrets}"
-    )
+    origin = found.origin if found.dump.point else f"backup [{found.dump.date}]"
+    log(f"write objects of {origin} of cluster [{name}] to file [{path}]: {written.total()}{secrets}")
     return DONE
 
 

@@ -9,6 +9,7 @@ import click
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
 from starters.runtime.terminal import require_terminal, wrap_for_terminal
+from starters.runtime.times import at_option
 from starters.shared.options import (
     Seconds,
     complete_names,
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 
 @click.command(name="restore")
 @selection_options
+@at_option
 @click.option(
     "-A", "--all-namespaces", is_flag=True, help="Restore all objects, if nothing else is selected."
 )
@@ -78,7 +80,8 @@ def command(
 
     Shows the plan and asks first. Creates missing objects, except those that controllers recreate, and
     lists the workloads that are not Ready yet. The exit code is 1 if an object is rejected. Opens the backup
-    in a sandbox: a machine that is billed for some minutes.
+    in a sandbox: a machine that is billed for some minutes. With continuous backup, a deleted namespace or
+    KIND/NAME is taken from just before its deletion.
     """
     from wdrip.models.objects.requests import RestoreRequest
     from wdrip.planning.objects.selection import check_request
@@ -132,10 +135,10 @@ def _restore(session: "ObjectsSession", request: "RestoreRequest", output: str) 
     if refused := result.applied.counts[Outcome.REFUSED]:
         raise PermanentError(
             f"{refused} of the objects could not be restored; remove the cause, and repeat the command with "
-            f"--backup {plan.backup}"
+            f"{plan.option}"
         )
     if not result.is_ready:
-        remedy = f"repeat the command with --backup {plan.backup} --wait"
+        remedy = f"repeat the command with {plan.option} --wait"
         if request.wait_seconds:
             raise PermanentError(
                 f"the objects are restored, but {result.describe_workloads()}; to wait again, {remedy}"

@@ -33,6 +33,7 @@ class ObjectComparisons(ActivityGroup):
             source=found.source,
             backup=found.date,
             taken_at=found.taken_at,
+            point=found.point,
             notes=(*task.found.notes, *run.unknown[:MAX_SAMPLES]),
             counts={change: run.counts[change] for change in Change},
             not_compared=len(run.unknown),

@@ -72,6 +72,7 @@ class RestorePlans(ActivityGroup):
             source=found.source,
             backup=found.date,
             taken_at=found.taken_at,
+            point=found.point,
             notes=task.found.notes,
             counts={action: run.counts[action] for action in Action},
             samples=tuple(chain.from_iterable(run.samples))[:MAX_SAMPLES],

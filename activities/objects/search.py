@@ -10,7 +10,9 @@ from activities.store.index import parse_uid
 from activities.support.clients import ActivityGroup
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
+from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.base.text import abbreviate_list
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.objects.requests import DiffRequest, FindRequest, RestoreRequest
 from wdrip.models.objects.tasks import MAX_SEARCHED_BACKUPS, BackupSearch, Inspection, InspectTask
@@ -70,8 +72,10 @@ class ObjectSearches(ActivityGroup):
         bucket, source = self._clients.bucket(request.provider), request.source_name
         store, record = BackupStore(bucket, source), bucket.get(names.cluster_key(source))
         index, uid = store.index(), parse_uid(record) if record else ""
-        if request.date:
-            dates, passed_over = [choose_backup(index, source, uid, request.date).date], dict[str, str]()
+        if request.at:
+            dates, passed_over = list[str](), dict[str, str]()
+        elif request.date:
+            dates, passed_over = [choose_backup(index, source, uid, request.date).date], {}
         else:
             keys, entries = store.sizes(), (index.of_cluster(uid) if uid else index).entries
             held = [
@@ -88,6 +92,7 @@ class ObjectSearches(ActivityGroup):
                 cluster_resources=kinds.DEPENDENCIES if request.namespace else (),
                 exclude=kinds.NOISE,
             ),
+            is_continuous=_is_continuous(source, record),
         )
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -120,3 +125,11 @@ class ObjectSearches(ActivityGroup):
         if not request.namespace and selection.resources == {kinds.NAMESPACES}:
             notes.append("only the Namespace itself is selected; for the objects in it, use --namespace")
         return Inspection(lack=describe_missing_objects(selection, scan, dump.unreadable), notes=tuple(notes))
+
+
+def _is_continuous(cluster: str, record: bytes | None) -> bool:
+    """True if the cluster's stored record can be read, and its policy records deltas."""
+    try:
+        return bool(record and read_stored(ClusterRecord, record, cluster).config.backup.continuous)
+    except NotUnderstoodError:
+        return False

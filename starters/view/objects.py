@@ -1,4 +1,4 @@
-"""Shows the objects that differ from a backup, that a restore plans, and that it has restored."""
+"""Shows the objects that changed or differ from a backup, that a restore plans, and that it has restored."""
 
 import sys
 from collections.abc import Mapping, Sequence
@@ -6,7 +6,8 @@ from datetime import UTC, datetime
 from typing import Any, TextIO
 
 from starters.runtime.terminal import wrap_for_terminal
-from starters.view.documents import TABLES, format_document
+from starters.runtime.times import format_utc_and_local
+from starters.view.documents import TABLES, format_document, format_list
 from starters.view.tables import table
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.objects.reports import (
@@ -19,9 +20,11 @@ from wdrip.models.objects.reports import (
     RestorePlan,
     RestoreResult,
     describe_counts,
+    format_exact_time,
     group_warnings,
 )
 from wdrip.planning.backup.schedule import format_duration
+from wdrip.planning.objects.changes import ObjectChange
 
 _MAX_ROUTINE_ROWS = 20
 """If more objects than this exist or are left to controllers, only `-o wide` lists them."""
@@ -42,6 +45,27 @@ def print_diff(diff: BackupDiff, objects: Sequence[ChangedObject], output: str) 
     if rows:
         print(table(("CHANGE", "NAMESPACE", "OBJECT", "DETAILS"), rows, output, below="DETAILS"))
     _say(f"since {_describe_backup(diff)}: {describe_counts(diff.counts)}")
+
+
+def print_changes(changes: Sequence[ObjectChange], output: str) -> None:
+    if output not in TABLES:
+        items = [
+            {"time": format_exact_time(time), "revision": revision, "change": str(verb), **ref._asdict()}
+            for revision, time, verb, ref, _ in changes
+        ]
+        print(format_list("ObjectChange", items, output))
+    elif changes:
+        rows = [
+            (
+                format_exact_time(time),
+                str(revision),
+                verb,
+                ref.namespace or _NONE,
+                f"{ref.resource}/{ref.name}",
+            )
+            for revision, time, verb, ref, _ in changes
+        ]
+        print(table(("TIME", "REVISION", "CHANGE", "NAMESPACE", "OBJECT"), rows, output))
 
 
 def print_plan(plan: RestorePlan, objects: Sequence[PlannedObject], output: str) -> None:
@@ -72,7 +96,9 @@ def print_result(
 ) -> None:
     plan, counts = result.plan, result.applied.counts if result.applied else {}
     if output not in TABLES:
-        head = plan.model_dump(mode="json", include={"source", "backup", "taken_at", "notes", "warnings"})
+        head = plan.model_dump(
+            mode="json", include={"source", "backup", "taken_at", "point", "notes", "warnings"}
+        )
         head |= {"backup_before": result.backup_before, "counts": counts, "workloads": None}
         if result.workloads:
             listed = {"not_ready": [found.model_dump(mode="json") for found in unready]}
@@ -111,6 +137,10 @@ def _name(found: ListedObject) -> tuple[str, str]:
 
 def _describe_backup(report: BackupDiff | RestorePlan) -> str:
     age = format_duration(datetime.now(UTC) - report.taken_at)
+    if point := report.point:
+        return (
+            f"revision {point.revision} of {report.source} at {format_utc_and_local(point.time)}, {age} ago"
+        )
     return f"backup {report.backup} of {report.source} ({age} old)"
 
 

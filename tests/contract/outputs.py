@@ -49,6 +49,7 @@ PRINTING = (
     f"backup verify {CLUSTER}",
     f"backup policy {CLUSTER}",
     f"backup diff {CLUSTER}",
+    f"backup log {CLUSTER}",
     f"restore {CLUSTER} -A --dry-run",
     f"restore {CLUSTER} -A --yes",
     f"recover {CLUSTER} --yes --no-wait",

@@ -175,7 +175,7 @@ def test_the_same_pods_run_with_the_same_images_after_a_restore(cluster):
     cluster.kubectl(
         "-n", "held", "wait", "sts/db", "--for=jsonpath={.status.readyReplicas}=3", "--timeout=180s"
     )
-    back_up(cluster)
+    date = back_up(cluster)
     cluster.kubectl("delete", "namespace/held", "priorityclass/held")
     restore = ("restore", NAME, "--namespace", "held", "--yes", "--wait", "-o", "json")
 
@@ -184,7 +184,8 @@ def test_the_same_pods_run_with_the_same_images_after_a_restore(cluster):
     (unready,) = json.loads(partial.out)["workloads"]["notReady"]
     assert 'secret "robot-token" not found' in unready["message"]
     cluster.kubectl("delete", "namespace/held", "priorityclass/held")
-    printed = cluster.stack.wdrip(*restore)
+    # Without a date, this would undo the last deletion, which was of the partly restored namespace.
+    printed = cluster.stack.wdrip(*restore, "--backup", date)
 
     assert json.loads(printed.out)["workloads"] == {"total": 2, "ready": 2, "notReady": []}
     assert {pod["status"]["phase"] for pod in cluster.get("-n", "held", "pods")["items"]} == {"Running"}

@@ -72,23 +72,32 @@ class Cluster:
     closed: int = 0
     failures: dict[str, WdripError] = field(default_factory=dict)
     """Why the sandbox cannot open a backup, by date."""
+    states: dict[int, tuple] = field(default_factory=dict)
+    """Like `backups`, for each recorded revision."""
 
     @property
     def name(self) -> str:
         return self.record.name
 
-    def back_up(self, quality: Quality = Quality.SOUND, unreadable: dict[str, str] | None = None) -> str:
+    def list_objects(self, unreadable: dict[str, str] | None = None) -> tuple:
         with self.open_api() as session:
             api = ObjectsApi.sharing(session)
             resources = api.list_resources()
             readable = [resource for resource in resources if resource.name not in (unreadable or ())]
             objects = [(kind, item) for kind in readable for item in api.iterate(collection_path(kind), kind)]
+        return resources, objects, unreadable
+
+    def back_up(
+        self, quality: Quality = Quality.SOUND, unreadable: dict[str, str] | None = None, **fields
+    ) -> str:
         date = f"{datetime(2026, 1, 1) + timedelta(minutes=10 * len(self.backups)):{DATE_FORMAT}}"
-        self.backups[date] = resources, objects, unreadable
+        self.backups[date] = self.list_objects(unreadable)
         bucket, name = self.lab.user.bucket, self.name
         bucket.put(names.backup_secrets_key(name, date), bucket.get(names.secrets_key(name)))
         bucket.put(names.backup_config_key(name, date), bucket.get(names.cluster_key(name)))
-        BackupStore(bucket, name).write_entry(entry(date, quality, name=name, cluster_uid=self.record.uid))
+        BackupStore(bucket, name).write_entry(
+            entry(date, quality, name=name, cluster_uid=self.record.uid, **fields)
+        )
         return date
 
     def restore(self, *arguments: str, fails: int = 0) -> Output:
@@ -172,7 +181,10 @@ class Lab(ConfiguredClients):
         source.opened.append(request.date)
         if request.date in source.failures:
             raise source.failures[request.date]
-        resources, objects, unreadable = source.backups[request.date]
+        point = request.point
+        resources, objects, unreadable = (
+            source.states[point.revision] if point else source.backups[request.date]
+        )
         selected = [
             item
             for resource, item in objects
@@ -183,7 +195,9 @@ class Lab(ConfiguredClients):
             )
         ]
         lines = dump_lines(resources, selected, unreadable)
-        return write_dump(self.user.bucket, source.name, request.date, self._secrets.backup_key, lines)
+        return write_dump(
+            self.user.bucket, source.name, request.date, self._secrets.backup_key, lines, point=point
+        )
 
     @activity.defn
     def close_sandbox(self, cluster: str) -> None:

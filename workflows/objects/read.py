@@ -32,7 +32,7 @@ class FindObjects:
         """Find the backup. Fails with InvalidInput if none has the objects, or with the sandbox's error."""
         with self._run.start(request, "export"):
             found = await self._run.find_backup(request)
-        show_text(f"Backup {found.dump.date} of {found.dump.source} has the objects")
+        show_text(f"The objects are in {found.origin} of {found.dump.source}")
         return found
 
     @workflow.query(name=QUERY_STATE)
@@ -54,12 +54,12 @@ class DiffBackup:
             await run_check(ObjectSearches.check_diff, request, f"Check {request.cluster}", CHECK_DEADLINE)
             wanted = FindRequest.of(request)
             found = await self._run.find_backup(wanted, namespace_only=True)
-            self._run.show(f"backup {found.dump.date} to be compared with the cluster")
+            self._run.show(f"{found.origin} to be compared with the cluster")
             task, summary = CompareTask(request=wanted, found=found), "Compare the backup with the cluster"
             diff = await run_activity(
                 ObjectComparisons.compare_backup, task, summary, READ_DEADLINE, Queue.BACKUPS
             )
-        show_text(f"Since backup {diff.backup}: {describe_counts(diff.counts)}")
+        show_text(f"Since {diff.origin}: {describe_counts(diff.counts)}")
         return diff
 
     @workflow.query(name=QUERY_STATE)

@@ -74,7 +74,7 @@ class RestoreObjects:
         """
         with self._run.start(request, "restore"):
             await run_check(ObjectSearches.check_restore, request, f"Check {request.cluster}", CHECK_DEADLINE)
-            found = await self._run.find_backup(FindRequest.of(request))
+            found = await self._run.find_backup(FindRequest.of(request), undo=request.may_undo_deletion)
             try:
                 result = await self._restore(await self._plan(PlanTask(request=request, found=found)))
             except (FailureError, asyncio.CancelledError):
@@ -82,7 +82,7 @@ class RestoreObjects:
                 raise
             await self._discard_plan()
         outcome = describe_counts(result.applied.counts) if result.applied else "nothing was changed"
-        show_text(f"Restore from backup {result.plan.backup} of {result.plan.source}: {outcome}")
+        show_text(f"Restore from {result.plan.origin} of {result.plan.source}: {outcome}")
         return result
 
     @workflow.query(name=QUERY_STATE)
@@ -230,5 +230,5 @@ class RestoreObjects:
         subject = (
             request.target_namespace or ",".join(request.resources) or request.selector or "all namespaces"
         )
-        why = f"objects from backup {plan.backup} of {plan.source}"
+        why = f"objects from {plan.origin} of {plan.source}"
         await record_operation(request.key, "restore", subject, why, started, failure, note=note, by=self._by)

@@ -6,17 +6,19 @@ from datetime import timedelta
 
 from temporalio import workflow
 from temporalio.common import SearchAttributeKey
-from temporalio.exceptions import ActivityError, FailureError
+from temporalio.exceptions import ActivityError, ApplicationError, FailureError
 
 with workflow.unsafe.imports_passed_through():
+    from activities.objects.points import ObjectPoints
     from activities.objects.search import ObjectSearches
     from activities.sandbox.dumps import SandboxRequests
     from wdrip import names
+    from wdrip.errors import InvalidInput
     from wdrip.failures import INVALID_INPUT
     from wdrip.models.cluster.reference import find_missing_field
-    from wdrip.models.objects.reports import FoundBackup, ObjectsState
+    from wdrip.models.objects.reports import FoundBackup, ObjectsState, describe_origin
     from wdrip.models.objects.requests import DiffRequest, FindRequest
-    from wdrip.models.objects.tasks import Inspection, InspectTask
+    from wdrip.models.objects.tasks import BackupSearch, Inspection, InspectTask, PointTask, blame_field
     from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
     from wdrip.models.sandbox.machine import MACHINE_LIFETIME
     from wdrip.names import Queue
@@ -60,33 +62,60 @@ class ObjectsRun:
             show_text(f"Failed: {describe_failure(error)}")
             raise unwrap(error) from error
 
-    async def find_backup(self, request: FindRequest, *, namespace_only: bool = False) -> FoundBackup:
-        """Return the newest backup that has the selected objects. If none has, close the sandbox."""
+    async def find_backup(
+        self, request: FindRequest, *, namespace_only: bool = False, undo: bool = False
+    ) -> FoundBackup:
+        """Return the newest backup that has the selected objects. If none has, close the sandbox.
+
+        undo: also try the state just before their deletion.
+        """
+        search = await self._plan_search(request, undo)
+        problems: dict[str, str] = {}
+        for wanted in search.list_dumps():
+            origin = describe_origin(wanted.date, wanted.point)
+            self.show(f"{origin} of {request.source_name} to be opened in a sandbox")
+            try:
+                dump, inspection = await _inspect(request, wanted, namespace_only)
+                lack = inspection.lack
+            except ActivityError as error:
+                if not (lack := _describe_tolerable(error, search)):
+                    await close_sandbox(request.cluster)
+                    raise
+            if not lack:
+                others = sorted((search.passed_over | problems).items(), reverse=True)
+                unused = (f"backup {date} is not used: {why}" for date, why in others if date > wanted.date)
+                notes = search.notes if wanted.point == search.point else ()
+                return FoundBackup(dump=dump, notes=(*unused, *notes, *inspection.notes))
+            if wanted.point is None:
+                problems[wanted.date] = lack
+            elif request.at:
+                remedy = f"`wdrip backup log {request.source_name}` shows when objects existed"
+                problem = f"{lack} in {origin} of {request.source_name}"
+                raise await self._give_up(
+                    request, InvalidInput(blame_field(request, [lack]), problem, remedy)
+                )
+            else:
+                note = f"the state just before the deletion is not used: {lack}"
+                search = search.model_copy(update={"point": None}).with_notes(note)
+        raise await self._give_up(request, search.not_found_error(request, problems))
+
+    async def _plan_search(self, request: FindRequest, undo: bool) -> BackupSearch:
         search = await run_check(
             ObjectSearches.list_backups_to_search, request, "List the backups", CHECK_DEADLINE
         )
-        problems: dict[str, str] = {}
-        for date in search.dates:
-            self.show(f"backup {date} of {request.source_name} to be opened in a sandbox")
-            try:
-                dump, inspection = await _inspect(
-                    request, search.dump.model_copy(update={"date": date}), namespace_only
-                )
-            except ActivityError as error:
-                if _is_bad_backup(error) and len(search.dates) > 1:
-                    problems[date] = "the snapshot is bad"
-                    continue
-                await close_sandbox(request.cluster)
-                raise
-            if not inspection.lack:
-                others = sorted((search.passed_over | problems).items(), reverse=True)
-                unused = (f"backup {other} is not used: {why}" for other, why in others if other > date)
-                return FoundBackup(dump=dump, notes=(*unused, *inspection.notes))
-            problems[date] = inspection.lack
+        if not (request.at or (undo and search.is_continuous)):
+            return search
+        self.show("the recorded changes to be read")
+        task, summary = PointTask(request=request, search=search), "Choose the point in time"
+        return await run_activity(
+            ObjectPoints.choose_point_in_time, task, summary, READ_DEADLINE, Queue.BACKUPS
+        )
+
+    async def _give_up(self, request: FindRequest, error: InvalidInput) -> ApplicationError:
+        """Close the sandbox, and return the error with which the workflow fails."""
         self.show("the sandbox to be closed")
         await close_sandbox(request.cluster)
-        lack = search.not_found_error(request, problems)
-        raise invalid_request(lack.field, lack.problem, lack.remedy)
+        return invalid_request(error.field, error.problem, error.remedy)
 
 
 async def close_sandbox(cluster: str) -> None:
@@ -103,7 +132,7 @@ async def _inspect(
     task = InspectTask(
         request=request, dump=dump, cluster_resources=wanted.cluster_resources, namespace_only=namespace_only
     )
-    summary = f"Look for the objects in backup {dump.date}"
+    summary = f"Look for the objects in {describe_origin(dump.date, dump.point)}"
     inspection = await run_activity(
         ObjectSearches.inspect_backup, task, summary, READ_DEADLINE, Queue.BACKUPS
     )
@@ -114,13 +143,15 @@ async def _inspect(
     return await _inspect(request, wanted.model_copy(update={"cluster_resources": more}), namespace_only)
 
 
-def _is_bad_backup(error: ActivityError) -> bool:
+def _describe_tolerable(error: ActivityError, search: BackupSearch) -> str:
+    """Return why a backup could not be opened, if the search can go on with another; else an empty string."""
     cause = unwrap(error)
-    return cause.type == INVALID_INPUT and " is bad: " in cause.message
+    is_bad = cause.type == INVALID_INPUT and " is bad: " in cause.message
+    return "the snapshot is bad" if is_bad and len(search.dates) > 1 else ""
 
 
 async def _request_dump(request: DumpRequest) -> ObjectDump:
     """Return a dump of a backup's objects. Raises ActivityError, after the sandbox's machine is deleted."""
-    backup = f"backup {request.date}" if request.date else "the newest good backup"
+    backup = describe_origin(request.date, request.point) if request.date else "the newest good backup"
     summary = f"Read {backup} of {request.source or request.cluster} in a sandbox"
     return await run_activity(SandboxRequests.request_dump, request, summary, MACHINE_LIFETIME)

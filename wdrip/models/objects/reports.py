@@ -1,12 +1,14 @@
 """Plans and results. A workflow's history has their counts; the lists of objects are in the bucket."""
 
 from collections.abc import Iterable, Mapping
+from datetime import UTC, datetime
 from enum import StrEnum
 
-from pydantic import AwareDatetime, BaseModel, ConfigDict
+from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.shared_resources import SharedResources
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.text import Text, abbreviate_list
 from wdrip.models.recovery.plan import ALLOW_SHARED_RESOURCES
 from wdrip.models.sandbox.dump import ObjectDump
@@ -95,6 +97,10 @@ class FoundBackup(_Model):
     notes: tuple[Text, ...] = ()
     """Why newer backups are not used, and which kinds could not be read."""
 
+    @property
+    def origin(self) -> str:
+        return describe_origin(self.dump.date, self.dump.point)
+
 
 class _Report(_Model):
     source: str
@@ -104,6 +110,17 @@ class _Report(_Model):
     taken_at: AwareDatetime
     notes: tuple[Text, ...] = ()
     objects: StoredList
+    point: PointInTime | None = Field(None, exclude_if=lambda point: point is None)
+    """Set if deltas were replayed. `backup` is then their base snapshot, and `taken_at` the point's time."""
+
+    @property
+    def origin(self) -> str:
+        return describe_origin(self.backup, self.point)
+
+    @property
+    def option(self) -> str:
+        """The command-line option that selects the same state again."""
+        return f"--at {format_exact_time(self.point.time)}" if self.point else f"--backup {self.backup}"
 
 
 class BackupDiff(_Report):
@@ -193,6 +210,16 @@ class ObjectsState(_Model):
     """What the workflow is waiting for, e.g. `the plan`."""
     plan: RestorePlan | None = None
     needs_approval: bool = False
+
+
+def format_exact_time(time: datetime) -> str:
+    """Format a time in UTC with milliseconds, as deltas record it."""
+    return time.astimezone(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def describe_origin(date: str, point: PointInTime | None) -> str:
+    """Name a snapshot or a point in time, e.g. `backup 20211002-1024`."""
+    return f"revision {point.revision} ({format_exact_time(point.time)})" if point else f"backup {date}"
 
 
 def describe_counts(counts: Mapping[Change, int] | Mapping[Outcome, int]) -> str:

@@ -1,6 +1,8 @@
 """Inputs of the workflows that find, compare and restore the objects of a backup."""
 
-from pydantic import ConfigDict, Field
+from datetime import UTC, datetime
+
+from pydantic import ConfigDict, Field, field_validator
 
 from wdrip.models.backup.requests import BackupRequest, OwnedRef
 from wdrip.models.base.text import Text
@@ -29,6 +31,13 @@ class DiffRequest(OwnedRef):
     """The date of the backup; empty for the newest good one that has the selected objects."""
     namespace: str = ""
     """Empty selects all namespaces and the cluster-scoped objects."""
+    at: datetime | None = Field(None, exclude_if=lambda at: at is None)
+    """A point in time, instead of `date`. A time without a zone is in UTC."""
+
+    @field_validator("at")
+    @classmethod
+    def _assume_utc(cls, at: datetime | None) -> datetime | None:
+        return at.replace(tzinfo=UTC) if at and not at.tzinfo else at
 
     @property
     def key(self) -> ClusterKey:
@@ -78,6 +87,12 @@ class RestoreRequest(FindRequest):
     # Omitted when unset, because an older worker rejects unknown fields.
     wait_seconds: float = Field(0, exclude_if=lambda seconds: not seconds)
     """How long to wait for the selected workloads to become Ready. With 0, they are only checked."""
+
+    @property
+    def may_undo_deletion(self) -> bool:
+        """True if a deleted namespace or named object is taken from just before its deletion."""
+        is_named = self.namespace or any("/" in argument for argument in self.resources)
+        return bool(is_named) and not (self.date or self.at or self.overwrite or self.source)
 
     @property
     def target_namespace(self) -> str:

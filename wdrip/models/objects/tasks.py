@@ -1,10 +1,11 @@
 """Inputs and results of the activities that find, compare and restore objects."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, Field
 
 from wdrip.errors import InvalidInput
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.text import Text
 from wdrip.models.objects.reports import FoundBackup, RestorePlan, StoredList
 from wdrip.models.objects.requests import KIND_FIELD, FindRequest, RestoreRequest
@@ -28,6 +29,24 @@ class BackupSearch(_Model):
     """The oldest and newest dates of the backups beyond the search limit, if there are any."""
     dump: DumpRequest
     """The request for the objects to read from each backup."""
+    is_continuous: bool = Field(default=False, exclude_if=lambda is_continuous: not is_continuous)
+    """True if the cluster records deltas."""
+    point: PointInTime | None = Field(None, exclude_if=lambda point: point is None)
+    dates_before_point: int = Field(0, exclude_if=lambda count: not count)
+    """How many of `dates` are opened before `point`."""
+    notes: tuple[Text, ...] = Field((), exclude_if=lambda notes: not notes)
+    """What the user should know if `point` is used; without a point, why there is none."""
+
+    def with_notes(self, *notes: str) -> "BackupSearch":
+        return BackupSearch.model_validate(dict(self) | {"notes": tuple(filter(None, notes))})
+
+    def list_dumps(self) -> list[DumpRequest]:
+        """Return the requests for the snapshots and the point in time, in the order of the search."""
+        dumps = [self.dump.model_copy(update={"date": date}) for date in self.dates]
+        if self.point:
+            update = {"date": self.point.date, "point": self.point}
+            dumps.insert(self.dates_before_point, self.dump.model_copy(update=update))
+        return dumps
 
     def not_found_error(self, request: FindRequest, problems: Mapping[str, str]) -> InvalidInput:
         """Return the error for a search that found nothing. problems: what each backup lacks, by date."""
@@ -46,10 +65,20 @@ class BackupSearch(_Model):
             )
         else:
             remedy = "no other good backup is left to search; check the spelling"
-        if request.namespace and all(f"namespace {request.namespace}" in problem for problem in dates):
-            return InvalidInput("--namespace", listed, remedy)
-        field = KIND_FIELD if request.resources else "--selector" if request.selector else "--namespace"
-        return InvalidInput(field, listed, remedy)
+        notes = () if self.point else self.notes
+        return InvalidInput(blame_field(request, dates), "; ".join((listed, *notes)), remedy)
+
+
+def blame_field(request: FindRequest, problems: Iterable[str]) -> str:
+    """Return the option to name in the error about a selection that was not found."""
+    if request.namespace and all(f"namespace {request.namespace}" in problem for problem in problems):
+        return "--namespace"
+    return KIND_FIELD if request.resources else "--selector" if request.selector else "--namespace"
+
+
+class PointTask(_Model):
+    request: FindRequest
+    search: BackupSearch
 
 
 class InspectTask(_Model):

@@ -27,7 +27,7 @@ _REQUIREMENT = re.compile(
     rf"|\s+(?P<set>in|notin)\s*\((?P<values>\s*{LABEL_VALUE}(\s*,\s*{LABEL_VALUE})*\s*)\))?)"
 )
 
-_ALL = (
+ALL = (
     "pods",
     "replicationcontrollers",
     "services",
@@ -162,6 +162,8 @@ def check_request(request: FindRequest) -> None:
     if request.date and not re.fullmatch(names.BACKUP_DATE, request.date):
         remedy = "write it as `wdrip get -r backup` does: 20211002-1024"
         raise InvalidInput("--backup", f"`{request.date}` is not a date", remedy)
+    if request.date and request.at:
+        raise InvalidInput("--at", "conflicts with --backup", "leave one of them out")
     _check_namespace("--namespace", request.namespace)
     parse_selector(request.selector)
     if len(request.resources) > MAX_ARGUMENTS:
@@ -235,15 +237,16 @@ def resolve_selection(request: FindRequest, served: Sequence[ApiResource]) -> Se
         written, _, name = argument.partition("/")
         for kind in written.split(","):
             if kind == "all" and not name:
-                whole.update(_ALL)
+                whole.update(ALL)
             elif name:
-                named.add((_resolve_kind(kind, served), name))
+                named.add((resolve_kind(kind, served), name))
             else:
-                whole.add(_resolve_kind(kind, served))
+                whole.add(resolve_kind(kind, served))
     return Selection(request.namespace, parse_selector(request.selector), frozenset(whole), frozenset(named))
 
 
-def _resolve_kind(written: str, served: Sequence[ApiResource]) -> str:
+def resolve_kind(written: str, served: Sequence[ApiResource]) -> str:
+    """Return the name of the resource that a user's word means. Raises like `resolve_selection`."""
     # Like kubectl, prefer Kubernetes' own resource to a custom one of the same name.
     current = (found for found in served if found.name != kinds.OLD_INGRESSES)
     ranked = sorted(current, key=lambda found: (bool(found.group), "." in found.group, found.group))

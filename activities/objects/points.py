@@ -1,0 +1,158 @@
+"""Chooses the point in time that a sandbox opens: the requested one, or the one just before a deletion."""
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime, timedelta
+
+from temporalio import activity
+
+from activities.objects.live import open_cluster
+from activities.store.index import parse_uid
+from activities.support import clock
+from activities.support.clients import ActivityGroup
+from activities.support.waiting import pause
+from wdrip import names
+from wdrip.clients.kubernetes.any_objects import ObjectsApi
+from wdrip.errors import PermanentError
+from wdrip.models.backup.deltas import HEARTBEAT_SECONDS, UPLOAD_SECONDS, DeltaEvent
+from wdrip.models.objects.requests import FindRequest
+from wdrip.models.objects.tasks import BackupSearch, PointTask
+from wdrip.models.sandbox.dump import ApiResource
+from wdrip.planning.backup.timeline import Chain
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.changes import (
+    LOOKBACK,
+    Deletion,
+    Pattern,
+    add_undo_point,
+    find_deletion,
+    list_changes,
+)
+from wdrip.planning.objects.selection import UnknownKindError, resolve_kind
+from wdrip.store.backups import BackupStore
+from wdrip.store.timeline import TimelineStore
+
+UPLOAD_WAIT = timedelta(seconds=3 * UPLOAD_SECONDS)
+"""How long a change that was just made may take to reach the bucket."""
+
+_IDLE_WAIT = timedelta(seconds=HEARTBEAT_SECONDS) + UPLOAD_WAIT
+"""The longest time between two deltas of a working recorder."""
+
+_WINDOWS = (2 * LOOKBACK, timedelta(hours=3), None)
+"""The periods that are searched in turn; None is all. Most deletions are undone within minutes."""
+
+_NAMESPACES = kinds.core_resource(kinds.NAMESPACES, "Namespace", namespaced=False)
+
+
+class ObjectPoints(ActivityGroup):
+    @activity.defn(no_thread_cancel_exception=True)
+    def choose_point_in_time(self, task: PointTask) -> BackupSearch:
+        """Add the requested time to the search, or else the state before the selection was deleted.
+
+        Raises InvalidInput if the requested time cannot be recovered.
+        """
+        request = task.request
+        if request.at is not None:
+            return self._add_time(task, request.at)
+        try:
+            return self._add_undo(task)
+        except PermanentError as error:
+            # The snapshots do not depend on the deltas, and may have the objects too.
+            return task.search.with_notes(f"only snapshots are searched: {error.problem}")
+
+    def _add_time(self, task: PointTask, at: datetime) -> BackupSearch:
+        bucket, source = self._clients.bucket(task.request.provider), task.request.source_name
+        index, record = BackupStore(bucket, source).index(), bucket.get(names.cluster_key(source))
+        # Several deleted clusters can have had this name.
+        earlier = [entry for entry in index.entries if entry.uploaded_at <= at] or index.entries[-1:]
+        uid = parse_uid(record) if record else next((entry.cluster_uid for entry in earlier), "")
+        store = TimelineStore(bucket, source, uid)
+        if at <= clock.now() + UPLOAD_WAIT:
+            _await_deltas(store, at, _IDLE_WAIT)
+        point = store.resolve_time(at, clock.now())
+        return task.search.model_copy(update={"point": point}).with_notes(point.warning)
+
+    def _add_undo(self, task: PointTask) -> BackupSearch:
+        request = task.request
+        with open_cluster(self._clients, request) as cluster:
+            targets = cluster.try_read(lambda: list(_list_deleted(cluster.api, request)))
+        if isinstance(targets, str):
+            raise PermanentError(targets)
+        if not targets:
+            return task.search
+        now = clock.now()
+        store = TimelineStore(self._clients.bucket(request.provider), request.cluster, request.uid)
+        found = _search(store, targets, _WINDOWS[:1])
+        if found is None:
+            _await_deltas(store, now, UPLOAD_WAIT)
+            found = _search(store, targets, _WINDOWS)
+        if found is None:
+            return task.search.with_notes("only snapshots are searched: no delta has the deletion")
+        chain, deletion = found
+        point = store.resolve_revision(chain.history, deletion.first.revision - 1)
+        return add_undo_point(task.search, chain, deletion, point)
+
+
+def _list_deleted(api: ObjectsApi, request: FindRequest) -> Iterator[Pattern]:
+    """Yield the request's namespace and named objects that are missing or terminating in the cluster."""
+    namespace = request.namespace
+    if namespace and not _exists(api, _NAMESPACES, "", namespace):
+        yield Pattern(_NAMESPACES, namespace, namespace)
+    named = [argument.split("/") for argument in request.resources if "/" in argument]
+    served = {resource.name: resource for resource in (api.list_resources() if named else ())}
+    for written, name in named:
+        try:
+            resource = served[resolve_kind(written, list(served.values()))]
+        except UnknownKindError:
+            # Its CRD may have been deleted too.
+            yield Pattern(written, namespace, name)
+        else:
+            if not _exists(api, resource, namespace, name):
+                yield Pattern(resource, namespace, name)
+
+
+def _exists(api: ObjectsApi, resource: ApiResource, namespace: str, name: str) -> bool:
+    """True if an object of this name exists and is not terminating; without a namespace, in any."""
+    if resource.namespaced and not namespace:
+        items = api.iterate_metadata(kinds.collection_path(resource), "")
+    else:
+        items = filter(None, [api.read(kinds.object_path(resource, (namespace, name)))])
+    return any(item["metadata"]["name"] == name and not kinds.is_terminating(item) for item in items)
+
+
+def _await_deltas(store: TimelineStore, time: datetime, longest: timedelta) -> None:
+    """Wait until the deltas reach this time, unless the recorder has stopped or `longest` has passed."""
+    while True:
+        timeline = store.load()
+        ends = [*(span.end for span in timeline.spans), *(one.taken_at for one in timeline.snapshots)]
+        if not ends or any(span.end >= time for span in timeline.spans):
+            return
+        if clock.now() >= min(time + longest, max(ends) + _IDLE_WAIT):
+            return
+        pause(1)
+        store.refresh()
+
+
+def _search(
+    store: TimelineStore, targets: Sequence[Pattern], windows: Sequence[timedelta | None]
+) -> tuple[Chain, Deletion] | None:
+    """Search the chains of the present history, newest first. Only the window None reaches past a gap."""
+    timeline = store.load()
+    for chain in reversed(timeline.chains):
+        if chain.history != timeline.snapshots[0].history:
+            continue
+        for window in windows:
+            since = chain.end - window if window and chain.end - window > chain.spans[0].end else None
+            deletion = find_deletion(list_changes(_read_events(store, chain, since)), targets)
+            if deletion and (since is None or deletion.is_certain(since)):
+                return chain, deletion
+            if since is None:
+                break
+        if None not in windows:
+            break
+    return None
+
+
+def _read_events(store: TimelineStore, chain: Chain, since: datetime | None) -> Iterator[DeltaEvent]:
+    for event in store.events(chain.history, chain.first_revision, chain.last_revision, since):
+        pause(0)
+        yield event

@@ -1,0 +1,68 @@
+"""Changes the objects of a lab's cluster, and writes the deltas that its masters would."""
+
+import json
+from datetime import UTC, datetime, timedelta
+
+from tests import deltas
+from tests.objects.items import RESOURCES
+from tests.objects.lab import Cluster
+from tests.objects.memory_api import MemoryApi
+from wdrip import names
+from wdrip.planning.objects.kinds import is_custom, key_of
+
+
+class Recording:
+    """Begins with a snapshot, twelve hours ago. Each change has a delta of its own, and takes a minute."""
+
+    def __init__(self, cluster: Cluster, api: MemoryApi, password: str) -> None:
+        self.cluster, self.api, self._password = cluster, api, password
+        self.bucket, self.written = cluster.lab.user.bucket, []
+        self.revision, self.time = 100, datetime.now(UTC).replace(microsecond=0) - timedelta(hours=12)
+        record = cluster.record.model_dump(mode="json", by_alias=True)
+        record["config"]["backup"]["continuous"] = True
+        self.bucket.put(names.cluster_key(cluster.name), json.dumps(record).encode())
+        self.first = self.back_up()
+
+    def back_up(self) -> str:
+        self.cluster.states[self.revision] = self.cluster.list_objects()
+        return self.cluster.back_up(
+            history=deltas.HISTORY, revision=self.revision, taken_at=self.time, uploaded_at=self.time
+        )
+
+    def put(self, *items: dict) -> str:
+        """Create or change the objects, and return the time of the last change."""
+        for item in items:
+            created, value = int(bool(self.api.find(item))), json.dumps(item).encode()
+            self.api.put(item)
+            self._record(1, deltas.put(self.revision + 1, self._next, _key(item), value, created=created))
+        return self.time.isoformat()
+
+    def terminate(self, item: dict) -> dict:
+        marked = item | {"metadata": item["metadata"] | {"deletionTimestamp": self._next.isoformat()}}
+        self.put(marked)
+        return marked
+
+    def delete(self, *items: dict) -> None:
+        for item in items:
+            self.api.delete(item)
+            self._record(1, deltas.delete(self.revision + 1, self._next, _key(item)))
+
+    def idle(self, minutes: int) -> None:
+        self._record(minutes)
+
+    @property
+    def _next(self) -> datetime:
+        return self.time + timedelta(minutes=1)
+
+    def _record(self, minutes: int, *events) -> None:
+        times = self.time, self.time + timedelta(minutes=minutes)
+        self.revision, self.time = self.revision + 1, times[1]
+        self.cluster.states[self.revision] = self.cluster.list_objects()
+        where = self.bucket, self.cluster.name, self.cluster.record.uid, self._password
+        self.written.append(deltas.write_delta(*where, events, revisions=(self.revision,) * 2, times=times))
+
+
+def _key(item: dict) -> str:
+    resource = RESOURCES[item["kind"]]
+    group = resource.group if is_custom(resource.name) else ""
+    return "/".join(filter(None, ("/registry", group, resource.plural, *key_of(item))))

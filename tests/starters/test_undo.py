@@ -1,0 +1,186 @@
+"""`--at`, the undoing of a deletion and `wdrip backup log`, with real deltas and an API server in memory."""
+
+import json
+import re
+from unittest.mock import AsyncMock
+
+import pytest
+import yaml
+from temporalio.client import WorkflowFailureError
+
+from tests.objects.items import item
+from tests.objects.lab import open_lab
+from tests.objects.memory_api import MemoryApi
+from tests.objects.recording import Recording
+from tests.starters.errors import assert_invalid
+from wdrip.models.objects.requests import RestoreRequest
+from wdrip.security.bundle import SecretsBundle
+
+slow = pytest.mark.slow
+JSON = ("-o", "json")
+SHOP = ("--namespace", "shop")
+NAMESPACE, CART = item("Namespace", "shop"), item("Cart", "one")
+OLD = item("ConfigMap", "prices", data={"tea": "cheap"})
+NEW = OLD | {"data": {"tea": "costly"}}
+
+
+@pytest.fixture(scope="module")
+def secrets():
+    return SecretsBundle.new("")
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory, secrets):
+    with open_lab(tmp_path_factory.mktemp("lab"), secrets) as opened:
+        yield opened
+
+
+@pytest.fixture
+def api():
+    return MemoryApi()
+
+
+@pytest.fixture
+def cluster(lab, api):
+    return lab.add_cluster(api.open)
+
+
+@pytest.fixture
+def etcd(cluster, api, secrets):
+    return Recording(cluster, api, secrets.backup_key)
+
+
+def test_a_namespace_that_no_snapshot_has_comes_back_although_its_deletion_took_hours(cluster, api, etcd):
+    etcd.put(NAMESPACE, OLD, NEW)
+    whole, terminating = etcd.revision, etcd.terminate(NAMESPACE)
+    etcd.delete(NEW)
+    etcd.idle(240)
+    etcd.put(terminating)
+    etcd.idle(30)
+    etcd.delete(NAMESPACE)
+    newer = etcd.back_up()
+
+    printed = cluster.restore(*SHOP, "--yes", *JSON)
+
+    assert api.find(NEW)["data"] == NEW["data"]
+    result = json.loads(printed.out)
+    assert (result["backup"], result["point"]["revision"], cluster.opened) == (
+        etcd.first,
+        whole,
+        [etcd.first],
+    )
+    assert f"backup {newer} is not used" in printed.err
+
+
+def test_only_a_deleted_selection_without_overwrite_uses_the_deltas(cluster, etcd):
+    etcd.put(NAMESPACE, OLD)
+    etcd.back_up()
+    etcd.put(NEW)
+    etcd.delete(NEW)
+
+    def uses_deltas(*arguments):
+        return "point" in json.loads(cluster.restore(*arguments, "--dry-run", *JSON).out)
+
+    assert uses_deltas("cm/prices")
+    assert not uses_deltas("cm/prices", "--overwrite")
+    assert not uses_deltas(*SHOP)
+
+
+@slow
+def test_the_printed_times_complete_a_restore(cluster, api, etcd):
+    etcd.put(NAMESPACE, OLD, CART)
+    etcd.delete(CART)
+    etcd.terminate(NAMESPACE)
+    etcd.delete(OLD, NAMESPACE)
+    api.intercept = lambda _, path, respond: (403, {}) if path.endswith("configmaps") else respond()
+    printed = cluster.restore(*SHOP, "--yes", fails=1)
+    api.intercept = lambda _, __, respond: respond()
+
+    cluster.restore(*SHOP, "--yes", *printed.error.split()[-2:])
+    assert api.writes[1:] == ["POST ConfigMap/prices"]
+    cluster.restore(*SHOP, "--yes", "--at", re.search(r"add --at (\S+): carts/one", printed.err)[1])
+    assert api.writes[2:] == ["POST Cart/one"]
+
+
+@slow
+def test_a_snapshot_after_a_gap_is_preferred_to_an_earlier_deletion(cluster, api, etcd):
+    etcd.put(NAMESPACE, OLD)
+    etcd.delete(OLD)
+    etcd.put(NEW)
+    etcd.bucket.delete(etcd.written[-1].key)
+    etcd.back_up()
+    api.delete(NEW)
+    cluster.restore(*SHOP, "cm/prices", "--yes")
+    assert api.find(NEW)["data"] == NEW["data"]
+
+
+@slow
+@pytest.mark.parametrize("note", ["is damaged", "before the deletion is not used: nothing is selected"])
+def test_a_snapshot_is_used_if_the_deltas_do_not_help(cluster, api, etcd, note):
+    etcd.put(NAMESPACE, OLD)
+    etcd.back_up()
+    etcd.delete(OLD, NAMESPACE)
+    if "damaged" in note:
+        etcd.bucket.put(etcd.written[-1].key, b"truncated")
+    assert note in cluster.restore(*SHOP, "--yes").err
+    assert api.find(OLD)
+
+
+def test_a_time_between_two_edits_has_only_the_first(lab, cluster, etcd):
+    between = etcd.put(NAMESPACE, OLD)
+    etcd.put(NEW)
+    assert yaml.safe_load(cluster.export("cm", "--at", between, "-w", "-").out)["data"] == OLD["data"]
+    assert f"since revision 102 of {cluster.name} at {between[:19]}Z" in cluster.diff("--at", between).out
+    assert lab.run(cluster.start("DiffBackup", at=between[:19]).result())["counts"]["changed"] == 1
+
+
+@slow
+def test_a_time_that_cannot_be_used_is_bad_input(lab, cluster, etcd):
+    last = etcd.put(NAMESPACE, OLD)
+    assert_invalid(cluster.diff("--at", "2999-01-01", fails=2).error, "--at", "in the future", last[:19])
+    assert_invalid(cluster.diff("--at", last, "--backup", etcd.first, fails=2).error, "--at", "conflicts")
+    with pytest.raises(WorkflowFailureError) as both:
+        lab.run(cluster.start("DiffBackup", at=last, date=etcd.first).result())
+    assert (both.value.cause.details[0], cluster.opened) == ("--at", [])
+    error = cluster.restore("cm/other", "--at", last, "--yes", fails=2).error
+    assert_invalid(error, "KIND[/NAME]", "there is no configmaps/other in revision 102")
+    assert cluster.closed == 1
+
+
+def test_a_request_without_a_time_has_no_field_that_an_older_worker_rejects():
+    assert "at" not in RestoreRequest(cluster="c").model_dump()
+
+
+def test_the_log_lists_changes_without_values_and_names_what_it_lacks(lab, cluster, etcd):
+    log = ("backup", "log", cluster.name)
+    assert_invalid(lab.wdrip(*log, fails=2).error, "--name", "has no recorded changes")
+    since = etcd.put(NAMESPACE, OLD)
+    etcd.put(CART, NEW, item("ClusterRole", "reader"), CART)
+    etcd.bucket.put(etcd.written[2].key, b"truncated")
+    etcd.bucket.delete(etcd.written[-1].key)
+    etcd.back_up()
+    etcd.terminate(NAMESPACE)
+    etcd.delete(CART)
+
+    printed = lab.wdrip(*log, *SHOP, "--since", since)
+
+    assert [line.split()[1:] for line in printed.out.splitlines()[1:]] == [
+        ["102", "created", "shop", "configmaps/prices"],
+        ["104", "changed", "shop", "configmaps/prices"],
+        ["107", "terminating", "-", "namespaces/shop"],
+        ["108", "deleted", "shop", "carts.example.com/one"],
+    ]
+    assert "103 to 103 is damaged" in printed.err
+    assert re.search(r"the changes between \S+ and \S+ are not known", printed.err)
+    listed = lab.wdrip(*log, "cm/prices", "--since", "1d", *JSON).out
+    assert [found["revision"] for found in json.loads(listed)["items"]] == [102, 104]
+    assert "cheap" not in listed
+    assert cluster.opened == []
+
+
+def test_a_cluster_named_log_can_still_be_backed_up(lab, monkeypatch):
+    monkeypatch.setattr("starters.backup._back_up", back_up := AsyncMock(return_value=0))
+    lab.wdrip("backup", "log", "--no-wait")
+    assert "--since" in lab.wdrip("backup", "log", "--help").out
+    lab.wdrip("backup", "log", "-n", "missing", fails=2)
+    back_up.assert_awaited_once_with("log", False, "table")

@@ -1,0 +1,175 @@
+"""Turns the events of deltas into changes of objects, and finds the moment at which a deletion began."""
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from enum import StrEnum
+from typing import NamedTuple
+
+from wdrip.models.backup.deltas import DeltaEvent
+from wdrip.models.backup.timeline import PointInTime
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.objects.tasks import BackupSearch
+from wdrip.models.sandbox.dump import ApiResource
+from wdrip.planning.backup.timeline import Chain, format_time
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.kinds import Ref
+from wdrip.planning.objects.selection import ALL
+from wdrip.planning.objects.storage import is_stored_as, names_resource, parse_key, read_deletion_timestamp
+
+LOOKBACK = timedelta(minutes=10)
+"""How much of the time before a deletion is read: for an earlier beginning, and for related deletions."""
+
+_MAX_RELATED = 10_000
+
+_ROUTINE = frozenset(
+    {"pods", "replicasets", "controllerrevisions", "jobs", "endpoints", "endpointslices", "resourceclaims"}
+)
+"""Resources that controllers delete all the time."""
+
+
+class Verb(StrEnum):
+    """What happened to an object."""
+
+    CREATED = "created"
+    CHANGED = "changed"
+    TERMINATING = "terminating"
+    """Its deletion began, and waits for finalizers or a grace period."""
+    DELETED = "deleted"
+
+
+class ObjectChange(NamedTuple):
+    """One change of one object, without its content."""
+
+    revision: int
+    time: datetime
+    verb: Verb
+    ref: Ref
+    deletion_timestamp: datetime | None = None
+
+
+@dataclass(frozen=True)
+class Pattern:
+    """Selects objects by `KIND[/NAME]` and namespace. An empty field matches everything."""
+
+    kind: ApiResource | str = ""
+    """The resource that an API server serves, or else the kind as the user wrote it."""
+    namespace: str = ""
+    name: str = ""
+
+    def matches(self, ref: Ref) -> bool:
+        within = ref.name if ref.resource == kinds.NAMESPACES else ref.namespace
+        # As in a restore, a cluster-scoped kind can be named beside a namespace.
+        if self.name not in ("", ref.name) or (
+            self.namespace not in ("", within) and (within or not self.kind)
+        ):
+            return False
+        if isinstance(self.kind, ApiResource):
+            return is_stored_as(self.kind, ref.resource)
+        return not self.kind or names_resource(self.kind, ref.resource)
+
+
+@dataclass(frozen=True)
+class Deletion:
+    """The beginning of a deletion."""
+
+    first: ObjectChange
+    related: tuple[ObjectChange, ...] = ()
+    """The deletions of other objects in the namespace within `LOOKBACK` before it, oldest first."""
+
+    def is_certain(self, read_since: datetime) -> bool:
+        """False if the deletion may have begun before the changes that were read."""
+        first = self.first
+        if first.ref.resource == kinds.NAMESPACES and first.verb is Verb.DELETED:
+            # A namespace is always terminating first, and may stay so for hours without a change.
+            return False
+        return min(first.time, first.deletion_timestamp or first.time) - read_since >= LOOKBACK
+
+
+def parse_patterns(namespace: str, arguments: Sequence[str]) -> list[Pattern]:
+    """Return a pattern for each kind of the `KIND[/NAME]` arguments, or one for all kinds."""
+    patterns = []
+    for argument in arguments or ("",):
+        written, _, name = argument.partition("/")
+        for word in written.split(","):
+            patterns += [Pattern(kind, namespace, name) for kind in (ALL if word == "all" else (word,))]
+    return patterns
+
+
+def list_changes(events: Iterable[DeltaEvent]) -> Iterator[ObjectChange]:
+    """Yield the change of each event that belongs to an object."""
+    terminating = set[Ref]()
+    for event in events:
+        if (ref := parse_key(event.key)) is None:
+            continue
+        timestamp = None
+        if event.value is None:
+            verb = Verb.DELETED
+            terminating.discard(ref)
+        elif event.create_revision == event.revision:
+            verb = Verb.CREATED
+        elif ref not in terminating and (timestamp := read_deletion_timestamp(event.value)):
+            verb = Verb.TERMINATING
+            terminating.add(ref)
+        else:
+            verb = Verb.CHANGED
+        yield ObjectChange(event.revision, event.received_at, verb, ref, timestamp)
+
+
+def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -> Deletion | None:
+    """Find the last deletion of each target, and return the one that began first.
+
+    An object that went with its namespace or CRD began to be deleted with that. Returns None unless every
+    target is deleted or terminating at the end of the changes.
+    """
+    running: dict[Ref, ObjectChange] = {}
+    found: dict[Pattern, Deletion] = {}
+    recent = deque[ObjectChange](maxlen=_MAX_RELATED)
+    namespaces = {target.namespace for target in targets} - {""}
+    for change in changes:
+        if change.verb is Verb.CHANGED:
+            continue
+        ref = change.ref
+        matching = [target for target in targets if target.matches(ref)]
+        if change.verb is Verb.CREATED:
+            for target in matching:
+                found.pop(target, None)
+            continue
+        if ref not in running:
+            containers = Ref(kinds.NAMESPACES, "", ref.namespace), Ref(kinds.CRDS, "", ref.resource)
+            first = running[ref] = min([change, *(running[one] for one in containers if one in running)])
+            for target in matching:
+                related = (one for one in recent if first.time - LOOKBACK <= one.time and one < first)
+                found[target] = Deletion(first, tuple(related) if ref.resource == kinds.NAMESPACES else ())
+            if ref.namespace in namespaces and ref.resource not in _ROUTINE:
+                recent.append(first._replace(ref=ref))
+        if change.verb is Verb.DELETED:
+            del running[ref]
+    if not found or found.keys() != set(targets):
+        return None
+    return min(found.values(), key=lambda deletion: deletion.first.revision)
+
+
+def add_undo_point(
+    search: BackupSearch, chain: Chain, deletion: Deletion, point: PointInTime
+) -> BackupSearch:
+    """Add the point just before a deletion to a search.
+
+    Snapshots beyond the end of the chain are opened before it: the objects may have been created again.
+    """
+    first, covered = deletion.first, {base.date for base in chain.bases}
+    newer = [date for date in search.dates if date > point.date]
+    notes = [
+        f"backup {date} is not used: it was taken after the deletion began"
+        for date in newer
+        if date in covered
+    ]
+    notes.append(f"this is the state just before the deletion of {first.ref} began")
+    if deletion.related:
+        # `kubectl delete -f` and `helm uninstall` can delete a namespace's objects before the namespace.
+        before = format_time(min(deletion.related).time - timedelta(milliseconds=1))
+        listed = abbreviate_list(list(dict.fromkeys(str(change.ref) for change in deletion.related)), 3)
+        notes.append(f"for what was deleted shortly before that, add --at {before}: {listed}")
+    beyond = sum(date not in covered for date in newer)
+    return search.model_copy(update={"point": point, "dates_before_point": beyond}).with_notes(*notes)

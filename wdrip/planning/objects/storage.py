@@ -1,0 +1,124 @@
+"""Reads what an etcd key and value say about a Kubernetes object, without an API server."""
+
+import json
+import re
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import lru_cache
+
+from wdrip.models.sandbox.dump import ApiResource
+from wdrip.planning.objects import kinds
+from wdrip.planning.objects.kinds import Ref
+
+_KEY = re.compile(
+    r"/registry/(?:(?P<group>[^/.]+\.[^/]+)/)?(?P<folder>(?(group)|(?:services/)?)[^/.]+)"
+    r"/(?:(?P<namespace>[^/]+)/)?(?P<name>[^/]+)"
+)
+
+_FOLDERS = {
+    "controllers": "replicationcontrollers",
+    "ingress": "ingresses",
+    "minions": "nodes",
+    "podsecuritypolicy": "podsecuritypolicies",
+    "services/endpoints": "endpoints",
+    "services/specs": "services",
+}
+"""The built-in resources that the API server stores under another name."""
+
+_ALLOCATORS = "ranges"
+"""The folder with the bitmaps of cluster IPs and node ports, which are not objects."""
+
+_SHORT_NAMES = {
+    "cj": "cronjobs",
+    "cm": "configmaps",
+    "crd": "customresourcedefinitions",
+    "crds": "customresourcedefinitions",
+    "csr": "certificatesigningrequests",
+    "deploy": "deployments",
+    "ds": "daemonsets",
+    "ep": "endpoints",
+    "hpa": "horizontalpodautoscalers",
+    "ing": "ingresses",
+    "limits": "limitranges",
+    "netpol": "networkpolicies",
+    "no": "nodes",
+    "ns": "namespaces",
+    "pc": "priorityclasses",
+    "pdb": "poddisruptionbudgets",
+    "po": "pods",
+    "pv": "persistentvolumes",
+    "pvc": "persistentvolumeclaims",
+    "quota": "resourcequotas",
+    "rc": "replicationcontrollers",
+    "rs": "replicasets",
+    "sa": "serviceaccounts",
+    "sc": "storageclasses",
+    "sts": "statefulsets",
+    "svc": "services",
+}
+
+_PROTOBUF = b"k8s\0"
+_DELETION_SECONDS = (2, 1, 9, 1)
+"""The field numbers of `Unknown.raw`, `metadata`, `deletionTimestamp` and `seconds`."""
+
+
+def parse_key(key: bytes) -> Ref | None:
+    """Return the object that an etcd key stores, or None. The key of a built-in resource has no group."""
+    found = _KEY.fullmatch(key.decode(errors="replace"))
+    if found is None or (found["folder"] == _ALLOCATORS and not found["group"]):
+        return None
+    folder = found["folder"]
+    resource = f"{folder}.{found['group']}" if found["group"] else _FOLDERS.get(folder, folder)
+    return Ref(resource, found["namespace"] or "", found["name"])
+
+
+def is_stored_as(resource: ApiResource, stored: str) -> bool:
+    """True if `parse_key` returns the resource `stored` for the objects of `resource`."""
+    return stored == resource.name or (stored == resource.plural and not kinds.is_custom(resource.name))
+
+
+@lru_cache(maxsize=4096)
+def names_resource(written: str, stored: str) -> bool:
+    """True if a kind, as a user writes it for kubectl, can mean this resource of `parse_key`."""
+    word, _, written_group = written.lower().partition(".")
+    written_group = re.sub(r"^v\d\w*(\.|$)", "", written_group)
+    plural, _, group = stored.partition(".")
+    if plural not in (word, f"{word}s", f"{word}es", re.sub("y$", "ies", word), _SHORT_NAMES.get(word)):
+        return False
+    return written_group in ("", group) if group else not kinds.is_custom(f"{plural}.{written_group}")
+
+
+def read_deletion_timestamp(value: bytes) -> datetime | None:
+    """Return a stored object's `deletionTimestamp`; None if it has none, or is encrypted at rest."""
+    with suppress(ValueError, LookupError, TypeError, OverflowError, OSError, RecursionError):
+        if value.startswith(_PROTOBUF):
+            field = memoryview(value)[len(_PROTOBUF) :]
+            for number in _DELETION_SECONDS:
+                field = _find_field(field, number)
+            return datetime.fromtimestamp(_read_varint(field)[0], UTC)
+        if b'"deletionTimestamp"' in value:
+            return datetime.fromisoformat(json.loads(value)["metadata"]["deletionTimestamp"]).astimezone(UTC)
+    return None
+
+
+def _find_field(message: memoryview, number: int) -> memoryview:
+    """Return a field of a protobuf message with only varints and byte strings. Raises LookupError."""
+    while message:
+        tag, start = _read_varint(message)
+        length, message = _read_varint(start)
+        field = start
+        if tag & 7 == 2:
+            field, message = message[:length], message[length:]
+        if tag >> 3 == number:
+            return field
+    raise LookupError(number)
+
+
+def _read_varint(data: memoryview) -> tuple[int, memoryview]:
+    """Return the number at the start of the data, and the rest. Raises ValueError."""
+    number = 0
+    for position, byte in enumerate(data[:10]):
+        number |= (byte & 0x7F) << 7 * position
+        if byte < 0x80:
+            return number, data[position + 1 :]
+    raise ValueError("a number does not end")

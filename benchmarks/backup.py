@@ -14,8 +14,8 @@ _RUNS = 3
 _GIGABYTE = 1024
 """Values of 1 MiB: etcd accepts up to 1.5 MiB by default."""
 _BATCH = 128
-_SETTINGS = "backup:\n  intervalSeconds: 86400\n  encrypt: false\n"
-"""No other backup must run meanwhile, and `etcdctl snapshot save` encrypts nothing."""
+_SETTINGS = "backup:\n  intervalSeconds: 86400\n  encrypt: false\n  continuous: false\n"
+"""No other backup or upload must run meanwhile, and `etcdctl snapshot save` encrypts nothing."""
 
 _FILL = (
     "for n in {{{first}..{last}}}; do head -c 1048576 /dev/urandom | etcdctl put /bench/$n >/dev/null; done"

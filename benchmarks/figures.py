@@ -13,7 +13,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.table import Table
 
-from benchmarks import backup, create, growth, idle, install, objects, passes, recovery, upgrade
+from benchmarks import backup, continuous, create, growth, idle, install, objects, passes, recovery, upgrade
 from benchmarks.ratio import Ratio
 from tests.abandoned import remove_abandoned
 
@@ -30,6 +30,9 @@ _PARTS: Mapping[str, Callable[[Path], list[Ratio]]] = {
     "upgrade": upgrade.measure,
     "upgrade-master": upgrade.measure_one_master,
     "backup": backup.measure,
+    "continuous-loss": continuous.measure_loss,
+    "continuous-replay": continuous.measure_replay,
+    "continuous-recording": continuous.measure_recording,
     "passes": lambda _: passes.measure(),
 }
 

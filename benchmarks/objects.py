@@ -13,8 +13,8 @@ from benchmarks.recovery import time_recovery
 from tests.e2e.live_cluster import NAME, LiveCluster
 from tests.e2e.writer import tls_context
 
-_SETTINGS = "backup: {intervalSeconds: 86400}\n"
-"""No other backup must run meanwhile."""
+_SETTINGS = "backup: {intervalSeconds: 86400, continuous: false}\n"
+"""No other backup must run meanwhile, and both restores must read the same snapshot."""
 
 _RESTORED = 200
 _SIZES = (5_000, 50_000)
@@ -44,7 +44,7 @@ def measure_restore(folder: Path) -> list[Ratio]:
     with running(folder, _SETTINGS) as cluster:
         for namespace in namespaces:
             cluster.kubectl("create", "namespace", namespace)
-            _create(cluster, namespace, range(_RESTORED - 1), len(_KINDS))
+            create_objects(cluster, namespace, range(_RESTORED - 1), len(_KINDS))
         cluster.stack.wdrip("backup", NAME)
         cluster.kubectl("delete", "namespace", *namespaces)
         closed, opened = (time_call(_restore, cluster, namespace) for namespace in namespaces)
@@ -62,12 +62,12 @@ def measure_scale(folder: Path) -> list[Ratio]:
     with running(folder, _SETTINGS) as cluster:
         cluster.kubectl("create", "namespace", "load")
         for size in _SIZES:
-            _create(cluster, "load", range(created, size), 1)
+            create_objects(cluster, "load", range(created, size), 1)
             cluster.stack.wdrip("backup", NAME)
             cluster.kubectl("-n", "load", "create", "secret", "generic", f"after-{size}")
             cluster.stack.wdrip("backup", "diff", NAME, "--namespace", "default")
             calls = (partial(_diff, cluster), partial(_export, cluster, folder / f"{size}.yaml", size))
-            figures.append([_measure(cluster, call) for call in calls])
+            figures.append([measure_worker(cluster, call) for call in calls])
             created = size
     few, many = (f"{size:,} objects" for size in _SIZES)
     ratios = []
@@ -97,7 +97,7 @@ def _require(what: str, found: int, expected: int) -> None:
         raise RuntimeError(f"{found} {what}, not {expected}")
 
 
-def _measure(cluster: LiveCluster, call: Callable[[], None]) -> tuple[float, float]:
+def measure_worker(cluster: LiveCluster, call: Callable[[], None]) -> tuple[float, float]:
     """Return the seconds that the call takes, and the worker's peak memory meanwhile."""
     worker = Path(f"/proc/{json.loads((cluster.stack.state / 'worker.json').read_bytes())['pid']}")
     # Resets the peak to the current value (proc(5)).
@@ -105,7 +105,7 @@ def _measure(cluster: LiveCluster, call: Callable[[], None]) -> tuple[float, flo
     return time_call(call), read_megabytes((worker / "status").read_text(), "VmHWM")
 
 
-def _create(cluster: LiveCluster, namespace: str, numbers: range, kinds: int) -> None:
+def create_objects(cluster: LiveCluster, namespace: str, numbers: range, kinds: int) -> None:
     """Create one object for each number, of the first `kinds` kinds in turn. kubectl would take too long."""
     host, port, context = tls_context(cluster.kubeconfig)
 

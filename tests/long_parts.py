@@ -62,6 +62,7 @@ PARTS = {
     "lost-masters": Part("released and switched-off masters", 20, _e2e("lost_masters")),
     "pools": Part("node pools and the autoscaler", 20, _e2e("node_pools")),
     "recovery": Part("recovery in place and onto another cluster", 25, _e2e("recovery")),
+    "continuous": Part("deltas, undo, point-in-time recovery", 20, _e2e("continuous_backup"), _BOTH),
     "sandbox": Part("opened backups, full drills", 25, _e2e("sandbox"), _BOTH),
     "rehearsal": Part("an upgrade's rehearsal passes, and fails", 10, _e2e("rehearsal"), _BOTH),
     "restore": Part("a backup's objects are restored", 20, _e2e("restore", "restore_cases"), _BOTH),

@@ -41,7 +41,8 @@ def test_the_tutorial_works_to_its_end(tmp_path):
         finally:
             subprocess.run(down, env=environment, check=False)
     assert done.returncode == 0, done.stdout
-    assert "\n3.50\n" in done.stdout
+    assert "\n3.50\n" in done.stdout.partition("\n4.20\n")[2]
+    assert re.search(r" changed +shop +configmaps/prices\n", done.stdout)
     _, restored, afterwards = done.stdout.partition("\n42\n")
     assert restored, done.stdout
     roles = re.findall(r"^\S+ +Ready +(\S+) .* v1\.", afterwards, re.MULTILINE)

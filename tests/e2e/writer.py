@@ -73,6 +73,11 @@ class Writer:
         there = {item["metadata"]["name"] for item in body["items"]}
         return [name for _, name in self._acknowledged if name not in there]
 
+    def lost_seconds(self) -> float:
+        """The time from the first acknowledged write that is lost to the last acknowledged one."""
+        lost, end = set(self.lost()), self._acknowledged[-1][0]
+        return end - next((moment for moment, name in self._acknowledged if name in lost), end)
+
     def _write(self) -> None:
         connection: http.client.HTTPSConnection | None = None
         number = 0

@@ -1,13 +1,15 @@
 """`wdrip backup download` of a backup whose Secrets are encrypted at rest."""
 
 import hashlib
+from datetime import timedelta
 
 import pytest
 import yaml
 
 from starters import backup
 from tests.activities.recovery.recoveries import NEWEST, SNAPSHOT, secrets_of
-from tests.wdrip.backup_entries import entry
+from tests.deltas import HISTORY, put, write_delta
+from tests.wdrip.backup_entries import UID, entry, moment
 from wdrip import names
 from wdrip.security.encryption import encrypt_object, load_key
 from wdrip.store.backups import BackupStore
@@ -19,9 +21,9 @@ FLAG = "--write-encryption-config"
 def back_up(user_without_worker, name):
     user = user_without_worker
 
-    def store(*, encrypted=True, content=SNAPSHOT):
+    def store(*, encrypted=True, content=SNAPSHOT, **more):
         facts = {"size": len(SNAPSHOT), "sha256": hashlib.sha256(SNAPSHOT).hexdigest()}
-        made = entry(NEWEST, name=name).model_copy(update=facts)
+        made = entry(NEWEST, name=name, **more).model_copy(update=facts)
         BackupStore(user.bucket, name).write_entry(made)
         user.bucket.put(made.path, content)
         bundle = secrets_of("c1").for_encryption(encrypted)
@@ -79,3 +81,21 @@ def test_damaged_snapshot_leaves_no_key_behind(back_up, name, folder):
     back_up(content=SNAPSHOT.upper())
     assert download(name, folder, "key.yaml") == 1
     assert list(folder.iterdir()) == []
+
+
+def test_a_download_at_a_time_gets_the_changes_until_then(
+    back_up, user_without_worker, name, folder, monkeypatch
+):
+    appended = []
+    monkeypatch.setattr(
+        "starters.client.download.append_changes", lambda _, changes: appended.extend(changes)
+    )
+    events = [
+        put(100 + n, moment(NEWEST) + timedelta(seconds=n), "/registry/a", b"%d" % n) for n in (1, 2, 3)
+    ]
+    write_delta(user_without_worker.bucket, name, UID, back_up(history=HISTORY).backup_key, events)
+    command = ["download", name, "-w", str(folder / "snapshot.db"), "--at"]
+
+    assert backup.main([*command, "2021-10-02T10:25:00"]) == 2
+    assert backup.main([*command, "2021-10-02T18:24:02+08:00"]) == 0
+    assert [change.value for change in appended] == [b"2"]

@@ -13,7 +13,7 @@ UNHEALTHY_REPORT = REPORT.replace('"health": true', '"health": false')
 
 
 def make_offer(recovery: Recovery, source: str = "", **more: Any) -> RecoveryPlan:
-    request = RecoverRequest(source=source, date=more.pop("date", None))
+    request = RecoverRequest(source=source, date=more.pop("date", None), at=more.pop("at", None))
     task = OfferTask(
         cluster=add_to_index(recovery.cloud, recovery.record), request=request, wanted_masters=3, **more
     )

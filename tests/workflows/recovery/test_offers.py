@@ -1,7 +1,7 @@
 """A recovery is offered first, and an approval covers only the offer that the user saw."""
 
 import asyncio
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -58,6 +58,8 @@ async def test_nothing_to_approve_and_nothing_to_recover_from_are_refused(stage:
     await running(stage)
     assert "approval" in await refusal_of(stage.approve(NEWEST), "name")
     assert "itself" in await refusal_of(stage.recover(source=stage.name), "from")
+    both = RecoverRequest(date=OLDER, at=datetime.now(UTC), **dict(await stage.ref()))
+    assert "conflicts" in await refusal_of(stage.handle.execute_update("recover", both), "at")
     stage.world.store = []
     error = await failure_of(stage.recover(consented=True))
     assert error.type == PERMANENT

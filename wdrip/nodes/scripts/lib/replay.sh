@@ -5,7 +5,6 @@
 # The including script defines how to reach etcd: `restored_etcdctl ARGUMENT...`, and `restored_post PATH ARGUMENT...`,
 # which runs curl.
 REPLAY=$SNAPSHOTS/replay
-TRANSACTIONS_PER_CONNECTION=16
 
 # fetch_transactions: writes each transaction to a numbered file.
 fetch_transactions() {
@@ -43,13 +42,13 @@ free_replaced_values() {
 
 # replay_changes: does nothing if the operation has no changes.
 replay_changes() {
-    local next=0 count failures=0 reason
+    local per_connection=16 next=0 count failures=0 reason
     ((WDRIP_REPLAY_TRANSACTIONS > 0)) || return 0
     say "replaying $WDRIP_REPLAY_TRANSACTIONS transactions"
     fetch_transactions
     while ((next < WDRIP_REPLAY_TRANSACTIONS)); do
         count=$((WDRIP_REPLAY_TRANSACTIONS - next))
-        ((count <= TRANSACTIONS_PER_CONNECTION)) || count=$TRANSACTIONS_PER_CONNECTION
+        ((count <= per_connection)) || count=$per_connection
         # After a failure, a single transaction needs the least space.
         ((failures == 0)) || count=1
         if post_transactions "$next" "$count"; then

@@ -1,0 +1,190 @@
+"""Recoveries and drills with deltas: how far they replay, and what happens when the deltas fail."""
+
+import dataclasses
+import gzip
+import json
+from base64 import b64decode
+from datetime import timedelta
+from types import SimpleNamespace
+
+import pytest
+from temporalio.exceptions import ApplicationError
+from temporalio.testing import ActivityEnvironment
+
+from activities.backup.drills import Drills
+from activities.backup.snapshots import Snapshots
+from activities.recovery import deltas
+from activities.recovery.masters import RecoveryMasters
+from activities.tasks import VerifyTask
+from starters.view.offers import describe_plan
+from tests.activities.indexed import add_to_index
+from tests.activities.recovery.offers import make_offer
+from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, OLDER, secrets_of
+from tests.deltas import HISTORY, put, write_delta
+from tests.wdrip.backup_entries import moment
+from wdrip import names
+from wdrip.errors import InvalidInput, PermanentError, TemporaryError
+from wdrip.failures import BACKUP_REFUSED
+from wdrip.models.backup.index import Quality
+from wdrip.models.recovery.plan import RecoveryPlan
+from wdrip.nodes.backup_operations import REVISION_BUMP
+from wdrip.security.snapshot_cipher import decrypt_bytes
+
+
+def after(seconds):
+    return moment(OLDER) + timedelta(seconds=seconds)
+
+
+def record_edits(recovery, cluster):
+    """Store a snapshot of revision 100, and three deltas that edit one key every ten seconds."""
+    recovery.back_up(OLDER, of=cluster, history=HISTORY)
+    return [
+        write_delta(
+            recovery.cloud.oss,
+            cluster.name,
+            cluster.uid,
+            secrets_of(cluster.name).backup_key,
+            [put(100 + edit, after(10 * edit), "/registry/configmaps/default/a", b"edit %d" % edit)],
+            times=(after(10 * edit - 10), after(10 * edit)),
+        ).key
+        for edit in (1, 2, 3)
+    ]
+
+
+@pytest.fixture(autouse=True)
+def uploads(recovery):
+    """The content of each file that the worker uploads."""
+    contents, bucket = [], recovery.cloud.oss
+
+    def upload(key, path):
+        contents.append(path.read_bytes())
+        bucket.put(key, contents[-1])
+
+    bucket.upload, bucket.provider = upload, recovery.cloud.provider("")
+    return contents
+
+
+@pytest.fixture
+def keys(recovery):
+    return record_edits(recovery, recovery.record)
+
+
+def restore(recovery, plan):
+    for operation in ("restore-etcd", "replay-changes"):
+        recovery.cloud.machines.outputs[operation] = 'wdrip-result {"revision":100,"live_keys":1}'
+    task = recovery.task(plan.backup, recovery.add("i-new", names.ROLE_COMING, recovery=ATTEMPT))
+    task = task.model_copy(update={"plan": RecoveryPlan.model_validate_json(plan.model_dump_json())})
+    recovery.run(RecoveryMasters(recovery.cloud.clients()).restore_backup, task)
+
+
+def replayed_values(content):
+    transaction = json.loads(gzip.decompress(b"".join(decrypt_bytes(content, secrets_of("c1").backup_key))))
+    return [b64decode(operation["request_put"]["value"]) for operation in transaction["success"]]
+
+
+@pytest.mark.parametrize(("at", "edit"), [(None, 3), (after(25), 2)], ids=["newest", "between two edits"])
+def test_the_last_edit_before_the_time_is_replayed(recovery, keys, uploads, at, edit):
+    plan = make_offer(recovery, at=at)
+    assert f"after revision {100 + edit}" in plan.loss
+    assert f"up to {at or after(30):%Y-%m-%dT%H:%M:%SZ}" in describe_plan(plan)
+    restore(recovery, plan)
+    assert [name for _, name in recovery.operations()] == ["restore-etcd", "replay-changes"]
+    assert f"WDRIP_BUMP={REVISION_BUMP + edit}\n" in recovery.script("restore-etcd")
+    assert replayed_values(*uploads) == [b"edit %d" % edit]
+    assert not [key for key in recovery.objects if key.endswith(".enc")]
+
+
+def test_a_date_means_the_snapshot_and_deltas_add_no_field_that_earlier_versions_reject(recovery, keys):
+    snapshot, newest = make_offer(recovery, date=OLDER), make_offer(recovery)
+    assert snapshot.point is None
+    assert not snapshot.is_equivalent_to(newest)
+    assert snapshot.model_dump().keys() == newest.model_dump().keys()
+
+
+def test_a_time_of_a_deleted_cluster_is_recovered_onto_another(recovery):
+    record_edits(recovery, recovery.old)
+    assert make_offer(recovery, OLD, at=after(15)).point.revision == 101
+
+
+def test_a_time_whose_snapshot_has_another_version_is_rejected(recovery, keys):
+    recovery.back_up(OLDER, history=HISTORY, kubernetes_version="v1.30.0")
+    with pytest.raises(InvalidInput, match=r"--at: .*Kubernetes v1\.30"):
+        make_offer(recovery, at=after(15))
+
+
+def test_the_offer_ends_before_a_damaged_delta(recovery, keys):
+    recovery.objects[keys[1]] = b"truncated"
+    plan = make_offer(recovery)
+    assert plan.point.revision == 101
+    assert "102 to 102 is damaged" in plan.refused[0]
+    with pytest.raises(InvalidInput, match="nearest recoverable time"):
+        make_offer(recovery, at=after(25))
+
+
+def test_damage_that_the_offer_had_no_time_to_find_shortens_the_next_offer(recovery, keys, monkeypatch):
+    monkeypatch.setattr(deltas, "VERIFY_SECONDS", 0)
+    recovery.objects[keys[2]] = b"truncated"
+    with pytest.raises(ApplicationError, match="damaged") as raised:
+        restore(recovery, make_offer(recovery))
+    assert raised.value.type == BACKUP_REFUSED
+    assert make_offer(recovery).point.revision == 102
+
+
+def test_after_a_failed_replay_the_snapshot_is_offered_unless_a_time_was_chosen(recovery, keys):
+    recovery.cloud.machines.failing = {"replay-changes"}
+    with pytest.raises(PermanentError, match=f"--backup {OLDER}"):
+        restore(recovery, make_offer(recovery, at=after(25)))
+    with pytest.raises(ApplicationError, match="it broke"):
+        restore(recovery, make_offer(recovery))
+    plan = make_offer(recovery)
+    assert (plan.backup.date, plan.point) == (OLDER, None)
+    assert "--at 2021-10-02T10:14:30Z" in plan.refused[0]
+    restore(recovery, plan)
+
+
+def test_deltas_that_cannot_be_listed_are_retried_and_then_left_out(recovery, keys):
+    def fail(*_):
+        raise TemporaryError("no response")
+
+    recovery.cloud.oss.list_after = fail
+    with pytest.raises(TemporaryError):
+        make_offer(recovery)
+    environment = ActivityEnvironment()
+    environment.info = dataclasses.replace(environment.info, attempt=deltas.OFFER_ATTEMPTS)
+    plan = make_offer(dataclasses.replace(recovery, run=environment.run))
+    assert (plan.point, plan.refused) == (None, ("the deltas are not used: no response",))
+
+
+@pytest.mark.parametrize("outcome", ["match", "mismatch", "gap", "damaged", "unknown"])
+def test_a_drill_records_its_comparison_and_the_snapshot_stays_good(
+    recovery, keys, uploads, monkeypatch, outcome
+):
+    def run_operation(_ecs, _instance, operation):
+        replays = "replay-url" in operation.private
+        if replays and outcome == "unknown":
+            raise PermanentError("no space")
+        digest = json.dumps({"sha256": "b" if replays and outcome == "mismatch" else "a", "keys": 1})
+        return f'wdrip-keys {digest}\nwdrip-result {{"ok":true,"reason":""}}'
+
+    monkeypatch.setattr("activities.backup.snapshots.run_operation", run_operation)
+    monkeypatch.setattr(Snapshots, "choose_source", lambda *_, **__: (SimpleNamespace(instance_id="i"), True))
+    recovery.back_up(NEWEST, history=HISTORY, revision=102)
+    if outcome == "gap":
+        del recovery.objects[keys[0]]
+    if outcome == "damaged":
+        recovery.objects[keys[0]] = b"forged"
+    config = recovery.record.config
+    config = config.model_copy(update={"backup": config.backup.model_copy(update={"continuous": True})})
+    cluster = add_to_index(recovery.cloud, recovery.record.model_copy(update={"config": config}))
+
+    entry = recovery.run(
+        Drills(recovery.cloud.clients()).verify_backup, VerifyTask(cluster=cluster, date="")
+    ).entry
+
+    assert (entry.quality, entry.delta_proof.base, entry.delta_proof.outcome) == (
+        Quality.VERIFIED,
+        OLDER,
+        outcome,
+    )
+    assert recovery.store("c1").entry(NEWEST) == entry
+    assert list(map(replayed_values, uploads)) == ([] if outcome in ("gap", "damaged") else [[b"edit 2"]])

@@ -60,6 +60,8 @@ class SecretsTask(_Task):
     record: ClusterRecord
     token_reference: str | None
     """Bucket key of the encrypted kubeadm token. If None, a token is generated."""
+    setup_reference: str | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Bucket key of the encrypted content of the new revisions in `nodeSetup`."""
 
 
 class TransitObject(_Task):

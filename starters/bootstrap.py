@@ -113,7 +113,10 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
         remedy = f"run `wdrip delete -n {record.name} --wait` first, or choose another name"
         raise InvalidInput("clusterid", f"cluster {record.name} is {record.phase}", remedy)
     log(f"cluster {record.name} exists, and is {record.phase}")
-    stored, wanted = (one.model_dump(by_alias=True) for one in (record.config, file.config.without_token()))
+    stored, wanted = (
+        one.model_dump(by_alias=True, exclude={"node_setup"})
+        for one in (record.config, file.config.without_token())
+    )
     if changed := sorted(key for key in stored | wanted if stored.get(key) != wanted.get(key)):
         log(f"warning: the cluster differs from the file in {', '.join(changed)}; bootstrap changes nothing")
 

@@ -81,6 +81,7 @@ async def create_cluster(
 ) -> int:
     from starters.client.cluster import request_create
     from starters.client.create import EncryptedUpload, announce_key, check_config
+    from starters.client.node_setup import separate_setups
     from starters.client.session import cluster_context, context_ref
     from starters.client.temporal import NoAnswerError, connect_with_worker
     from starters.view.follow import follow
@@ -91,16 +92,18 @@ async def create_cluster(
     plain_token = cluster.token()
     token = EncryptedUpload(provider, plain_token.encode() if plain_token else None)
     addons = EncryptedUpload(provider, manifests)
+    public, setups = separate_setups(provider, cluster.without_token())
     request = CreateRequest(
-        config=cluster.without_token(),
+        config=public,
         **dict(cluster_context(provider)),
         token_reference=token.reference,
         manifests_reference=addons.reference,
+        setup_reference=setups.reference,
         keep_on_failure=keep_on_failure,
         requested_by=getpass.getuser(),
     )
     try:
-        for part in (token, addons):
+        for part in (token, addons, setups):
             await asyncio.to_thread(part.upload)
         await asyncio.to_thread(announce_key, provider)
         accepted = await request_create(client, request)
@@ -110,7 +113,7 @@ async def create_cluster(
     except BaseException:
         # Report why the request was rejected, even if the cleanup fails too.
         with suppress(WdripError):
-            for part in (token, addons):
+            for part in (token, addons, setups):
                 await asyncio.to_thread(part.delete)
         raise
     for note in accepted.notes:

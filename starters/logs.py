@@ -43,7 +43,7 @@ def command(first: str | None, operation: str | None, name: str | None, listed: 
     if operation:
         logs = find_logs(config, bucket, name, logs, operation)
     if not listed:
-        print_logs(bucket, logs if operation else logs[-1:])
+        print_logs(config.provider(), bucket, logs if operation else logs[-1:])
     elif output in TABLES:
         print(log_table(logs, output))
     else:

@@ -36,6 +36,10 @@ class TakenOverError(PermanentError):
     """Another workflow manages the cluster now. The caller must not change it any more."""
 
 
+class SetupFailedError(PermanentError):
+    """A file or a command of the user's `nodeSetup` has failed on a machine."""
+
+
 class OutdatedError(PermanentError):
     """The observation behind a destructive step is too old. The next reconcile pass decides again."""
 

@@ -1,4 +1,4 @@
-"""The read-only activity that plans a change to a running cluster, or a rollback."""
+"""Plans a change to a running cluster, or a rollback, and stores the secret part of an accepted request."""
 
 from collections.abc import Sequence
 
@@ -11,20 +11,24 @@ from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
 from activities.store.index import read_stored_objects
 from activities.store.memory import read_memory
+from activities.store.node_setups import add_setups
 from activities.store.packages import find_package, read_package_index
 from activities.store.records import read_record
+from activities.store.secrets import read_bundle
 from activities.support import clock
 from activities.support.clients import ActivityGroup, Clients
 from wdrip.clients.ecs import EcsClient, is_image_family
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.observation.cluster import MachineState
 from wdrip.planning.change.differences import with_value
 from wdrip.planning.change.machines import (
     has_worker_of_other_version,
     list_outdated_masters,
     require_room_for_tags,
+    require_used_setups,
     with_machines,
 )
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_findings, with_plan_digest
@@ -51,6 +55,22 @@ class ChangePlanning(ActivityGroup):
         plan = with_machines(plan, record, machines, memory, read_stored_objects(clients, record))
         return with_plan_digest(plan, record)
 
+    @activity.defn(no_thread_cancel_exception=True)
+    def store_setups(self, task: PlanTask) -> None:
+        """Add the request's new set-ups to the cluster's secrets, before the record refers to them."""
+        record = read_record(self._clients, task.cluster, fresh=True)
+        desired = (task.request.config or record.config).node_setup
+        add_setups(self._clients, record, desired, task.request.setup_reference)
+
+
+def _require_setups(clients: Clients, record: ClusterRecord, desired: NodeSetup, *, has_upload: bool) -> None:
+    """Raise InvalidInput for an unknown revision, unless `store_setups` will check it, or a missing name."""
+    present = record.config.node_setup
+    if desired.revisions - present.revisions and not has_upload:
+        desired.require_known(read_bundle(clients, record).setups)
+    if present.named.keys() - desired.named.keys():
+        require_used_setups(present, desired, read_stored_objects(clients, record))
+
 
 def _plan_forward(
     clients: Clients, record: ClusterRecord, request: ChangeRequest, machines: Sequence[MachineState]
@@ -58,6 +78,7 @@ def _plan_forward(
     provider, bucket, notes = clients.provider(record.provider), clients.bucket(record.provider), list[str]()
     if (config := request.config) is not None:
         require_size(config)
+        _require_setups(clients, record, config.node_setup, has_upload=bool(request.setup_reference))
         if target := config.backup.copy_to:
             second_bucket(provider, target.bucket, target.region)
         image, notes = _resolve_image(

@@ -4,6 +4,7 @@ from temporalio import activity
 
 from activities.machine import bootstrap
 from activities.machine.lookup import await_running, cluster_tags, to_machine_record
+from activities.machine.node_setup import MachineSetup
 from activities.machine.run_command import describe_with_log
 from activities.support.clients import ActivityGroup
 from activities.tasks import HandoverTask, InitTask, MachineTask, NodeTask, StartedMachine
@@ -40,7 +41,8 @@ class Bootstrap(ActivityGroup):
 
     @activity.defn(no_thread_cancel_exception=True)
     def start_first_etcd(self, task: NodeTask) -> None:
-        """Start a one-member etcd with TLS, and wait until it is healthy."""
+        """Begin the set-up, start a one-member etcd with TLS, and wait until it is healthy."""
+        MachineSetup(self._clients, task).run_before_join()
         ip = task.machine.private_ip
         self._run(task, operations.start_first_etcd(task.machine.node_name, ip, task.record.uid))
 
@@ -51,6 +53,7 @@ class Bootstrap(ActivityGroup):
         # A master uses its own API server: a layer-4 backend may not reach its own balancer.
         self._run(task, operations.set_endpoint_address(endpoint, task.machine.private_ip))
         self._run(task, operations.init_control_plane(kubeadm_yaml(task), task.machine.node_name))
+        MachineSetup(self._clients, task).run_after_join()
         return None
 
     @activity.defn(no_thread_cancel_exception=True)

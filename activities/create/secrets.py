@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from temporalio import activity
 
+from activities.store.node_setups import read_uploaded_setups
 from activities.store.packages import hashes_to_pin
 from activities.support.clients import ActivityGroup
 from activities.tasks import SecretsTask, TransitObject
@@ -38,7 +39,8 @@ class Secrets(ActivityGroup):
                 )
             token = decrypt_object(encrypted, load_key(provider), task.token_reference).decode()
         bundle = SecretsBundle.new(token).for_encryption(task.record.config.kubernetes.encrypt_secrets)
-        bundle = replace(bundle, packages=hashes_to_pin(self._clients, task.record))
+        setups = read_uploaded_setups(self._clients, task.record.provider, task.setup_reference)
+        bundle = replace(bundle, packages=hashes_to_pin(self._clients, task.record), setups=setups)
         with lock_secrets(bucket, task.record.name, "create"):
             bucket.put(key, encrypt_object(bundle.to_bytes(), ensure_key(provider, bucket), key))
         if task.token_reference:

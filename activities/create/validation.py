@@ -7,6 +7,7 @@ from temporalio import activity
 from activities.create.checklist import Candidate, require_all
 from activities.create.first_master import kubeadm_input
 from activities.machine.run_command import LAUNCHER_SECONDS
+from activities.store.node_setups import read_uploaded_setups
 from activities.support.clients import ActivityGroup
 from activities.tasks import ValidationResult
 from wdrip import names
@@ -46,6 +47,8 @@ class Validation(ActivityGroup):
         _require_same_provider(request, provider)
         require_size(config)
         self._clients.bucket(request.provider).ensure()
+        setups = read_uploaded_setups(self._clients, request.provider, request.setup_reference)
+        config.node_setup.require_known(setups)
         candidate = Candidate(config, provider, self._clients)
         notes, choice = require_all(candidate), candidate.software
         require_second_bucket(provider, config.backup)

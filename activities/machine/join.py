@@ -3,6 +3,7 @@
 from functools import partial
 
 from activities.machine import bootstrap
+from activities.machine.node_setup import MachineSetup
 from activities.machine.recorders import Recorders
 from activities.machine.run_command import run_operation
 from activities.support.clients import Clients
@@ -45,9 +46,12 @@ class NodeJoiner:
         )
         bootstrap.hand_over_secrets(self._clients, handover)
 
-    def join_control_plane(self, node: NodeTask) -> None:
+    def join_control_plane(self, node: NodeTask) -> str:
         """Run `kubeadm join` for a master, and configure the pod network. The keys are sent again, because
-        the machine's client certificate for the join is valid for only an hour."""
+        the machine's client certificate for the join is valid for only an hour.
+
+        Returns the failure of its set-up, if that is tolerated.
+        """
         self.prepare(node)
         record, machine = node.record, node.machine
         config = join_config(JoinInput(record.kubernetes_version, _identity(node), control_plane=True))
@@ -56,14 +60,18 @@ class NodeJoiner:
             node, operations.join_control_plane(config, machine.node_name, *endpoint, machine.private_ip)
         )
         Recorders(self._clients, record).install(machine.instance_id)
+        return MachineSetup(self._clients, node).run_on_master(MachineSetup.run_after_join)
 
     def join_worker(self, node: NodeTask, pool: str, spec: NodePoolSpec) -> None:
         """Install the software, join the machine to the pool, and configure the pod network."""
         self.prepare(node)
+        setup = MachineSetup(self._clients, node, spec.setup or "")
+        setup.run_before_join()
         record, identity = node.record, _identity(node, pool, spec)
         config = join_config(JoinInput(record.kubernetes_version, identity, control_plane=False))
         endpoint = names.endpoint_name(record.name), record.endpoints.private
         self._join(node, operations.join_worker(config, node.machine.node_name, *endpoint))
+        setup.run_after_join()
 
     def run(self, node: NodeTask, operation: NodeOperation) -> str:
         """Run an operation on the machine and return its output."""

@@ -13,6 +13,7 @@ from activities.machine.etcd_members import Membership, query_masters, read_memb
 from activities.machine.join import NodeJoiner
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import await_running, machines_in_service, require_machine
+from activities.machine.node_setup import MachineSetup
 from activities.machine.run_command import query_machine, run_operation
 from activities.masters import repairs
 from activities.runtime.step_activity import StepCall, attempt_activity, run_attempt_on, step_activity
@@ -71,12 +72,14 @@ class MasterSteps:
         return StepResult(attempts=tuple(attempts.values()))
 
     @attempt_activity("join_etcd")
-    def join_etcd(self, task: StepCall) -> None:
+    def join_etcd(self, task: StepCall) -> str:
         """Install the software, send the secrets, add the machine to etcd as a learner, and start etcd."""
         node = self._node_task(task, task.act.target.instance_id)
         self._joiner.prepare(node, with_other_images=False)
+        note = MachineSetup(self._clients, node).run_on_master(MachineSetup.run_before_join)
         # Load the images while etcd starts: etcd needs none of them, and mostly waits.
         run_both(partial(self._start_learner, task, node), partial(load_other_images, self._clients, node))
+        return note
 
     def _start_learner(self, task: StepCall, node: NodeTask) -> None:
         ecs, members = self._read_etcd(task)

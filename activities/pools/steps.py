@@ -18,6 +18,7 @@ from activities.machine.lookup import (
     require_machine,
 )
 from activities.machine.node_labels import record_registration
+from activities.machine.node_setup import MachineSetup
 from activities.observation.pools import list_suitable_types
 from activities.pools.removal import (
     begin_batch,
@@ -36,13 +37,13 @@ from activities.runtime.step_activity import (
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
-from activities.tasks import StepResult
+from activities.tasks import NodeTask, StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance, is_image_family
 from wdrip.clients.ecs_options import MachineOptions
 from wdrip.clients.errors import OutOfStockError, QuotaExceededError
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
-from wdrip.errors import PermanentError
+from wdrip.errors import PermanentError, SetupFailedError
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.cluster.digests import tag_with_new_disk, worker_tag
 from wdrip.models.cluster.record import InfrastructureOutputs
@@ -174,6 +175,7 @@ class PoolSteps:
                 subject=subject,
                 group=group,
                 over_quota=isinstance(error, QuotaExceededError),
+                in_setup=isinstance(error, SetupFailedError),
                 only_in=launch.zone_id if launch.only_here and subject == launch.zone_id else "",
                 rollout=launch.rollout,
                 replaces=launch.replaces,
@@ -188,6 +190,8 @@ class PoolSteps:
         if machine is not None and launch.rollout:
             with cluster_api(self._clients, record) as api:
                 if (node := api.node(machine.node_name)) is not None and node.is_ready:
+                    joined = NodeTask(record=record, machine=machine.record)
+                    MachineSetup(self._clients, joined, pool.spec.setup or "").run_after_join()
                     return
         if machine is not None and machine.spec:
             # The join installs the current package, which may have changed since the launch.

@@ -94,7 +94,7 @@ def reconcile(access: Access, task: PassTask) -> Pass:
             replicas=observation.master_set.replicas if observation.master_set else stored_replicas,
             last_revision=max(revisions, default=None),
         ),
-        step_seconds=_drain_timeout(plan.chosen, observation),
+        step_seconds=_setup_timeout(plan.chosen, plane) or _drain_timeout(plan.chosen, observation),
         record=change,
         memory_version=version,
         reported=reported,
@@ -219,6 +219,13 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
     blockers = (*(other for other in memory.obstacles if other not in failed), *write_blockers(errors))
     context.memory = memory.model_copy(update={"reported": written, "obstacles": blockers})
     return bool(written)
+
+
+def _setup_timeout(decision: Decision, plane: ControlPlane) -> int:
+    """Return the seconds that the user's set-up may add to the decided join; 0 for other decisions."""
+    joins = (StepKind.GROW_POOLS, StepKind.JOIN_WORKER, StepKind.JOIN_ETCD, StepKind.JOIN_CONTROL_PLANE)
+    is_join = isinstance(decision, Act) and decision.step in joins
+    return int(plane.config.node_setup.extra_time.total_seconds()) if is_join else 0
 
 
 def _drain_timeout(decision: Decision, observation: ClusterObservation) -> int | None:

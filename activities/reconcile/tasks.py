@@ -121,7 +121,7 @@ class Pass(_Task):
     """True if the masters need no step."""
     looked: ObservationSummary
     step_seconds: int | None = None
-    """The pool's drain timeout if the step drains machines; otherwise the step has its usual deadline."""
+    """Added to the step's usual deadline: the pool's drain timeout, or the time limits of the set-up."""
     record: RecordChange | None = None
     """None if the record is unchanged."""
     memory_version: int | None = None

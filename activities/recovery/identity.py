@@ -6,6 +6,7 @@ from temporalio import activity
 
 from activities.recovery.offers import read_backup_record, read_backup_secrets
 from activities.runtime.stage_activity import StageCall, stage_activity
+from activities.store.node_setups import with_current_setups
 from activities.store.packages import read_pinned_hashes
 from activities.support.clients import ActivityGroup
 from activities.tasks import RetireTask
@@ -42,6 +43,7 @@ class RecoveryIdentity(ActivityGroup):
         provider = self._clients.provider(record.provider)
         bundle = read_backup_secrets(self._clients, record.provider, backup)
         bundle = bundle.for_encryption(record.reads_encrypted)
+        bundle = with_current_setups(self._clients, record, bundle)
         if not task.plan.in_place:
             bundle = replace(bundle, kubeadm_token=new_token())
         # The target keeps its own package, so it also keeps its own list of trusted package hashes.

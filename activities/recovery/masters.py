@@ -21,6 +21,7 @@ from activities.machine.lookup import (
     look_up,
     to_machine_record,
 )
+from activities.machine.node_setup import MachineSetup
 from activities.machine.run_command import run_operation
 from activities.recovery.deltas import falling_back
 from activities.runtime.stage_activity import StageCall, stage_activity
@@ -56,7 +57,13 @@ class RecoveryMasters(ActivityGroup):
         machine = to_machine_record(await_running(ecs, self._launch_machine(task)), names.ROLE_MASTER)
         staged = names.staged_secrets_key(record.name, task.attempt_id)
         NodeJoiner(self._clients).prepare(NodeTask(record=record, machine=machine), staged)
+        self._prepare_setup(task, machine).run_on_master(MachineSetup.run_before_join)
         return machine
+
+    @stage_activity("finish_recovery_setup")
+    def finish_recovery_setup(self, task: StageCall) -> str:
+        """Run the new master's `postKubeadmCommands`. Return why its set-up is incomplete, if it is."""
+        return self._prepare_setup(task, task.node.machine).run_on_master(MachineSetup.run_after_join)
 
     @stage_activity("prove_backup")
     def run_restore_test(self, task: StageCall) -> Verification:
@@ -140,6 +147,11 @@ class RecoveryMasters(ActivityGroup):
     def release_recovery_master(self, task: StageCall) -> None:
         """Roll back `build_recovery_master`: delete the machine, and wait until it is gone."""
         delete_instances(self._ecs(task), "the recovery's machine", lambda: self._find_new_masters(task))
+
+    def _prepare_setup(self, task: StageCall, machine: MachineRecord) -> MachineSetup:
+        staged = names.staged_secrets_key(task.record.name, task.attempt_id)
+        node = NodeTask(record=task.record, machine=machine)
+        return MachineSetup(self._clients, node, staged_secrets_key=staged)
 
     def _launch_machine(self, task: StageCall) -> str:
         """Launch this recovery's machine, unless it exists. Raises PermanentError if no zone has stock.

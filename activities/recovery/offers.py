@@ -162,6 +162,7 @@ class RecoveryOffers(ActivityGroup):
         return plan.model_copy(
             update={
                 "settings": settings if is_needed else None,
+                "has_setup": settings.applied_to(record).config.node_setup.all is not None,
                 "differences": (*versions, *list_differences(record, source, settings, encrypted=encrypted)),
                 "source_answers": not plan.in_place
                 and not plan.earlier

@@ -15,7 +15,10 @@ from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.models.cluster.record import ClusterKey
+from wdrip.nodes.node_setup import is_setup_log
+from wdrip.security.encryption import encrypt_object
 from wdrip.security.redaction import redact
+from wdrip.store.keys.master_key import require_key
 
 MAX_LOGS = 200
 """The number of logs kept for each cluster. The oldest are deleted first."""
@@ -56,9 +59,16 @@ def store_log(subject: str, log: str) -> str:
     def write() -> None:
         try:
             bucket = clients.bucket(cluster.provider)
-            bucket.put(key, redact(log).encode())
+            content, is_secret = redact(log).encode(), is_setup_log(key)
+            if is_secret:
+                content = encrypt_object(
+                    content, require_key(clients.provider(cluster.provider), bucket), key
+                )
+            bucket.put(key, content)
             written.set()
-            for old_key in sorted(log_object.key for log_object in bucket.list(folder))[:-MAX_LOGS]:
+            # Every new machine adds set-up logs, which must not displace those of failures.
+            same_kind = (info.key for info in bucket.list(folder) if is_setup_log(info.key) == is_secret)
+            for old_key in sorted(same_kind)[:-MAX_LOGS]:
                 bucket.delete(old_key)
         except Exception as error:  # noqa: BLE001
             _log.warning("the log of %s could not be stored: %s", subject, error)

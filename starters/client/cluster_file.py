@@ -46,6 +46,7 @@ def read_cluster_config(path: Path) -> ClusterConfig:
 def _read_config(path: Path) -> tuple[ClusterConfig, tuple[str, ...]]:
     source = _read_standard_input() if str(path) == "-" else _read(path, "--config", SETTINGS)
     cluster, warnings = read_with_warnings(ClusterConfig, source)
+    cluster.node_setup.require_not_empty()
     lines = format_warnings(warnings)
     if (name := cluster.kubernetes.audit_policy_file) is not None:
         source = _read_named("kubernetes.auditPolicyFile", name, path.parent, SETTINGS)

@@ -25,6 +25,7 @@ from wdrip.models.base.text import abbreviate_list
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.provider import Provider
 from wdrip.models.reconcile.memory import Memory
+from wdrip.nodes.node_setup import is_setup_log
 from wdrip.security.redaction import redact, redact_document
 from wdrip.store.backups import BackupStore
 from wdrip.store.history import read_history
@@ -120,7 +121,8 @@ def _read_events(bucket: Bucket, record: ClusterRecord) -> Sequence[object]:
 
 
 def _add_stored_logs(diagnosis: Diagnosis, bucket: Bucket, cluster: str) -> None:
-    for info in list_logs(bucket, cluster)[-MAX_STORED_LOGS:]:
+    public = [info for info in list_logs(bucket, cluster) if not is_setup_log(info.key)]
+    for info in public[-MAX_STORED_LOGS:]:
         if (content := bucket.get(info.key)) is not None:
             diagnosis.add_text(f"logs/{log_id(info.key)}.log", content.decode(errors="replace"))
 

@@ -3,6 +3,7 @@
 import asyncio
 import getpass
 import sys
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Self
 
@@ -11,6 +12,8 @@ from temporalio.client import Client
 
 from starters.client.backup import read_rehearsals, request_rehearsal
 from starters.client.cluster import request_apply, request_plan, request_stop
+from starters.client.create import EncryptedUpload
+from starters.client.node_setup import separate_setups
 from starters.client.session import cluster_ref, find_record, load_config, open_bucket, require_running
 from starters.client.temporal import connect_with_worker
 from starters.runtime.logging import log
@@ -21,7 +24,7 @@ from starters.shared.recovery import run_recovery
 from starters.view.change import format_plan, format_report
 from starters.view.documents import TABLES, format_document
 from starters.view.follow import follow
-from wdrip.errors import InvalidInput, SeveralInvalid
+from wdrip.errors import InvalidInput, SeveralInvalid, WdripError
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest
 from wdrip.models.apply.rehearsal import RehearsalRequest
 from wdrip.models.change.change import StageKind
@@ -65,6 +68,7 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
     """Show the plan and, unless `--plan` is set, confirm and apply it. Return the exit code."""
     target = await _Target.find(name, from_file=request.config is not None)
     request = target.complete_request(request, options)
+    request, setups = await asyncio.to_thread(_separate_setups, target, request)
     plan = await request_plan(target.client, request, target.record)
     print(format_plan(plan, options.output), flush=True)
     if plan.blocking:
@@ -80,7 +84,7 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
         ):
             log("nothing was changed")
             return DONE
-        await _begin(target, request, plan)
+        await _begin(target, request, plan, setups)
     if plan.stages:
         log(f"watch the change with command:  [ wdrip watch --name {name} ]")
         if not options.wait:
@@ -137,11 +141,26 @@ async def rehearse_upgrade(name: str, request: ChangeRequest, options: ChangeOpt
     return DONE if report.passed else FAILED
 
 
-async def _begin(target: _Target, request: ChangeRequest, plan: ChangePlan) -> None:
+def _separate_setups(target: _Target, request: ChangeRequest) -> tuple[ChangeRequest, EncryptedUpload]:
+    if request.config is None:
+        return request, EncryptedUpload(target.provider, None)
+    config, setups = separate_setups(target.provider, request.config, target.record)
+    return request.model_copy(update={"config": config, "setup_reference": setups.reference}), setups
+
+
+async def _begin(target: _Target, request: ChangeRequest, plan: ChangePlan, setups: EncryptedUpload) -> None:
     if plan.config and plan.config.backup.copy_to != target.record.config.backup.copy_to:
         await asyncio.to_thread(require_second_bucket, target.provider, plan.config.backup)
     approved = request.model_copy(update={"premises": plan.premises})
-    for note in (await request_apply(target.client, approved, target.record)).notes:
+    try:
+        if setups.reference:
+            await asyncio.to_thread(setups.upload)
+        accepted = await request_apply(target.client, approved, target.record)
+    finally:
+        # A worker that has not read the upload yet rejects the request, and nothing changes.
+        with suppress(WdripError):
+            await asyncio.to_thread(setups.delete)
+    for note in accepted.notes:
         if note not in plan.notes:
             log(f"note: {note}")
     if not plan.stages:

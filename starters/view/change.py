@@ -18,6 +18,7 @@ _TAKES = {
     Effect.ADDONS: "an add-on",
     Effect.MASTERS: "new masters",
     Effect.MACHINES: "new masters, and new nodes in pools with a strategy",
+    Effect.POOLS: "new nodes in its pools with a strategy",
     Effect.UPGRADE: "new masters and nodes",
     Effect.WORKERS: "new nodes",
 }

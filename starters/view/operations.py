@@ -21,6 +21,8 @@ from wdrip.models.cluster.operation import Operation
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.models.reconcile.memory import Comparison, Outcome
 from wdrip.models.reconcile.stored_memory import StoredMemory
+from wdrip.nodes.node_setup import is_setup_log
+from wdrip.security.encryption import decrypt_object, load_key
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket, ObjectInfo
@@ -126,12 +128,14 @@ def log_table(logs: "Sequence[ObjectInfo]", output: str) -> str:
     return table(("ID", "TIME", "SCRIPT", "SIZE"), rows, output)
 
 
-def print_logs(bucket: "Bucket", logs: "Sequence[ObjectInfo]") -> None:
+def print_logs(provider: Provider, bucket: "Bucket", logs: "Sequence[ObjectInfo]") -> None:
     """Print each log on stdout, after its ID on stderr. Raises PermanentError if one is gone."""
     for info in logs:
         content = bucket.get(info.key)
         if content is None:
             raise PermanentError(f"log {log_id(info.key)} has just been removed")
+        if is_setup_log(info.key):
+            content = decrypt_object(content, load_key(provider), info.key)
         log(f"log {log_id(info.key)}, stored at {_format_time(info)}")
         text = content.decode(errors="backslashreplace").replace("\r\n", "\n")
         print(escape_controls(text.removesuffix("\n")), flush=True)

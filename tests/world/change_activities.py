@@ -26,7 +26,7 @@ def package_of(version: str) -> PackageEntry:
 OLD, NEW = package_of("1.36.8"), package_of("1.37.3")
 
 
-def change_activities(world: World) -> list[Callable[[PlanTask], ChangePlan]]:
+def change_activities(world: World) -> list[Callable[[PlanTask], object]]:
     @activity.defn(no_thread_cancel_exception=True)
     def plan_change(task: PlanTask) -> ChangePlan:
         with world.look("plan_change"):
@@ -42,4 +42,9 @@ def change_activities(world: World) -> list[Callable[[PlanTask], ChangePlan]]:
             plan = plan_request(record, task.request, [OLD, NEW], "exact")
         return with_plan_digest(plan, record)
 
-    return [plan_change]
+    @activity.defn(no_thread_cancel_exception=True)
+    def store_setups(task: PlanTask) -> None:
+        with world.call("store_setups"):
+            assert task.request.setup_reference
+
+    return [plan_change, store_setups]

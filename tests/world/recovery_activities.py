@@ -172,6 +172,11 @@ class RecoveryActivities(BackupActivities):
             pass
 
     @activity.defn(no_thread_cancel_exception=True)
+    def finish_recovery_setup(self, task: RecoverTask) -> str:
+        with self._world.call("finish_recovery_setup"):
+            return ""
+
+    @activity.defn(no_thread_cancel_exception=True)
     def release_recovery_master(self, task: RecoverTask) -> None:
         with self._world.call("release_recovery_master"):
             for host in self._hosts(names.ROLE_COMING):

@@ -19,6 +19,7 @@ _CAS = ("cluster_ca", "front_proxy_ca", "etcd_ca")
 _TEXTS = ("service_account_key", "kubeadm_token")
 _SECRETBOX_KEY = "secretbox_key"
 _PACKAGES = "packages"
+_SETUPS = "setups"
 _SECRETBOX_KEY_BYTES = 32
 
 
@@ -39,6 +40,8 @@ class SecretsBundle:
     """Base64 of the key with which the API servers encrypt Secrets in etcd; empty when they do not."""
     packages: tuple[str, ...] = ()
     """Hashes of the bucket's packages when the cluster was created; empty for older clusters."""
+    setups: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The content of the user's `nodeSetup` by revision, as `Setup.reveal` returns it."""
 
     @property
     def backup_key(self) -> str:
@@ -100,9 +103,10 @@ class SecretsBundle:
         texts = {name: getattr(self, name) for name in _TEXTS}
         if self.secretbox_key:
             texts[_SECRETBOX_KEY] = self.secretbox_key
-        others = {name: value for name, value in self.stored.items() if name != _PACKAGES}
+        others = {name: value for name, value in self.stored.items() if name not in (_PACKAGES, _SETUPS)}
         packages = {_PACKAGES: self.packages} if self.packages else {}
-        return json.dumps({**others, **cas, **texts, **packages}).encode()
+        setups = {_SETUPS: dict(self.setups)} if self.setups else {}
+        return json.dumps({**others, **cas, **texts, **packages, **setups}).encode()
 
     def _serialize_pair(self, name: str, pair: KeyPair) -> dict[str, Any]:
         return {**self.stored.get(name, {}), **asdict(pair)}
@@ -116,6 +120,7 @@ class SecretsBundle:
             for name in _CAS:
                 known[name] = KeyPair(stored[name]["certificate"], stored[name]["key"])
             known[_PACKAGES] = tuple(stored.get(_PACKAGES, ()))
+            known[_SETUPS] = dict(stored.get(_SETUPS, {}))
             return cls(**known, stored=stored, secretbox_key=stored.get(_SECRETBOX_KEY, ""))
         except (ValueError, KeyError, TypeError):
             # Not chained: the exception could quote the content.

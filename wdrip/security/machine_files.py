@@ -95,6 +95,11 @@ def kubelet_archive(bundle: SecretsBundle, node_name: str) -> bytes:
     return _archive({KUBELET_CLIENT_FILE: pair.certificate + pair.key})
 
 
+def setup_archive(files: Mapping[str, str]) -> bytes:
+    """Return a tar of the result of `wdrip.nodes.node_setup.setup_files`."""
+    return _archive(files)
+
+
 def _bootstrap_certificate(bundle: SecretsBundle) -> dict[str, str]:
     pair = pki.issue_client(bundle.cluster_ca, "wdrip:bootstrap", (BOOTSTRAP_GROUP,), pki.BOOTSTRAP_LIFETIME)
     return {BOOTSTRAP_CERTIFICATE_FILE: pair.certificate, BOOTSTRAP_KEY_FILE: pair.key}

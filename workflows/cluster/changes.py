@@ -40,7 +40,7 @@ from workflows.cluster.managed import ManagedCluster, describe_requester
 from workflows.cluster.ownership import ensure_adopted
 from workflows.cluster.state import RECONCILE
 from workflows.common.failures import describe_failure, invalid_request, reject_if, unwrap
-from workflows.common.run_activity import run_check, wait_for_completion
+from workflows.common.run_activity import run_activity, run_check, wait_for_completion
 from workflows.create.allow_list import ChangeAllowList
 from workflows.upgrade.rehearsal import Rehearse
 
@@ -51,6 +51,7 @@ _MAX_COUNTED_GAP = timedelta(hours=1)
 """At most this much time between two passes counts as a stall: all Temporal workers may have been down."""
 
 _PLAN_DEADLINE = timedelta(minutes=3)
+_SETUPS_DEADLINE = timedelta(seconds=45)
 _REMOVAL_DEADLINE = timedelta(seconds=45)
 """Together with `_PLAN_DEADLINE`, this must be shorter than the command's timeout."""
 
@@ -108,6 +109,8 @@ async def apply(cluster: ManagedCluster, request: ChangeRequest) -> Accepted:
             await _await_removal(cluster)
         before = cluster.record.template, cluster.record.change
         approved = await plan(cluster, request)
+        if request.setup_reference and approved.find_refusal(request) is None:
+            await _store_setups(cluster, request)
     finally:
         cluster.run.applying = False
     validate_request(cluster, request)
@@ -302,6 +305,16 @@ def _ask_to_stop(cluster: ManagedCluster, why: str) -> None:
         asked = change.model_copy(update={"message": why})
         store(cluster, cluster.record.model_copy(update={"change": asked}))
         cluster.wakeup.wake()
+
+
+async def _store_setups(cluster: ManagedCluster, request: ChangeRequest) -> None:
+    # A recovery or a deletion may have begun during the planning, and these write the secrets too.
+    validate_request(cluster, request)
+    task, summary = PlanTask(cluster=cluster.record.key.any_copy, request=request), "Store the new set-ups"
+    try:
+        await run_activity(ChangePlanning.store_setups, task, summary, _SETUPS_DEADLINE)
+    except FailureError as error:
+        raise unwrap(error) from error
 
 
 def _apply_plan(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRequest) -> None:

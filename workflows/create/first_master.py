@@ -1,5 +1,7 @@
 """The child workflow that starts a cluster's first master."""
 
+from dataclasses import replace
+
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
@@ -56,9 +58,14 @@ class BootstrapFirstMaster:
         await run_parallel(
             run(steps.PACKAGE, Bootstrap.install_package, node, summary), self._send_secrets(node)
         )
-        await run(steps.ETCD, Bootstrap.start_first_etcd, node, f"Start etcd on {instance_id}")
+        # These two steps also run the user's set-up.
+        etcd, control_plane = (
+            replace(step, deadline=step.deadline + node.record.config.node_setup.extra_time)
+            for step in (steps.ETCD, steps.CONTROL_PLANE)
+        )
+        await run(etcd, Bootstrap.start_first_etcd, node, f"Start etcd on {instance_id}")
         init = InitTask(record=node.record, machine=node.machine, outputs=self._task.outputs)
-        await run(steps.CONTROL_PLANE, Bootstrap.init_control_plane, init, f"kubeadm init on {instance_id}")
+        await run(control_plane, Bootstrap.init_control_plane, init, f"kubeadm init on {instance_id}")
         if node.record.config.network.is_ours:
             summary = f"Configure the pod network on {instance_id}"
             await run(steps.POD_NETWORK, Bootstrap.configure_pod_network, node, summary)

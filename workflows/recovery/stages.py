@@ -280,6 +280,15 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
 }
 """The stages that the `Recover` workflow runs."""
 
+FINISH_SETUP = StepInfo(
+    "finish-setup",
+    "Finish the new master's set-up",
+    "the postKubeadmCommands of nodeSetup.all",
+    timedelta(minutes=15),
+    _CONTINUES,
+)
+"""Runs after those stages, so that the user's commands do not prolong the outage."""
+
 BACK_UP_RESULT = StepInfo(
     Stage.BACK_UP_RESULT.value,
     "Back up the recovered cluster",

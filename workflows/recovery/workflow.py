@@ -11,6 +11,7 @@ from temporalio import workflow
 from temporalio.exceptions import ApplicationError, FailureError
 
 with workflow.unsafe.imports_passed_through():
+    from activities.recovery.masters import RecoveryMasters
     from activities.tasks import RecoverTask, RecoveryResult, UnfinishedStages
     from wdrip.failures import BACKUP_REFUSED, PERMANENT, QUORUM_BACK, RECOVER_FAILED, RECOVER_NOT_UNDONE
     from wdrip.models.base import refusal
@@ -22,6 +23,7 @@ from workflows.common.child_progress import ReportingTracker
 from workflows.common.failures import describe_failure, failure_type
 from workflows.common.run_activity import run_activity, run_shielded
 from workflows.recovery.stages import (
+    FINISH_SETUP,
     STAGE_SPECS,
     Rollback,
     describe_stage,
@@ -61,6 +63,8 @@ class Recover:
                 problems = await run_shielded(self._roll_back(), lambda: None)
                 raise _make_error(error, problems) from error
             await self._run_after_switch()
+            if self._task.plan.has_setup:
+                await self._finish_setup()
         if self._task.machine is None:
             raise ApplicationError("no master was built", type=PERMANENT, non_retryable=True)
         # Acting on the restored sizes would delete the machines that were launched since the backup.
@@ -104,6 +108,17 @@ class Recover:
             except asyncio.CancelledError:
                 cancelled = True
                 self._notes.append(f"{spec.title}: cancelled")
+
+    async def _finish_setup(self) -> None:
+        try:
+            if note := await self._tracker.run(
+                FINISH_SETUP, RecoveryMasters.finish_recovery_setup, self._task
+            ):
+                self._notes.append(note)
+        except FailureError as error:
+            self._notes.append(f"{FINISH_SETUP.title}: {describe_failure(error)}")
+        except asyncio.CancelledError:
+            self._notes.append(f"{FINISH_SETUP.title}: cancelled")
 
     async def _run_stage(self, stage: Stage) -> None:
         if missing := missing_prerequisites(stage, self._done):

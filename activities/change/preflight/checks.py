@@ -23,7 +23,7 @@ from wdrip.planning.change.preflight.scope import Scope
 from wdrip.planning.create.images import require_image_runs, why_pool_image_fails
 from wdrip.planning.create.optional_addons import require_addons
 from wdrip.planning.pools.outdated import why_no_spec_tag
-from wdrip.planning.pools.spec import find_spec_problems
+from wdrip.planning.pools.spec import find_setup_problems, find_spec_problems
 from wdrip.store.keys.package_hashes import require_trusted
 
 
@@ -257,7 +257,11 @@ def check_pool_specs(reads: Reads) -> Iterator[Finding]:
     """Find the pools that could not launch replacements because their spec is invalid."""
     zones, version = tuple(reads.scope.target.iaas.all_zones), reads.scope.version
     for pool in reads.replaced_pools():
-        findings = why_no_spec_tag(pool), *find_spec_problems(pool.spec, zones, version)
+        findings = (
+            why_no_spec_tag(pool),
+            *find_spec_problems(pool.spec, zones, version),
+            *find_setup_problems(pool.spec, reads.scope.target.node_setup),
+        )
         yield from (finding.in_pool(pool.name) for finding in findings if finding)
 
 

@@ -244,6 +244,10 @@ class NodePoolSpec(Document):
         default_factory=dict, alias="kubeletArguments"
     )
     """Flags of the kubelet without the leading hyphens, e.g. `{"max-pods": "64"}`."""
+    setup: Annotated[str, StringConstraints(pattern=anchor(patterns.DNS_LABEL))] | None = Field(
+        default=None, exclude_if=lambda name: name is None
+    )
+    """A name in the cluster's `nodeSetup.named`."""
     autoscaling: AutoscalingBounds | None = None
     drain: DrainPolicy = Field(default_factory=DrainPolicy)
     deletion_protection: Annotated[bool, Strict()] = Field(

@@ -110,6 +110,12 @@ def node_pool_crd() -> dict[str, Any]:
                     "maxLength": node_pool.ARGUMENT_VALUE_LENGTH,
                 },
             },
+            "setup": {
+                "type": "string",
+                "description": "Files and commands for the machines: a name under nodeSetup.named in the "
+                "cluster's configuration.",
+                "pattern": anchor(patterns.DNS_LABEL),
+            },
             "autoscaling": {
                 "type": "object",
                 "description": (

@@ -34,6 +34,8 @@ class ChangeRequest(ClusterRef):
 
     config: _UserConfig | None = None
     """The whole desired configuration, without the kubeadm token."""
+    setup_reference: str | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Bucket key of the encrypted content of the new revisions in `nodeSetup`."""
     kubernetes: Annotated[str, Field(max_length=MAX_VERSION_LENGTH)] = ""
     """The desired version of Kubernetes. etcd and the container runtime follow its package."""
     back: bool = False
@@ -50,7 +52,7 @@ class ChangeRequest(ClusterRef):
 
 
 class PlanTask(BaseModel):
-    """Input of the activity `plan_change`."""
+    """Input of the activities `plan_change` and `store_setups`."""
 
     cluster: ClusterKey
     request: ChangeRequest
@@ -68,6 +70,8 @@ class Effect(StoredEnum):
     MASTERS = "ReplaceMasters"
     MACHINES = "ReplaceMachines"
     """The masters are replaced, and then the worker nodes of pools with a `strategy`."""
+    POOLS = "ReplacePools"
+    """The worker nodes are replaced in the pools that use the field and have a `strategy`."""
     UPGRADE = "Upgrade"
     """The masters are replaced, and then all worker nodes."""
     WORKERS = "UpgradeWorkers"

@@ -4,10 +4,12 @@ Default values are left out, so that a new version of wdrip makes no machine out
 
 A master's tag is `SOFTWARE-IMAGE-DISK-MACHINE`, and SOFTWARE begins with the digest of the versions. A worker
 node's tag has the same cluster-wide part, followed by `.POOL`, the digest of its pool's own fields.
+If the pool names a set-up, the cluster's part ends with `-SETUP`, the digest of its revision.
 """
 
 import hashlib
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import accumulate
 from typing import Self
@@ -42,10 +44,14 @@ class DesiredSpecs:
     workers: str
     """The cluster's part of a worker node's tag."""
     untagged: UntaggedSpecs
+    setups: Mapping[str, str]
+    """The digest of each named set-up."""
 
     @classmethod
     def of(cls, record: ClusterRecord) -> Self:
-        return cls(master_digest(record), worker_digest(record), untagged_specs(record))
+        return cls(
+            master_digest(record), worker_digest(record), untagged_specs(record), _setup_digests(record)
+        )
 
     def is_master_outdated(self, tag: str) -> bool:
         return (tag or self.untagged.masters) != self.masters
@@ -53,6 +59,8 @@ class DesiredSpecs:
     def is_behind_cluster(self, tag: str, pool: NodePoolSpec) -> bool:
         """True if a worker node is outdated in what it inherits from the cluster, such as the package."""
         made = tag.partition(".")[0] or self.untagged.workers
+        if tag and not made.endswith(self.setups.get(pool.setup or "", "")):
+            return True
         inherited = (True, not pool.infra.image_id, pool.infra.disk is None, True)
         parts = zip(inherited, made.split("-"), self.workers.split("-"), strict=False)
         return any(counts and actual != desired for counts, actual, desired in parts)
@@ -72,6 +80,8 @@ def master_digest(record: ClusterRecord) -> str:
         ),
         **(record.transition or Transition()).model_dump(mode="json", exclude_defaults=True),
     }
+    if setup := config.node_setup.all:
+        software["nodeSetup"] = setup.revision
     package = _digest([versions.kubernetes, versions.etcd, versions.runtime])
     return package + _join_parts(record, software, config.iaas.instance, config.iaas.etcd_disk)
 
@@ -80,7 +90,8 @@ def worker_digest(record: ClusterRecord) -> str:
     """Return the cluster's part of the tag of a worker node that is launched now."""
     versions = _versions(record, record.worker_software or record.software)
     kubelet = record.config.kubernetes.model_dump(mode="json")["kubelet"]
-    return _digest([versions.kubernetes, versions.runtime]) + _join_parts(record, kubelet, "")
+    software = [kubelet, setup.revision] if (setup := record.config.node_setup.all) else kubelet
+    return _digest([versions.kubernetes, versions.runtime]) + _join_parts(record, software, "")
 
 
 def pool_digest(pool: NodePoolSpec) -> str:
@@ -95,13 +106,15 @@ def pool_digest(pool: NodePoolSpec) -> str:
         "disk": infra.disk and _describe_disk(infra.disk),
         "dataDisks": {disk.use: _describe_disk(disk) for disk in infra.data_disks},
         "kubeletArguments": pool.kubelet_arguments,
+        "setup": pool.setup,
     }
     return _digest({name: value for name, value in fields.items() if value})
 
 
 def worker_tag(record: ClusterRecord, pool: NodePoolSpec) -> str:
     """Return the tag of a worker node that is launched now."""
-    return f"{worker_digest(record)}.{pool_digest(pool)}"
+    parts = worker_digest(record), _setup_digests(record).get(pool.setup or "")
+    return f"{'-'.join(filter(None, parts))}.{pool_digest(pool)}"
 
 
 def untagged_specs(record: ClusterRecord) -> UntaggedSpecs:
@@ -137,6 +150,10 @@ def made_from(record: ClusterRecord, tag: str) -> ClusterRecord:
     templates = [change.origin, *(stage.template for stage in change.stages)] if change else []
     earlier = accumulate(templates, ClusterRecord.with_template, initial=record)
     return next((found for found in earlier if master_digest(found).startswith(software)), record)
+
+
+def _setup_digests(record: ClusterRecord) -> dict[str, str]:
+    return {name: _digest(setup.revision) for name, setup in record.config.node_setup.named.items()}
 
 
 def _versions(record: ClusterRecord, package: PackageEntry | None) -> Versions:

@@ -43,6 +43,8 @@ class CreateRequest(ClusterContext):
     manifests: list[dict[str, Any]] = Field(default_factory=list, exclude_if=lambda objects: not objects)
     """Kubernetes objects to apply once, for callers that cannot upload encrypted manifests. They enter the
     workflow's history, so Secrets are rejected."""
+    setup_reference: str | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Bucket key of the encrypted content of the new revisions in `nodeSetup`."""
     keep_on_failure: bool = False
     """Preserve the resources of a failed or cancelled create for inspection. They continue to cost money."""
     requested_by: Text = ""

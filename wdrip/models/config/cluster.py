@@ -30,6 +30,7 @@ from wdrip.models.config.component_arguments import Component, Oidc
 from wdrip.models.config.existing_vpc import ExistingVpc
 from wdrip.models.config.maintenance import MAX_WINDOWS, MaintenanceWindow
 from wdrip.models.config.manifests import Addons
+from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.config.registries import Registries
 from wdrip.models.config.tags import MAX_CLUSTER_TAGS, find_cluster_tag_problem
@@ -507,6 +508,9 @@ class ClusterConfig(StoredDocument):
         alias="apiEndpoint",
         exclude_if=lambda endpoint: endpoint == ApiEndpoint(),
     )
+    node_setup: Annotated[NodeSetup, Verbatim()] = Field(
+        default_factory=NodeSetup, alias="nodeSetup", exclude_if=lambda setup: setup == NodeSetup()
+    )
     addons: Addons = Field(default_factory=Addons)
     backup: BackupPolicy = Field(default_factory=BackupPolicy)
     deletion_protection: Annotated[bool, Strict()] = Field(
@@ -543,7 +547,7 @@ class ClusterConfig(StoredDocument):
         return secret.get_secret_value() if secret is not None else None
 
     def without_token(self) -> Self:
-        """Return a copy that contains no secret."""
+        """Return a copy without the kubeadm token."""
         return self.model_copy(
             update={"kubernetes": self.kubernetes.model_copy(update={"kubeadm_token": None})}
         )

@@ -30,6 +30,8 @@ class Cause(WorkflowState):
     """True if the machine was not deleted, because the step found local volumes that the pass had missed."""
     workloads: bool = Field(False, exclude_if=lambda workloads: not workloads)
     """True if the machine was not deleted, because its pods could not run elsewhere."""
+    setup: bool = Field(False, exclude_if=lambda setup: not setup)
+    """True if a file or a command of `nodeSetup` failed. The machine's Node may be Ready all the same."""
 
     @classmethod
     def from_error(cls, error: str) -> Self:

@@ -15,6 +15,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.config.cluster import Kubernetes
 from wdrip.models.config.manifests import Addons
+from wdrip.models.config.node_setup import NodeSetup
 
 ENCRYPT_SECRETS = "kubernetes.encryptSecrets"
 """A value of `Difference.setting`."""
@@ -114,11 +115,15 @@ class RecoveredSettings(_Model):
     """The stages of a change that must run after the recovery, because the backup predates them."""
     written: Template | None = Field(None, exclude_if=lambda template: template is None)
     """The `origin` of the follow-up change, if the restored ConfigMaps were written for other settings."""
+    node_setup: NodeSetup | None = Field(None, exclude_if=lambda setup: setup is None)
+    """The set-ups, if another cluster's backup adds to the target's own."""
 
     def applied_to(self, record: ClusterRecord) -> ClusterRecord:
         """Return the record with these settings."""
         record = record.with_template(self.template)
         config = record.config.model_copy(update={"kubernetes": self.kubernetes, "addons": self.addons})
+        if self.node_setup is not None:
+            config = config.model_copy(update={"node_setup": self.node_setup})
         return record.model_copy(update={"config": config, "addon_packages": list(self.addon_packages)})
 
 
@@ -150,6 +155,8 @@ class RecoveryPlan(_Model):
     settings: RecoveredSettings | None = Field(None, exclude_if=lambda settings: settings is None)
     """The recovered cluster's settings; None if its record stays unchanged."""
     differences: tuple[Difference, ...] = Field((), exclude_if=lambda differences: not differences)
+    has_setup: bool = Field(False, exclude_if=lambda has_setup: not has_setup)
+    """True if the new master gets `nodeSetup.all`."""
     source_answers: bool = Field(False, exclude_if=lambda answers: not answers)
     """True if the backup is another cluster's, whose API server responded when this was planned."""
     local_volumes: tuple[Text, ...] = Field((), exclude_if=lambda volumes: not volumes)

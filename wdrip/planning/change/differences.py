@@ -51,6 +51,9 @@ EFFECTS: Mapping[str, Effect] = MappingProxyType(
         "iaas.securityGroupIds": Effect.MACHINES,
         "iaas.metadataTokens": Effect.MACHINES,
         "kubernetes.kubelet": Effect.MACHINES,
+        "nodeSetup.all": Effect.MACHINES,
+        "nodeSetup.named": Effect.POOLS,
+        "nodeSetup.timeoutSeconds": Effect.NOTHING,
     }
 )
 """The effect of changing each field, by its path in the file. A path includes all fields below it."""
@@ -164,6 +167,7 @@ def _list_values(config: ClusterConfig) -> dict[str, object]:
         "metadataTokens": config.iaas.metadata_tokens,
     }
     document["backup"]["continuous"] = bool(config.backup.continuous)
+    document["nodeSetup"] = config.node_setup.model_dump(mode="json")
     document["apiEndpoint"] = {"public": config.api_endpoint.public, **document.get("apiEndpoint", {})}
     document["kubernetes"] |= {
         "encryptSecrets": kubernetes.encrypt_secrets,

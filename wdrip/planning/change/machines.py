@@ -17,6 +17,7 @@ from wdrip.models.change.change import ChangeStage, StageKind
 from wdrip.models.change.template import Template
 from wdrip.models.cluster.digests import DesiredSpecs, untagged_specs
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory, PoolMemory
 from wdrip.planning.pools.outdated import select_replaced
@@ -113,6 +114,16 @@ def require_room_for_tags(tags: Collection[str], objects: StoredObjects | None) 
     for name, spec in _list_pools(objects):
         if problems := find_tag_count_problems(spec, tags):
             raise InvalidInput("iaas.tags", f"NodePool {name}: {problems[0].message}", problems[0].remedy)
+
+
+def require_used_setups(present: NodeSetup, desired: NodeSetup, objects: StoredObjects | None) -> None:
+    """Raise InvalidInput if a change removes a set-up that a pool names."""
+    for name, spec in _list_pools(objects):
+        if spec.setup in present.named and spec.setup not in desired.named:
+            problem = f"cannot be removed, because NodePool {name} uses it"
+            raise InvalidInput(
+                f"nodeSetup.named.{spec.setup}", problem, "change that pool's spec.setup first"
+            )
 
 
 def _list_pools(objects: StoredObjects | None) -> Iterator[tuple[str, NodePoolSpec]]:

@@ -51,7 +51,7 @@ def list_stages(
         if effect in effects:
             config = with_differences(config, desired, differences, effect)
             stages.append(ChangeStage(kind=kind, title=title, template=Template(config=config)))
-    config = with_differences(config, desired, differences, Effect.MASTERS, Effect.MACHINES)
+    config = with_differences(config, desired, differences, Effect.MASTERS, Effect.MACHINES, Effect.POOLS)
     phases = plan_phases(record, config, upgrades=bool(chain))
     if chain:
         config = with_fields(config, desired, *VERSIONS)
@@ -64,9 +64,14 @@ def list_stages(
         stages.append(_BACK_UP)
         for purpose, phase, transition in phases or [("", config, None)]:
             stages += _roll_masters(purpose, phase, transition)
+    elif Effect.POOLS in effects:
+        title, template = "Switch to the new set-ups", Template(config=config)
+        stages.append(ChangeStage(kind=StageKind.WRITE_CONFIG, title=title, template=template))
     if not chain:
         package = record.software if upgrades_workers else None
-        stages += _list_after_masters(package, pending, replaces_workers=Effect.MACHINES in effects)
+        stages += _list_after_masters(
+            package, pending, replaces_workers=bool(effects & {Effect.MACHINES, Effect.POOLS})
+        )
     elif _STRATEGY_POOLS.kind in pending:
         # Carry the stage over, so that it stays pending if this upgrade stops before it reaches the pools.
         stages.append(_STRATEGY_POOLS)

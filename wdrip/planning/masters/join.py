@@ -118,7 +118,9 @@ def _must_join_control_plane(plane: ControlPlane, master: Master) -> bool:
         return master.id not in plane.memory.joined
     last = plane.memory.last(master.id, StepKind.REPLACE_SYSTEM_DISK, StepKind.JOIN_CONTROL_PLANE)
     if last is None:
-        return False
+        # An interrupted join may have registered the Node without running the `postKubeadmCommands`.
+        is_new = not master.is_backend and plane.memory.last(master.id, StepKind.PROMOTE_MEMBER) is not None
+        return is_new and plane.config.node_setup.all is not None
     return last.step is StepKind.REPLACE_SYSTEM_DISK or last.outcome is Outcome.FAILED
 
 

@@ -1,10 +1,10 @@
 """The machines of a pool, classified by state."""
 
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from wdrip.models.observation.cluster import MachineState, NodeState
-from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.memory import Attempt, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.symptoms import JOIN_DEADLINE
@@ -97,6 +97,39 @@ def has_failed_rollout(plane: ControlPlane, machine: MachineState) -> bool:
     return machine.is_confirmed and not plane.is_paused(machine.instance_id) and not last.refusal
 
 
+def find_failed_setup(plane: ControlPlane, machine: MachineState) -> Attempt | None:
+    """Return the machine's last join if its set-up failed. Its Node may be Ready all the same."""
+    last = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS, StepKind.JOIN_WORKER)
+    if last is None or last.cause is None or not last.cause.setup:
+        return None
+    return last if machine.is_confirmed and not plane.is_paused(machine.instance_id) else None
+
+
+def join_deadline(plane: ControlPlane, machine: MachineState) -> datetime:
+    """Return when the machine must have joined."""
+    return machine.created + JOIN_DEADLINE + plane.config.node_setup.extra_time
+
+
+def _may_lack_setup(plane: ControlPlane, machine: MachineState) -> bool:
+    """True if the machine's join was interrupted, perhaps before its `postKubeadmCommands`."""
+    if not plane.config.node_setup.extra_time or plane.at >= join_deadline(plane, machine):
+        return False
+    # The memory of a large pool has no attempt for each machine, but any later step has resumed its join.
+    has_ended = any(
+        attempt.subject == machine.instance_id
+        or (attempt.group == pool_group(machine.node_pool) and attempt.started > machine.created)
+        for attempt in reversed(plane.memory.attempts)
+        if attempt.step is StepKind.GROW_POOLS
+    )
+    return not has_ended and machine.is_confirmed and not plane.is_paused(machine.instance_id)
+
+
+def _classify_ready(plane: ControlPlane, machine: MachineState) -> str:
+    if has_failed_rollout(plane, machine) or find_failed_setup(plane, machine):
+        return "failed"
+    return "joining" if _may_lack_setup(plane, machine) else "ready"
+
+
 def _was_never_ready(plane: ControlPlane, machine: MachineState, join: Attempt) -> bool:
     """True if the machine has no Node yet, or a Node that has not been Ready since it registered."""
     node = plane.nodes.get(machine.node_name)
@@ -112,7 +145,7 @@ def _was_never_ready(plane: ControlPlane, machine: MachineState, join: Attempt) 
 def _classify(plane: ControlPlane, machine: MachineState) -> str:
     node = plane.nodes.get(machine.node_name)
     if node is not None and node.is_ready and node.deleted is None:
-        return "failed" if has_failed_rollout(plane, machine) else "ready"
+        return _classify_ready(plane, machine)
     if not machine.is_confirmed or (node is not None and node.deleted is not None):
         # The machine still counts as existing. If its Node is terminating, the replacement waits for that.
         return "unhealthy"
@@ -124,7 +157,7 @@ def _classify(plane: ControlPlane, machine: MachineState) -> str:
 def _classify_not_ready(plane: ControlPlane, machine: MachineState, node: NodeState | None) -> str:
     launch = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
     launch_failed = launch is not None and launch.outcome is Outcome.FAILED
-    overdue = plane.at >= machine.created + JOIN_DEADLINE
+    overdue = plane.at >= join_deadline(plane, machine)
     if node is None:
         if machine.instance_id in plane.memory.joined:
             return "unhealthy"

@@ -32,7 +32,12 @@ from wdrip.planning.pools.machines import classify_machines, find_replacements
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.shrink import list_held
 from wdrip.planning.pools.size import contested_until, effective_size
-from wdrip.planning.pools.spec import find_name_problems, find_spec_problems, find_tag_count_problems
+from wdrip.planning.pools.spec import (
+    find_name_problems,
+    find_setup_problems,
+    find_spec_problems,
+    find_tag_count_problems,
+)
 from wdrip.planning.pools.surge import remove_unused_surge
 
 MIN_DRAIN_TIME = timedelta(minutes=2)
@@ -90,6 +95,7 @@ def plan_pool(
     problems = (
         *find_name_problems(pool.name),
         *find_tag_count_problems(pool.spec, plane.config.iaas.tags),
+        *find_setup_problems(pool.spec, plane.config.node_setup),
         *find_spec_problems(pool.spec, tuple(cluster_zones), plane.config.kubernetes.version),
     )
     if problems:

@@ -26,7 +26,7 @@ from wdrip.planning.pools.backoff import is_undeletable, removal_backoff, write_
 from wdrip.planning.pools.batch import wait_for_workloads
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.grow import MAX_LAUNCHES
-from wdrip.planning.pools.machines import classify_machines, has_failed_rollout
+from wdrip.planning.pools.machines import classify_machines, find_failed_setup, has_failed_rollout
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.size import effective_size, is_being_removed
 
@@ -128,14 +128,18 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
     had_node = [
         machine
         for machine in failed
-        if machine.instance_id in plane.memory.joined and not has_failed_rollout(plane, machine)
+        if machine.instance_id in plane.memory.joined
+        and not has_failed_rollout(plane, machine)
+        and not find_failed_setup(plane, machine)
     ]
     tripped = is_tripped(len(had_node), len(machines.all) - len(machines.held))
     if removable := [machine for machine in failed if not tripped or machine not in had_node][:MAX_LAUNCHES]:
         minutes = JOIN_DEADLINE.total_seconds() / 60
         problem = f"failed, or had no Node {minutes:g} minutes after the launch"
         problem += "; being replaced"
-        if has_failed_rollout(plane, removable[0]):
+        if attempt := find_failed_setup(plane, removable[0]):
+            problem = f"failed in the set-up: {attempt.detail}"
+        elif has_failed_rollout(plane, removable[0]):
             problem = (
                 f"failed in the rollout: {plane.last_error(removable[0].instance_id, StepKind.GROW_POOLS)}"
             )

@@ -5,9 +5,11 @@ from collections.abc import Collection, Sequence
 
 from wdrip.models.api.node_pool import MAX_TAGS_BESIDE_SPEC, NodePoolSpec
 from wdrip.models.base import patterns
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
 from wdrip.models.change.findings import Finding
 from wdrip.models.config.kubelet_arguments import SINCE, find_disallowed_flags
+from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.config.tags import find_tag_problem
 from wdrip.planning.pools.disks import find_disk_problems
 
@@ -65,6 +67,15 @@ def find_tag_count_problems(spec: NodePoolSpec, cluster_tags: Collection[str]) -
         return ()
     problem = f"the pool and iaas.tags have {count} tags together, and a machine has room for {room}"
     return (Finding(problem, f"remove {count - room}", field="spec.infra.tags"),)
+
+
+def find_setup_problems(spec: NodePoolSpec, setups: NodeSetup) -> tuple[Finding, ...]:
+    """Check that the cluster has the set-up that the pool names."""
+    if spec.setup is None or spec.setup in setups.named:
+        return ()
+    choice = f"choose from {abbreviate_list(sorted(setups.named))}, or " if setups.named else ""
+    remedy = f"{choice}add it to nodeSetup.named with `wdrip apply`"
+    return (Finding(f"the cluster has no set-up {spec.setup}", remedy, field="spec.setup"),)
 
 
 def _check_zones(spec: NodePoolSpec, cluster_zones: tuple[str, ...]) -> list[Finding]:

@@ -11,6 +11,7 @@ from fnmatch import fnmatchcase
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import Kubernetes
 from wdrip.models.config.component_arguments import Component
+from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.recovery.plan import ENCRYPT_SECRETS, Difference, RecoveredSettings
 
 _ALL_COMPONENTS = ("feature-gates", "emulated-version", "min-compatibility-version")
@@ -87,6 +88,7 @@ def merge_settings(
     return RecoveredSettings(
         kubernetes=kubernetes,
         addons=source.config.addons,
+        node_setup=_merge_setups(target, source),
         addon_packages=tuple(package for package in source.addon_packages if package in available),
     )
 
@@ -108,6 +110,18 @@ def list_differences(
         for name in sorted({*old, *new})
         if old.get(name) != new.get(name)
     )
+
+
+def _merge_setups(target: ClusterRecord, source: ClusterRecord) -> NodeSetup | None:
+    """Add another cluster's set-ups, which its pools and pods need, where the target has none of its own.
+
+    Returns None if that changes nothing.
+    """
+    old, new = source.config.node_setup, target.config.node_setup
+    merged = new.model_copy(update={"all": new.all or old.all, "named": old.named | new.named})
+    if source.uid == target.uid or merged == new:
+        return None
+    return merged.model_copy(update={"timeout_seconds": max(old.timeout_seconds, new.timeout_seconds)})
 
 
 def _merge_arguments(old: Component, new: Component, patterns: Collection[str]) -> Component:
@@ -139,6 +153,7 @@ def _list_settings(record: ClusterRecord) -> Iterator[tuple[str, str]]:
     if kubernetes.audit_policy is not None:
         policy = kubernetes.audit_policy
         sections["kubernetes"]["auditPolicy"] = f"a policy ({_digest(policy.as_json())})"
+    sections |= {field: {"revision": setup.revision} for field, setup in config.node_setup.by_field.items()}
     for section, values in sections.items():
         yield from ((f"{section}.{name}", _format_value(value)) for name, value in values.items())
 

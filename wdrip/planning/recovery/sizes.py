@@ -207,7 +207,7 @@ def _patch_to_match(spec: Json, wanted: Json) -> Json:
     """
     changes: Json = {}
     if "strategy" in spec or "strategy" in wanted:
-        keys = ("strategy", "infra", "kubeletArguments")
+        keys = ("strategy", "infra", "kubeletArguments", "setup")
         changes = _merge_patch(*({key: side.get(key) for key in keys} for side in (spec, wanted)))
     elif explicit_capacity(spec) != explicit_capacity(wanted):
         changes["infra"] = {"desiredCapacity": explicit_capacity(wanted)}

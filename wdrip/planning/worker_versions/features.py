@@ -79,6 +79,10 @@ def _any_pool(has: Callable[[Mapping[str, object]], bool]) -> Callable[[StoredCl
     return is_used
 
 
+def _has_setup(cluster: StoredCluster) -> bool | None:
+    return bool(cluster.record.config.node_setup.by_field) or _any_pool(lambda spec: "setup" in spec)(cluster)
+
+
 def _has_no_size(spec: Mapping[str, object]) -> bool:
     infra = spec.get("infra")
     return not isinstance(infra, dict) or infra.get("desiredCapacity") is None
@@ -137,6 +141,7 @@ FEATURES: Mapping[str, Feature] = {
         "a NodePool with dataDisks, or with a disk's performance level or encryption",
         _any_pool(_has_disk_settings),
     ),
+    "node-setup": Feature("nodeSetup, or a NodePool with the field setup", _has_setup),
     "wildcard-san": Feature(
         "a name with `*` in sans", lambda cluster: any("*" in name for name in cluster.record.config.sans)
     ),

@@ -177,9 +177,15 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         cluster.show()
 
     async def _issue_secrets(self) -> None:
-        task = SecretsTask(record=self.cluster.record, token_reference=self._request.token_reference)
+        task = SecretsTask(
+            record=self.cluster.record,
+            token_reference=self._request.token_reference,
+            setup_reference=self._request.setup_reference,
+        )
         summary = "Issue CAs and keys, and store them encrypted in the bucket"
         await self.tracker.run(steps.SECRETS, Secrets.issue_secrets, task, summary)
+        if task.setup_reference:
+            await _delete_temporary_object(self._request, task.setup_reference)
 
     async def _create_infrastructure(self) -> None:
         record = self.cluster.record
@@ -277,8 +283,8 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
 
 
 async def delete_temporary_objects(request: CreateRequest) -> None:
-    """Delete the encrypted token and manifests that were uploaded for this request."""
-    for key in filter(None, (request.token_reference, request.manifests_reference)):
+    """Delete the encrypted token, manifests and set-ups that were uploaded for this request."""
+    for key in filter(None, (request.token_reference, request.manifests_reference, request.setup_reference)):
         await _delete_temporary_object(request, key)
 
 

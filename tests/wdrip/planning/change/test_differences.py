@@ -20,10 +20,11 @@ from tests.wdrip.planning.change.clusters import (
 )
 from tests.wdrip.planning.change.upgrades import upgrading
 from wdrip.errors import InvalidInput
+from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.apply.plan import ChangeRequest, Effect
 from wdrip.models.change.change import StageKind
 from wdrip.models.cluster.changes import finish_stage, stop_change
-from wdrip.models.cluster.digests import master_digest, worker_digest
+from wdrip.models.cluster.digests import master_digest, worker_tag
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.change.differences import EFFECTS, FIXED, VERSIONS, with_fields
@@ -59,6 +60,9 @@ OTHER_VALUES: dict[str, Any] = {
     "iaas.disk": {"size": "80G", "type": "cloud_essd"},
     "iaas.metadataTokens": "required",
     "kubernetes.kubelet": {"evictionHard": {}},
+    "nodeSetup.all": {"revision": "r1"},
+    "nodeSetup.named": {"gpu": {"revision": "r2"}},
+    "nodeSetup.timeoutSeconds": 900,
 }
 
 
@@ -89,7 +93,8 @@ def test_a_field_outdates_exactly_the_machines_that_the_plan_replaces(path: str)
     assert {difference.effect for difference in plan.differences} == {effect}
     assert after.config == file(edits)
     assert (master_digest(after) != master_digest(before)) == ("RollMasters" in kinds(plan))
-    assert (worker_digest(after) != worker_digest(before)) == ("RollPools" in kinds(plan))
+    pool = NodePoolSpec.read({"infra": {"desiredCapacity": 1}, "setup": "gpu"})
+    assert (worker_tag(after, pool) != worker_tag(before, pool)) == ("RollPools" in kinds(plan))
     assert bool(plan.stages) == (effect not in (Effect.NOTHING, Effect.SETTING))
     assert apply(after, edits).is_empty
     assert apply_printed(after).is_empty

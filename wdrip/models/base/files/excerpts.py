@@ -15,6 +15,8 @@ ITEM = "-"
 
 _HIDDEN = "***"
 _MAX_LENGTH = 120
+_SECRET_SECTION = re.compile(r"node_?setup", re.I)
+"""Its files and commands are free text, so any of its lines may look like a public key with its value."""
 _SECRET_WORD = re.compile(r"secret|token|passw|credential|authorization|api-?key|private|key-?data", re.I)
 _KEY = re.compile(r"""(?:^|(?<=[\s{\[,，]))["'“]?([\w.-]{1,64})["'”]?\s?([:：=])(?!//)""")
 _ITEM = re.compile(r"\s*(?:[-－–]\s*)*")
@@ -56,10 +58,19 @@ class Lines:
 
     def locate(self, number: int) -> str:
         """Return the file name, the line number and the line itself, with secrets hidden."""
-        text = self._mask(number).strip(" ")
+        text = "" if self._is_in_secret_section(number) else self._mask(number).strip(" ")
         text = text if len(text) <= _MAX_LENGTH else f"{text[:_MAX_LENGTH]}…"
         shown = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
         return f"{self.name}, line {number + 1}" + (f": `{shown}`" if shown else "")
+
+    def _is_in_secret_section(self, number: int) -> bool:
+        """True if no known top-level key lies between the start of that section and the line."""
+        for line in reversed(self.lines[: number + 1]):
+            if _SECRET_SECTION.search(line) and not line.lstrip().startswith("#"):
+                return True
+            if (key := _KEY.match(line)) and key[2] == ":" and self.is_public(key[1], ""):
+                return False
+        return False
 
     def _mask(self, number: int) -> str:
         line, (parent, grandparent) = self.content(number), self._find_parents(number)

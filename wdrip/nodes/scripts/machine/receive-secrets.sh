@@ -18,6 +18,7 @@ tar --extract --file "$work/archive.tar" --directory "$work/files" --no-same-own
 others=$(cd "$work/files" && find . ! -type d ! \( -type f \( -path './etc/kubernetes/pki/*' -o -path './etc/etcd/pki/*' \
     -o -path './etc/wdrip/bootstrap-token' -o -path './etc/wdrip/bootstrap.crt' -o -path './etc/wdrip/bootstrap.key' \
     -o -path './etc/wdrip/backup.key' -o -path './etc/kubernetes/audit/policy.json' \
+    -o -path './var/lib/wdrip/setup/*' \
     -o -path './etc/wdrip/rehearsal/*' -o -path './var/lib/kubelet/pki/kubelet.*' \) \) -print)
 [[ -z $others ]] || fail "$SECRETS_CORRUPTED" "secrets rejected: unexpected members: ${others//$'\n'/ }"
 
@@ -35,4 +36,4 @@ if [[ -f /etc/etcd/pki/ca.crt ]]; then
     install -m 600 /etc/etcd/pki/ca.crt /etc/kubernetes/pki/etcd/ca.crt
 fi
 rm -rf "$work"
-say "$count files are in place under /etc/kubernetes, /etc/etcd/pki, /etc/wdrip and /var/lib/kubelet/pki"
+say "$count files are in place"

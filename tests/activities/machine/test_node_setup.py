@@ -1,0 +1,204 @@
+"""A set-up from the user's file to a machine: the real scripts run, and the cloud sees only ciphertext."""
+
+from dataclasses import replace
+
+import pytest
+
+from activities.change.plan import ChangePlanning
+from activities.create.secrets import Secrets
+from activities.machine.node_setup import MachineSetup
+from activities.recovery.identity import RecoveryIdentity
+from activities.recovery.masters import RecoveryMasters
+from activities.store.logs import log_destination
+from activities.store.secrets import read_bundle
+from activities.tasks import NodeTask, SecretsTask
+from starters.client.logs import list_logs
+from starters.client.node_setup import separate_setups
+from starters.view.operations import print_logs
+from tests.activities.recovery.recoveries import ATTEMPT, secrets_of
+from tests.activities.step_helpers import cloud, indexed, masters, pools, record, task
+from tests.wdrip.nodes.conftest import sandbox
+from tests.world.cloud import answer
+from wdrip import names
+from wdrip.errors import InvalidInput, SetupFailedError
+from wdrip.models.apply.plan import ChangeRequest, PlanTask
+from wdrip.models.change.change import Change, ChangeStage, StageKind
+from wdrip.models.cluster.digests import master_digest, untagged_specs
+from wdrip.models.config.node_setup import NodeSetup
+from wdrip.models.reconcile.decision import Launch
+from wdrip.models.reconcile.memory import Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.nodes.node_setup import AFTER_JOIN, BEFORE_JOIN
+from wdrip.planning.change.differences import with_value
+
+__all__ = ["cloud", "pools", "record", "sandbox"]
+
+TEXT = 'it\'s "swordfish" $HOME `id` \\n\n监控：好\n\n'
+FAILED = "wdrip-setup failed the command failed"
+SIMPLE = {"all": {"preKubeadmCommands": ["true"]}}
+
+
+def with_setup(record, section):
+    return with_value(record, "config.nodeSetup", NodeSetup.model_validate(section))
+
+
+@pytest.fixture(autouse=True)
+def _commands_use_the_bucket(cloud, monkeypatch):
+    for module in ("create", "node_setup"):
+        monkeypatch.setattr(f"starters.client.{module}.open_bucket", lambda _: cloud.oss)
+
+
+@pytest.fixture
+def apply(cloud, run):
+    """Return the record after `wdrip apply` and the worker have stored this section."""
+
+    def apply(record, section):
+        config, upload = separate_setups(cloud.provider(""), with_setup(record, section).config, record)
+        upload.upload()
+        request = ChangeRequest(config=config, setup_reference=upload.reference)
+        request = ChangeRequest.model_validate_json(request.model_dump_json())
+        run(ChangePlanning(cloud).store_setups, PlanTask(cluster=record.key, request=request))
+        return indexed(cloud, record.model_copy(update={"config": request.config}))
+
+    return apply
+
+
+@pytest.fixture
+def seen(cloud, sandbox):
+    """Run the cloud's commands in the sandbox. Return every command and output that Cloud Assistant sees."""
+    texts = []
+
+    def presign(key, _seconds):
+        (sandbox.folder / "transit").write_bytes(cloud.oss.objects[key])
+        return f"file://{sandbox.folder}/transit"
+
+    def run_last(*_):
+        content = cloud.machines.commands[-1][2]
+        result = sandbox.run(content)
+        texts.extend((content, result.output))
+        return answer(result.code, result.output)
+
+    cloud.oss.presigned_get, cloud.machines.command_result = presign, run_last
+    return texts
+
+
+def test_files_and_commands_arrive_unchanged_in_order_and_once(
+    cloud, record, machine, apply, run, seen, sandbox
+):
+    section = {
+        "all": {
+            "files": [{"path": "/etc/公司/it's a", "content": TEXT, "permissions": "0640", "owner": "1:2"}],
+            "preKubeadmCommands": [f"cat /etc/binary - >>/etc/order <<'END'\n{TEXT}END"],
+            "postKubeadmCommands": ["echo after >>/etc/order"],
+        },
+        "named": {
+            "gpu": {
+                "files": [{"path": "/etc/binary", "content": "AP8=\n", "encoding": "base64"}],
+                "preKubeadmCommands": ["echo gpu >>/etc/order"],
+            },
+            "other": {"preKubeadmCommands": ["echo other >>/etc/order"]},
+        },
+    }
+    setup = MachineSetup(cloud, NodeTask(record=apply(record, section), machine=machine), "gpu")
+    for _ in range(2):
+        run(setup.run_before_join)
+        run(setup.run_after_join)
+    file = sandbox.path("/etc/公司/it's a")
+    assert file.read_bytes() == TEXT.encode()
+    assert (file.stat().st_mode & 0o777, file.stat().st_uid, file.stat().st_gid) == (0o640, 1, 2)
+    assert sandbox.path("/etc/order").read_bytes() == b"\0\xff" + f"{TEXT}gpu\nafter\n".encode()
+    assert "swordfish" not in "".join(seen)
+
+
+def test_only_wdrip_logs_shows_the_output_of_a_failure(
+    cloud, record, machine, apply, run, seen, capsys, monkeypatch
+):
+    monkeypatch.setattr("activities.store.logs.MAX_WRITE_SECONDS", 60)
+    commands = ["seq 20000", "echo swordfish >&2\n(exit 75)\necho too far", "echo too far"]
+    record = apply(record, {"all": {"preKubeadmCommands": commands, "postKubeadmCommands": ["echo too far"]}})
+    setup = MachineSetup(cloud, NodeTask(record=record, machine=machine))
+    for phase in (setup.run_before_join, setup.run_after_join):
+        with log_destination(cloud, record.key), pytest.raises(SetupFailedError) as raised:
+            run(phase)
+        assert "nodeSetup.all.preKubeadmCommands[1] failed with exit code 75 on i-1" in str(raised.value)
+        assert "swordfish" not in f"{raised.value}{seen}{cloud.oss.objects}"
+    print_logs(cloud.provider(""), cloud.oss, list_logs(cloud.oss, record.name))
+    assert capsys.readouterr().out.endswith("preKubeadmCommands[1]\nswordfish\n")
+
+
+@pytest.mark.parametrize(
+    ("command", "seconds", "reason"),
+    [
+        ("sleep 600", 1, "exceeded the time limit of 1 s"),
+        # Ends the unit's own process group, as a reboot would.
+        (f"kill -KILL -- -$(</run/units/wdrip-{BEFORE_JOIN}.service.pid)", 300, "was interrupted"),
+    ],
+)
+def test_command_that_never_ends_fails(cloud, record, machine, apply, run, seen, command, seconds, reason):
+    record = apply(record, {"all": {"preKubeadmCommands": [command]}, "timeoutSeconds": seconds})
+    with pytest.raises(SetupFailedError, match=reason):
+        run(MachineSetup(cloud, NodeTask(record=record, machine=machine)).run_before_join)
+
+
+def test_revision_changes_only_with_the_content_and_unused_ones_are_removed(cloud, record, apply):
+    first = apply(record, SIMPLE)
+    assert apply(first, SIMPLE) == first
+    second = apply(first, {"all": {"preKubeadmCommands": ["echo 2"]}})
+    third = apply(second, {"all": {"preKubeadmCommands": ["echo 3"]}})
+    revisions = [one.config.node_setup.all.revision for one in (first, second, third)]
+    assert sorted(read_bundle(cloud, record).setups) == sorted(revisions[1:])
+    with pytest.raises(InvalidInput, match=r"nodeSetup\.all\.revision"):
+        apply(third, {"all": {"revision": revisions[0]}})
+
+
+def test_create_stores_the_uploaded_setup(cloud, record, run):
+    config, upload = separate_setups(cloud.provider(""), with_setup(record, SIMPLE).config)
+    upload.upload()
+    secrets = SecretsTask(record=record, token_reference=None, setup_reference=upload.reference)
+    run(Secrets(cloud).issue_secrets, secrets)
+    assert set(read_bundle(cloud, record).setups) == config.node_setup.revisions
+
+
+def test_failure_after_the_join_fails_the_launch(cloud, record, apply, pools, run):
+    record = apply(record, {"named": {"gpu": SIMPLE["all"]}})
+    cloud.api.pools["p"]["spec"]["setup"] = "gpu"
+    cloud.machines.outputs |= {BEFORE_JOIN: "wdrip-setup done", AFTER_JOIN: FAILED}
+    launches = (Launch(node_pool="p", zone_id="cn-hangzhou-k"),)
+    (attempt,) = run(pools.grow_pools, task(record, StepKind.GROW_POOLS, launches=launches)).attempts
+    assert (attempt.outcome, attempt.cause.setup) == (Outcome.FAILED, True)
+    order = ["install-package", BEFORE_JOIN, "join-worker", AFTER_JOIN]
+    assert [name for _, name, _ in cloud.machines.commands if name in order] == order
+
+
+@pytest.mark.parametrize(
+    ("stage", "outcome"), [(StageKind.ROLL_MASTERS, Outcome.FAILED), (None, Outcome.DONE)]
+)
+def test_failure_on_a_master_stops_only_a_rollout(cloud, record, apply, run, stage, outcome):
+    change = stage and Change(
+        id="1", summary="", started=record.created, stages=[ChangeStage(kind=stage, title="")]
+    )
+    record = apply(record.model_copy(update={"untagged": untagged_specs(record), "change": change}), SIMPLE)
+    steps = masters(cloud, record)
+    cloud.machines.tag_instances(["i-m2"], {names.TAG_SPEC: master_digest(record)})
+    cloud.machines.outputs |= {BEFORE_JOIN: FAILED, AFTER_JOIN: FAILED}
+    for method, step in (
+        (steps.join_etcd, task(record, StepKind.JOIN_ETCD, instance_id="i-m2")),
+        (steps.join_control_plane, task(record, StepKind.JOIN_CONTROL_PLANE, instance_ids=("i-m2",))),
+    ):
+        (attempt,) = run(method, step).attempts
+        assert attempt.outcome is outcome
+        assert "the command failed" in attempt.detail
+
+
+def test_recovery_retains_a_setup_that_is_newer_than_the_backup_and_survives_its_failure(recovery):
+    backup, own, setups = recovery.back_up(), names.secrets_key("c1"), {"r1": "{}"}
+    recovery.record = with_setup(recovery.record, {"all": {"revision": "r1"}})
+    recovery.objects[own] = recovery.sealed(replace(secrets_of("c1"), setups=setups), own)
+    recovery.run(RecoveryIdentity(recovery.cloud).stage_identity, recovery.task(backup))
+    assert recovery.opened(names.staged_secrets_key("c1", ATTEMPT)).setups == setups
+
+    recovery.cloud.machines.outputs |= {BEFORE_JOIN: FAILED, AFTER_JOIN: FAILED}
+    stages = RecoveryMasters(recovery.cloud)
+    master = recovery.run(stages.build_recovery_master, recovery.task(backup))
+    assert recovery.operations()[-1] == (master.instance_id, BEFORE_JOIN)
+    assert "the command failed" in recovery.run(stages.finish_recovery_setup, recovery.task(backup, master))

@@ -52,6 +52,7 @@ from activities.objects.compare import ObjectComparisons
 from activities.objects.plan import RestorePlans
 from activities.objects.points import ObjectPoints
 from activities.objects.search import ObjectSearches
+from activities.pools.reclaims import ReclaimSteps
 from activities.pools.steps import PoolSteps
 from activities.reconcile.reconcile import Reconcile
 from activities.recovery.endpoint import RecoveryEndpoint
@@ -68,6 +69,7 @@ from activities.sandbox.dumps import SandboxDumps, SandboxRequests
 from activities.sandbox.machines import SandboxMachines
 from activities.store.index import Index, Owners
 from activities.support.clients import Clients, ConfiguredClients
+from activities.watch.reclaims import ReclaimWatch
 from activities.watch.watch import Watch
 from wdrip import __version__, names
 from wdrip.build_id import build_id
@@ -191,6 +193,8 @@ def activities(clients: Clients) -> list[Callable[..., Any]]:
         MasterSteps,
         MachineSteps,
         PoolSteps,
+        ReclaimSteps,
+        ReclaimWatch,
         CrdSteps,
         ChangePlanning,
         StageSteps,

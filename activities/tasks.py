@@ -151,6 +151,14 @@ class StepResult(_Task):
     attempts: tuple[Attempt, ...]
 
 
+class ReclaimTask(_Task):
+    """Handle spot instances that ECS is about to reclaim, or wait for further ones."""
+
+    cluster: ClusterKey
+    machines: dict[str, str]
+    """The pool of each machine, by instance id."""
+
+
 class BackupTask(_Task):
     """Take a backup of a cluster."""
 

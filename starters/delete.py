@@ -47,7 +47,7 @@ def _confirm(name: str, ref: "ClusterRef", *, delete_backups: bool) -> None:
 
 async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes: bool) -> int:
     from starters.client.cluster import find_cluster, request_delete
-    from starters.client.leftovers import describe_leftovers
+    from starters.client.leftovers import describe_leftovers, describe_subscriptions
     from starters.client.session import load_config
     from starters.client.temporal import connect_with_worker
     from starters.view.follow import follow
@@ -58,6 +58,8 @@ async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes:
     client = await connect_with_worker(config)
     record, ref = await find_cluster(client, provider, name)
     leftovers = await asyncio.to_thread(describe_leftovers, provider, record) if record else []
+    if record and (subscriptions := await asyncio.to_thread(describe_subscriptions, provider, record)):
+        log(f"warning: {subscriptions}")
     if yes:
         log(f"delete cluster [{name}]: {ref.describe()}")
     else:

@@ -2,8 +2,10 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from datetime import datetime
 from time import monotonic
 
+from activities.support import clock
 from activities.support.waiting import Pending, wait_for
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
@@ -11,6 +13,7 @@ from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import Discovery, MachineState, RetiredMachine
 from wdrip.planning.facts.machine_inventory import LookupResult
+from wdrip.planning.facts.system_events import DEBT
 
 STOPPED_SECONDS = 60
 """How long a machine that was started may still be shown as stopped."""
@@ -228,6 +231,7 @@ def _classify(found: Sequence[Instance], record: ClusterRecord) -> LookupResult:
                 instance_id=instance.instance_id,
                 node_name=instance.private_ip and names.node_name(instance.private_ip, instance.instance_id),
                 hold=instance.tags.get(names.TAG_HELD, ""),
+                subscribed_until=_subscribed_until(instance),
             )
             for instance in found
             if instance.tags.get(names.TAG_ROLE) == names.ROLE_RETIRED and not _is_foreign(instance, record)
@@ -255,6 +259,8 @@ def _to_state(instance: Instance, record: ClusterRecord) -> MachineState:
     ours = cluster_tags(record).items() <= tags.items()
     role, pool = _role(instance), tags.get(names.TAG_NODE_POOL, "")
     complete = ours and (bool(pool) if role == names.ROLE_WORKER else bool(role))
+    # The lock of an expired subscription is no sign of an account in debt, and must not stop healing.
+    has_expired = instance.charge_type == "PrePaid" and not instance.is_subscribed(clock.now())
     return MachineState(
         instance_id=instance.instance_id,
         private_ip=instance.private_ip or _recorded_address(instance.instance_id, record),
@@ -265,11 +271,17 @@ def _to_state(instance: Instance, record: ClusterRecord) -> MachineState:
         created=instance.created or record.created,
         instance_type=instance.type_id,
         image_id=instance.image_id,
-        lock=instance.lock,
         data_disks=instance.data_disks,
+        lock="" if has_expired and instance.lock == DEBT else instance.lock,
+        spot=instance.spot,
+        subscribed_until=_subscribed_until(instance),
         spec=tags.get(names.TAG_SPEC, ""),
         discovery=Discovery.LISTED if complete else Discovery.BY_ID,
     )
+
+
+def _subscribed_until(instance: Instance) -> datetime | None:
+    return instance.expires if instance.is_subscribed(clock.now()) else None
 
 
 def _recorded_address(instance_id: str, record: ClusterRecord) -> str:

@@ -10,6 +10,7 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState, RetiredMachine
+from wdrip.planning.facts.subscriptions import why_subscription_holds
 from wdrip.planning.masters.held import NODE_LOST, make_hold_tag, why_still_held
 from wdrip.planning.workloads.volumes import describe_deleted, why_held
 
@@ -21,7 +22,8 @@ def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for
     data = read_node_data(api, machine.node_name)
     roles = {names.TAG_ROLE: names.ROLE_RETIRED, names.TAG_FORMER_ROLE: names.ROLE_MASTER}
     ecs.tag_instances([machine.instance_id], {**roles, names.TAG_HELD: held_for or make_hold_tag(data)})
-    return why_held(machine.instance_id, machine.node_name, data) or "it is held, not deleted"
+    why = why_subscription_holds(machine) or why_held(machine.instance_id, machine.node_name, data)
+    return why or "it is held, not deleted"
 
 
 def hold_if_needed(

@@ -238,6 +238,11 @@ class _Removal:
         return self._attempt(Outcome.DONE, detail, vacated_zone=machine.zone_id if is_vacated else "")
 
     def _abandon(self, attempt: Attempt) -> Attempt:
+        ecs, machine = self.clients.ecs(self.task.record.provider), self.machine
+        current = find_machine(ecs, self.task.record, machine.instance_id) if machine.spot else machine
+        if current is None or current.is_reclaimed:
+            # Its Node must stay cordoned, and its replacement keeps the copied labels.
+            return self._attempt(Outcome.DONE, "ECS reclaims it")
         _uncordon(self.api, self.machine)
         if self._replacement:
             with ignore_refusal():

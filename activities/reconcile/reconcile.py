@@ -34,6 +34,7 @@ from wdrip.planning.facts.blockers import (
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
+from wdrip.planning.pools.reclaims import MAX_RECLAIMS, list_unhandled, uses_spot
 from wdrip.planning.pools.scale import why_drain_is_preempted
 from wdrip.planning.reconcile.decide import Plan, decide, why_preempted
 from wdrip.planning.recovery.approval import describe_quorum_return
@@ -100,6 +101,8 @@ def reconcile(access: Access, task: PassTask) -> Pass:
         reported=reported,
         write_failed=bool(select_write_blockers(context.memory.obstacles)),
         notes=tuple(context.notes),
+        uses_spot=uses_spot(observation),
+        reclaims=dict(itertools.islice(list_unhandled(context.memory).items(), MAX_RECLAIMS)),
         actions_needed=context.memory.actions_needed,
         problems=list_problems(plane, plan, task.backups),
         unknown=list_unknown(plane, plan, task.backups),

@@ -132,6 +132,10 @@ class Pass(_Task):
     """True if a status write failed. The next pass then comes soon, even if all else is settled."""
     notes: tuple[Text, ...] = ()
     """What failed and will be retried by the next pass."""
+    uses_spot: bool = Field(False, exclude_if=lambda uses: not uses)
+    """True if the workflow must watch for notices that ECS reclaims spot instances."""
+    reclaims: dict[str, str] = Field(default_factory=dict, exclude_if=lambda reclaims: not reclaims)
+    """The notices that have no outcome yet, see `ReclaimTask.machines`."""
     actions_needed: tuple[ActionNeeded, ...] = Field((), exclude_if=lambda actions: not actions)
     problems: tuple[Problem, ...] = Field((), exclude_if=lambda problems: not problems)
     unknown: tuple[EventKind, ...] = Field((), exclude_if=lambda kinds: not kinds)

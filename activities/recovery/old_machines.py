@@ -22,7 +22,7 @@ from wdrip.clients.kubernetes.objects.volumes import volume_states
 from wdrip.errors import PermanentError, QuorumBackError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import RetiredMachine
-from wdrip.planning.masters.held import why_still_held
+from wdrip.planning.masters.held import SUBSCRIPTION, why_still_held
 from wdrip.planning.recovery.approval import describe_quorum_return
 
 _REMEDY = "check the machines in the ECS console"
@@ -121,12 +121,20 @@ class OldMachines(ActivityGroup):
     def retire_old_machines(self, task: RetireTask) -> None:
         """Delete the task's machines that are still tagged as retired, and wait until they are gone.
 
-        After an automatic recovery, machines that have or may have local volumes are held instead.
+        After an automatic recovery, machines that have or may have local volumes are held instead. So are
+        subscriptions, after any recovery.
         """
         record = read_record(self._clients, task.cluster, fresh=True)
         ecs = self._clients.ecs(record.provider)
         if not task.automatic:
-            delete_retired(ecs, record, task.instance_ids)
+            held = [
+                one.instance_id
+                for one in find_retired(ecs, record, task.instance_ids)
+                if one.subscribed_until
+            ]
+            delete_retired(ecs, record, tuple(one for one in task.instance_ids if one not in held))
+            if held:
+                ecs.tag_instances(held, {names.TAG_HELD: SUBSCRIPTION})
             return
         with cluster_api(self._clients, record) as api:
             old = [

@@ -51,6 +51,7 @@ class AccountState(BaseModel):
     locked: it owes money, so it can buy and start nothing, and OSS refuses it.
     verified: it has passed the real-name authentication, without which it gets no machine.
     max_vcpus: the quota of pay-as-you-go machines. max_daily_commands: is reported, but not enforced.
+    max_spot_vcpus: the quota of spot instances. spot_price_per_vcpu, spot_sold_out: their market.
     public_oss_forbidden: it is new to OSS, and may not use the default public domain in the mainland.
     oss_domains: buckets by the custom domain that is bound to them.
     bucket_policies: by bucket; only their Deny statements count, and for every caller.
@@ -63,6 +64,9 @@ class AccountState(BaseModel):
     locked: bool = False
     verified: bool = True
     max_vcpus: int = 10_000
+    max_spot_vcpus: int = 10_000
+    spot_price_per_vcpu: float = 0.04
+    spot_sold_out: bool = False
     max_daily_commands: int = 500_000
     public_oss_forbidden: bool = False
     oss_domains: dict[str, str] = Field(default_factory=dict)

@@ -54,6 +54,8 @@ class AccountActions(RpcService):
         values = {
             "max-postpaid-instance-vcpu-count": str(state.max_vcpus),
             "used-postpaid-instance-vcpu-count": str(self.instances.used_vcpus()),
+            "max-spot-instance-vcpu-count": str(state.max_spot_vcpus),
+            "used-spot-instance-vcpu-count": str(self.instances.used_vcpus(spot=True)),
             "max-axt-invocation-daily": str(state.max_daily_commands),
             "real-name-authentication": "yes" if state.verified else "no",
         }

@@ -11,6 +11,7 @@ from localcloud.network.records import Document
 
 _MAX_IDS = 100
 TAG_FILTER_LIMIT = 1000
+_LOCKS = ("financial", "security", "Recycling", "dedicatedhostfinancial", "refunded")
 _STATUSES = ("Pending", "Starting", "Running", "Stopping", "Stopped")
 
 
@@ -41,6 +42,7 @@ def describe_instance(instance: Document, address: str, mac: str, config: Config
         "IoOptimized": True,
         "InstanceChargeType": "PrePaid" if instance.get("ExpiredTime") else "PostPaid",
         "ExpiredTime": instance.get("ExpiredTime") or "2099-12-31T15:59Z",
+        **(instance.get("Spot") or {"SpotStrategy": "NoSpot", "SpotPriceLimit": 0.0}),
         "InstanceNetworkType": "vpc",
         "InternetChargeType": "PayByTraffic",
         "InternetMaxBandwidthIn": 0,
@@ -86,6 +88,7 @@ def build_filter(request: RpcRequest, address_of: Callable[[str], str]) -> Calla
         if request.string(name)
     }
     status = request.string("Status", choices=_STATUSES)
+    lock = request.string("LockReason", choices=_LOCKS)
     name, group = request.string("InstanceName"), request.string("SecurityGroupId")
 
     def matches(instance: Document) -> bool:
@@ -94,6 +97,7 @@ def build_filter(request: RpcRequest, address_of: Callable[[str], str]) -> Calla
             and (addresses is None or address_of(instance["InstanceId"]) in addresses)
             and all(instance[key] == value for key, value in equal.items())
             and (not status or instance["Status"] == status)
+            and (not lock or instance.get("Lock") == lock)
             and (not group or group in instance["SecurityGroupIds"])
             and (not name or _name_matches(name, instance["InstanceName"]))
         )

@@ -1,15 +1,17 @@
-"""System events, locks and subscriptions. A test plans them; no event happens by itself."""
+"""System events, locks, reclaims and subscriptions. A test plans them; no event happens by itself."""
 
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any
 
 from localcloud.core.context import Context
+from localcloud.core.errors import ApiError
 from localcloud.core.rpc_request import RpcRequest
 from localcloud.core.rpc_service import action
 from localcloud.ecs.instances import Instances
 from localcloud.ecs.launch import region_of
 from localcloud.ecs.paging import page_of
+from localcloud.ecs.spot import NOTICE_SECONDS
 
 _ENDED = ("Avoided", "Executed", "Canceled", "Failed")
 
@@ -57,9 +59,19 @@ class EventActions:
             change(path["id"], StaleHeartbeat=body.get("time", ""))
 
         async def subscribe(path: Mapping[str, str], body: dict[str, Any]) -> None:
+            if self.instances.get(path["id"]).get("Spot"):
+                raise ApiError(400, "InvalidParameter", "A spot instance cannot become a subscription.")
             end = self.context.now() + timedelta(days=body.get("days", 30))
             change(path["id"], ExpiredTime=end.strftime("%Y-%m-%dT%H:%MZ"))
 
+        async def unsubscribe(path: Mapping[str, str], _: dict[str, Any]) -> None:
+            change(path["id"], ExpiredTime="")
+
+        async def reclaim(path: Mapping[str, str], body: dict[str, Any]) -> None:
+            self.instances.reclaim(path["id"], body.get("seconds", NOTICE_SECONDS))
+
+        self.context.add_admin_route("POST", "/machines/{id}/reclaim", reclaim)
+        self.context.add_admin_route("DELETE", "/machines/{id}/subscription", unsubscribe)
         self.context.add_admin_route("PUT", "/machines/{id}/subscription", subscribe)
         self.context.add_admin_route("PUT", "/machines/{id}/heartbeat", set_heartbeat)
         self.context.add_admin_route("PUT", "/machines/{id}/event", plan_event)

@@ -17,6 +17,7 @@ from localcloud.core.errors import ApiError
 from localcloud.core.rpc_request import RpcRequest
 from localcloud.ecs.disk_parameters import parse_encryption
 from localcloud.ecs.launch import Launch, find_image, new_instance_record
+from localcloud.ecs.spot import TIME_FORMAT, require_offer, with_notice
 from localcloud.images import ImageError, rootfs
 from localcloud.machines.runtime import Machine, MachineError, MachineRuntime, PowerEnd
 from localcloud.network.addresses import gateway
@@ -131,6 +132,12 @@ class Instances:
         self._change_status(instance_id, ("Running",), "Stopping", Force=True)
         await self._shut_down(instance_id, force=True)
 
+    def reclaim(self, instance_id: str, seconds: float) -> None:
+        """Give a spot instance its notice, and remove it after that time."""
+        instance = with_notice(self.get(instance_id), seconds, self._context)
+        self.records.save(instance)
+        self._schedule_release(instance)
+
     async def delete(self, instance_ids: list[str], *, force: bool) -> None:
         """Delete instances: all, or none if one may not be deleted.
 
@@ -211,15 +218,17 @@ class Instances:
         self._in_background(work, f"take up {instance_id}")
 
     def _schedule_release(self, instance: Document) -> None:
-        if instance.get("AutoReleaseTime"):
+        if instance.get("AutoReleaseTime") or instance.get("TerminationTime"):
             self._in_background(
                 self._release_on_time(instance["InstanceId"]), f"release {instance['InstanceId']}"
             )
 
     async def _release_on_time(self, instance_id: str) -> None:
-        """Remove the instance at its AutoReleaseTime. It polls, because a test may move the cloud's clock."""
+        """Remove the instance when its time is up. It polls, because a test may move the cloud's clock."""
         while (instance := self.records.find(instance_id)) and not instance.get("Leaving"):
-            if self._now() >= instance["AutoReleaseTime"]:
+            release, termination = instance.get("AutoReleaseTime"), instance.get("TerminationTime")
+            is_reclaimed = termination and self._context.now().strftime(TIME_FORMAT) >= termination
+            if is_reclaimed or (release and self._now() >= release):
                 self._set(instance_id, Leaving=True)
                 await self._remove(instance_id)
                 return
@@ -306,13 +315,18 @@ class Instances:
         await self._network.fabric.detach(instance_id)
         self._set(instance_id, Status="Stopped")
 
-    def used_vcpus(self) -> int:
+    def used_vcpus(self, *, spot: bool = False) -> int:
         cores = {offered.id: offered.cores for offered in self._context.config.instance_types}
-        return sum(cores.get(instance["InstanceType"], 0) for instance in self.records.all())
+        counted = (instance for instance in self.records.all() if bool(instance.get("Spot")) == spot)
+        return sum(cores.get(instance["InstanceType"], 0) for instance in counted)
 
     def count_available(self, launch: Launch) -> int:
         limits, existing = self._context.config.limits, self.records.all()
-        free_vcpus = self._context.accounts.state.max_vcpus - self.used_vcpus()
+        account = self._context.accounts.state
+        free_vcpus = account.max_vcpus - self.used_vcpus()
+        if launch.bid is not None:
+            require_offer(launch.bid, launch.instance_type, account)
+            free_vcpus = account.max_spot_vcpus - self.used_vcpus(spot=True)
         by_quota = min(limits.instances - len(existing), free_vcpus // launch.instance_type.cores)
         if by_quota < launch.least:
             raise ApiError(

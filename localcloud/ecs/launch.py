@@ -14,6 +14,7 @@ from localcloud.core.rpc_request import RpcRequest, invalid, missing
 from localcloud.ecs.auto_release import parse_release_time
 from localcloud.ecs.deployment_sets import DeploymentSets
 from localcloud.ecs.disk_parameters import parse_data_disks, parse_disk
+from localcloud.ecs.spot import Bid, parse_bid
 from localcloud.network.backend import Network
 from localcloud.network.records import Document
 
@@ -54,6 +55,7 @@ class Launch:
     role_name: str
     deletion_protection: bool
     release_time: str
+    bid: Bid | None
     description: str
     tags: list[dict[str, str]]
 
@@ -106,6 +108,7 @@ def parse_launch(request: RpcRequest, context: Context, network: Network) -> Lau
         role_name=role_name,
         deletion_protection=request.boolean("DeletionProtection"),
         release_time=parse_release_time(request.string("AutoReleaseTime"), context.now()),
+        bid=parse_bid(request),
         description=request.string("Description", max_length=256),
         tags=parse_tags(request),
     )
@@ -301,6 +304,7 @@ def new_instance_record(launch: Launch, index: int, instance_id: str, now: str) 
         "RamRoleName": launch.role_name,
         "DeletionProtection": launch.deletion_protection,
         "AutoReleaseTime": launch.release_time,
+        "Spot": launch.bid.fields if launch.bid else None,
         "SystemDisk": launch.disks[0],
         "KeyPairName": launch.key_pair_name,
         "ResourceGroupId": launch.resource_group_id,

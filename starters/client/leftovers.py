@@ -1,7 +1,10 @@
-"""Finds the load balancers and disks, created by Alibaba's controllers, that `wdrip delete` leaves behind."""
+"""Finds what `wdrip delete` leaves behind: subscriptions, and what Alibaba's controllers have created."""
 
 from collections.abc import Callable
+from datetime import UTC, datetime
 
+from wdrip import names
+from wdrip.clients.ecs import EcsClient
 from wdrip.clients.ecs_disks import list_disks
 from wdrip.clients.slb import SlbClient
 from wdrip.errors import WdripError
@@ -30,6 +33,19 @@ def describe_leftovers(provider: Provider, record: ClusterRecord) -> list[str]:
         except WdripError as error:
             lines.append(f"{kind} are not deleted, and wdrip could not check for any ({error})")
     return lines
+
+
+def describe_subscriptions(provider: Provider, record: ClusterRecord) -> str:
+    """Return a line that names the machines which ECS will not delete; empty if there are none."""
+    try:
+        machines = EcsClient(provider).instances(tags={names.TAG_CLUSTER_UID: record.uid})
+    except WdripError as error:
+        return f"wdrip could not check for machines with a subscription ({error})"
+    ids = ", ".join(sorted(one.instance_id for one in machines if one.is_subscribed(datetime.now(UTC))))
+    return ids and (
+        f"ECS does not delete machines with a subscription: {ids}. Change their billing method to "
+        "pay-as-you-go in the ECS console, or the delete will fail after it has deleted the other machines"
+    )
 
 
 def _find_balancers(provider: Provider, record: ClusterRecord) -> list[str]:

@@ -53,6 +53,10 @@ class Host:
     spec: str = ""
     """The digest of what it was made from."""
     has_spec_tag: bool = True
+    spot: bool = False
+    has_notice: bool = False
+    """True once ECS has announced that it reclaims the machine."""
+    subscribed_until: datetime | None = None
 
     @cached_property
     def node_name(self) -> str:
@@ -96,6 +100,9 @@ class Host:
             node_pool=self.node_pool,
             status=self.status,
             created=self.created,
+            spot=self.spot,
+            lock=names.LOCK_RECLAIMED if self.has_notice else "",
+            subscribed_until=self.subscribed_until,
             spec=self.spec if self.has_spec_tag else "",
         )
 

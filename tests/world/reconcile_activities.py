@@ -13,7 +13,9 @@ from activities.reconcile.tasks import Pass, PassTask, StepPreemption, StepWatch
 from activities.tasks import (
     BackupTask,
     Change,
+    ReclaimTask,
     ScaleTask,
+    StepResult,
     WatchTask,
 )
 from tests.world.access import SimulatedAccess
@@ -75,6 +77,35 @@ class ReconcileActivities:
                 self._world.history = {} if task.erase else history
 
         return await publish(task, self._world.notifications, Batches(), store)
+
+    # --- spot instances -------------------------------------------------------------------------
+
+    @activity.defn
+    async def await_reclaims(self, task: ReclaimTask) -> dict[str, str]:
+        while not activity.is_worker_shutdown():
+            notices = {
+                host.id: host.node_pool for host in list(self._cluster.hosts.values()) if host.has_notice
+            }
+            if notices.keys() - task.machines.keys():
+                return notices
+            self._world.quiet_watches.add((activity.info().workflow_run_id, activity.info().activity_id))
+            await asyncio.sleep(_POLL_SECONDS)
+        raise TemporaryError("the worker is stopping")
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def drain_reclaimed(self, task: ReclaimTask) -> dict[str, str]:
+        with self._world.call("drain_reclaimed"):
+            for host in filter(None, map(self._cluster.hosts.get, task.machines)):
+                self._cluster.nodes[host.node_name].unschedulable = True
+        return dict.fromkeys(task.machines, "")
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def replace_reclaimed(self, task: ReclaimTask) -> StepResult:
+        with self._world.call("replace_reclaimed"):
+            for old in filter(None, map(self._cluster.hosts.get, task.machines)):
+                new = self._cluster.add_host(f"reclaim/{old.id}", old.zone, old.role, old.node_pool)
+                self._cluster.add_node(new.id, ready=True)
+        return StepResult(attempts=())
 
     # --- requests and backups -------------------------------------------------------------------
 

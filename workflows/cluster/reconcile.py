@@ -26,6 +26,7 @@ from workflows.cluster import changes, health_checks
 from workflows.cluster.managed import ManagedCluster, describe_requester
 from workflows.cluster.ownership import ensure_owner_recorded
 from workflows.cluster.pause import end_expired_pause
+from workflows.cluster.reclaims import Reclaims
 from workflows.cluster.recovery import follow_up
 from workflows.cluster.recovery.offers import Offers
 from workflows.cluster.recovery.quorum_loss import QuorumLossHandler
@@ -56,6 +57,7 @@ class Reconciler:
         self._state = cluster.state
         self._quorum_loss = QuorumLossHandler(cluster, offers)
         self._steps = StepRunner(cluster)
+        self.reclaims = Reclaims(cluster)
         self._scale_failure = ""
         """Why the requested number of masters could not be written."""
 
@@ -79,15 +81,15 @@ class Reconciler:
             await self._write_requested_replicas()
         await health_checks.check_backups_during_change(cluster)
         changes.ensure_rehearsal(cluster)
-        change = cluster.record.change
+        change, reclaims = cluster.record.change, self.reclaims.begun
         result, decision = await self._run_pass(sizes_failure, unsaved)
         decision = changes.enforce_deadline(cluster, decision)
         if await changes.is_pass_stale(cluster, change, decided=result is not None and not unsaved):
             return
         self._show(decision)
         if result and isinstance(decision, Act):
-            # The pause may have arrived during the pass.
-            if not interrupted() and cluster.record.pause is None:
+            # A pause, or a notice that the decision does not account for, may have arrived during the pass.
+            if not interrupted() and cluster.record.pause is None and reclaims == self.reclaims.begun:
                 await self._steps.run(decision, result, sizes_failure)
             return
         await ensure_owner_recorded(cluster)
@@ -139,6 +141,7 @@ class Reconciler:
         for note in result.notes:
             workflow.logger.warning("%s: %s", cluster.name, note)
         state.remember_pass(task, result, workflow.now())
+        self.reclaims.observe_pass(result)
         cluster.run.actions_needed = result.actions_needed
         if result.record is not None:
             self._state.record = result.record.of(cluster.record)

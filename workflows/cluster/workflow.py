@@ -293,6 +293,8 @@ class Cluster:
         else:
             result = await ownership.wait_for_adoption(self._cluster)
         while not result:
+            if self._reconciler.reclaims.is_active and (self._state.taken_over or self._has_work()):
+                await self._reconciler.reclaims.stop()
             if self._state.taken_over and not any(queued.runs_after_takeover for queued in self._queued()):
                 return await ownership.release(self._cluster)
             if not self._cluster.is_running:

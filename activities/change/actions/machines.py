@@ -87,7 +87,11 @@ def run_on_machines(
     ecs = clients.ecs(record.provider)
     with cluster_api(clients, record) as api:
         nodes = {node["metadata"]["name"] for node in api.list_node_summaries()}
-    machines = [machine for machine in machines_in_service(ecs, record) if machine.record.node_name in nodes]
+    machines = [
+        machine
+        for machine in machines_in_service(ecs, record)
+        if machine.record.node_name in nodes and not machine.is_reclaimed
+    ]
     held = read_memory(clients, record.key).memory.held
 
     def run_on(machine: MachineState) -> str:

@@ -234,6 +234,7 @@ def check_daemon_sets(reads: Reads) -> Iterable[Finding]:
 
 
 def check_volumes(reads: Reads) -> Iterator[Finding]:
+    yield from nodes.check_subscriptions(reads.machines(), reads.replaced_nodes())
     yield from nodes.check_volumes(reads.nodes(), reads.removal_cost())
     yield from nodes.check_unlocated_volumes(*reads.volumes_and_pods())
 

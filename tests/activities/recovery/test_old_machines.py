@@ -1,6 +1,7 @@
 """Which old machines a recovery stops, restarts and deletes, and which it never touches."""
 
 from dataclasses import replace
+from datetime import UTC, datetime
 
 import pytest
 
@@ -143,6 +144,19 @@ def test_only_what_is_still_retired_is_deleted(
     for _ in range(2):
         recovery.run(old.retire_old_machines, task)
     assert set(state(recovery)) == {"i-m2", "i-w", "i-theirs", "i-new"}
+
+
+def test_retired_subscription_is_held(
+    recovery: Recovery, old: OldMachines, in_place_task: RecoverTask
+) -> None:
+    ids, machines = recovery.run(old.stop_old_machines, in_place_task), recovery.cloud.machines.machines
+    machines["i-m1"] = replace(
+        machines["i-m1"], charge_type="PrePaid", expires=datetime(2999, 1, 1, tzinfo=UTC)
+    )
+    cluster = add_to_index(recovery.cloud, recovery.record)
+    recovery.run(old.retire_old_machines, RetireTask(cluster=cluster, instance_ids=ids, attempt_id=ATTEMPT))
+    assert "i-m2" not in machines
+    assert machines["i-m1"].tags[names.TAG_HELD] == "subscription"
 
 
 def test_retired_machine_outside_the_task_is_not_deleted(recovery: Recovery, old: OldMachines) -> None:

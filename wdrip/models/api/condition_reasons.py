@@ -99,6 +99,7 @@ MASTER_SET_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
     ConditionType.MAINTENANCE_PENDING: (Reason.OUTSIDE_WINDOW,),
     ConditionType.CLOUD_MAINTENANCE: (Reason.MAINTENANCE_PLANNED, Reason.MAINTENANCE_UNKNOWN),
     ConditionType.MACHINES_LOCKED: (Reason.MACHINE_LOCKED,),
+    ConditionType.SUBSCRIPTIONS: (Reason.SUBSCRIBED, Reason.SUBSCRIPTION_EXPIRING),
     ConditionType.CHANGING: (Reason.CHANGE_RUNNING, Reason.CHANGE_STOPPED),
 }
 

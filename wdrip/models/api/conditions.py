@@ -62,6 +62,8 @@ class ConditionType(StrEnum):
     """True: the cloud plans maintenance of a machine. Unknown: that cannot be read. Otherwise absent."""
     MACHINES_LOCKED = "MachinesLocked"
     """True: the cloud has locked a machine. Otherwise absent."""
+    SUBSCRIPTIONS = "Subscriptions"
+    """True: a machine of the cluster was converted to a subscription. Otherwise absent."""
     CHANGING = "Changing"
     """True: `wdrip apply` or `wdrip upgrade` is running. False: the last one stopped. Otherwise absent."""
 
@@ -91,7 +93,7 @@ class Reason(StrEnum):
     SHRINKING = "Shrinking"
     """Machines are being drained and deleted."""
     REPLACING = "Replacing"
-    """Failed machines are being removed, to be replaced."""
+    """Failed, outdated or reclaimed machines are being replaced."""
     DELETING = "Deleting"
     """The NodePool was deleted, and its machines are being removed."""
     REFUSED = "Refused"
@@ -138,9 +140,13 @@ class Reason(StrEnum):
     """ECS's system events cannot be read, e.g. for lack of a permission."""
     MACHINE_LOCKED = "MachineLocked"
     """ECS has locked a machine, e.g. because the account has an overdue payment."""
+    SUBSCRIBED = "Subscribed"
+    """The message names the machines that have subscriptions, and when these expire."""
+    SUBSCRIPTION_EXPIRING = "SubscriptionExpiring"
+    """A subscription expires within seven days, after which ECS may stop its machine."""
     MACHINE_HELD = "MachineHeld"
-    """wdrip does not remove a machine, because it has local volumes. The machine is still billed. The message
-    names the claim, the pod and the command that allows the removal."""
+    """wdrip does not remove a machine, because it has local volumes or a subscription. The machine is still
+    billed. The message says what holds it, and how to allow the removal."""
     WAITING_FOR_WORKLOADS = "WaitingForWorkloads"
     """A rollout waits, with a deadline, for the evicted pods to be Ready again."""
 

@@ -2,7 +2,7 @@
 
 import re
 from ipaddress import IPv4Network, ip_address
-from typing import Annotated, Self
+from typing import Annotated, Any, Self
 
 from pydantic import (
     AfterValidator,
@@ -295,6 +295,14 @@ class Iaas(StoredDocument):
     def all_zones(self) -> tuple[str, ...]:
         """Every zone with a vSwitch, starting with the zone of the first master."""
         return tuple(dict.fromkeys((self.zoneid, *self.zones)))
+
+    @model_validator(mode="before")
+    @classmethod
+    def _reject_spot(cls, document: Any) -> Any:
+        if isinstance(document, dict) and "spot" in document:
+            problem = "masters cannot be spot instances, because ECS may reclaim them all at once"
+            raise field_error(problem, "remove it, and set spec.infra.spot in a NodePool", "spot")
+        return document
 
     @model_validator(mode="after")
     def _validate(self) -> Self:

@@ -87,6 +87,14 @@ class MachineState(WorkflowState):
     """True if that tag is missing, and `spec` comes from the memory."""
     data_disks: int = Field(default=0, exclude_if=lambda count: not count)
     """The number of data disks with which it was launched."""
+    spot: bool = Field(False, exclude_if=lambda spot: not spot)
+    subscribed_until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
+    """When its subscription expires; None if it has none, or that has expired."""
+
+    @property
+    def is_reclaimed(self) -> bool:
+        """True for a pool's spot instance that ECS is about to release."""
+        return self.lock == names.LOCK_RECLAIMED and bool(self.node_pool)
 
     @property
     def is_confirmed(self) -> bool:
@@ -160,7 +168,7 @@ class NodeState(WorkflowState):
 
 
 class RetiredMachine(WorkflowState):
-    """A machine that is out of service: a recovery has replaced it, or it is held for its local volumes."""
+    """A machine that is out of service: a recovery has replaced it, or it is a held former master."""
 
     instance_id: str
     node_name: str = ""
@@ -169,6 +177,7 @@ class RetiredMachine(WorkflowState):
     """Its tag `names.TAG_HELD`; empty unless it is held."""
     node: NodeState | None = None
     data: NodeData = NodeData(unknown="its volumes have not been read")
+    subscribed_until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
 
     @property
     def has_node(self) -> bool:

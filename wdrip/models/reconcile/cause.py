@@ -32,6 +32,8 @@ class Cause(WorkflowState):
     """True if the machine was not deleted, because its pods could not run elsewhere."""
     setup: bool = Field(False, exclude_if=lambda setup: not setup)
     """True if a file or a command of `nodeSetup` failed. The machine's Node may be Ready all the same."""
+    reclaimed: bool = Field(False, exclude_if=lambda reclaimed: not reclaimed)
+    """True if the machine was drained because ECS reclaims it."""
 
     @classmethod
     def from_error(cls, error: str) -> Self:

@@ -105,6 +105,11 @@ class Attempt(WorkflowState):
         """Who rejected the step's request; None if it succeeded, or failed for another reason."""
         return self.known_cause.refusal if self.outcome is Outcome.FAILED else None
 
+    @property
+    def is_reclaim(self) -> bool:
+        """True if this attempt ends the handling of a spot instance's notice."""
+        return self.cause is not None and self.cause.reclaimed
+
     def describe_failure(self, prefix: str) -> str:
         """Return `prefix` and why it failed. A refusal is shortened so that its remedy fits into a `Text`."""
         if self.refusal is None:
@@ -127,6 +132,14 @@ def latest_attempts(attempts: Sequence[Attempt], limit: int) -> tuple[Attempt, .
     return tuple(attempt for attempt in attempts if id(attempt) in retained)
 
 
+class Reclaim(StrEnum):
+    """How far wdrip has got with a spot instance that ECS reclaims."""
+
+    ANNOUNCED = "announced"
+    HANDLED = "handled"
+    """Its drain and the launch of its replacement have ended, with or without success."""
+
+
 class KnownMachine(WorkflowState):
     """The last known facts of a machine, for when ECS does not list it or its tags are missing."""
 
@@ -139,6 +152,8 @@ class KnownMachine(WorkflowState):
     """The last observation in which it existed."""
     spec: str = Field("", exclude_if=lambda spec: not spec)
     """See `MachineState.spec`."""
+    spot: bool = Field(False, exclude_if=lambda spot: not spot)
+    reclaim: Reclaim | None = Field(None, exclude_if=lambda reclaim: reclaim is None)
 
 
 class Stall(WorkflowState):

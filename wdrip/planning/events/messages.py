@@ -280,14 +280,27 @@ _APPROVED_BY_POLICY_LATER = Wording(
     _APPROVE,
 )
 _HELD = Wording(
-    _both("{subject} is held because it has local volumes", "{subject} 存有本地卷，已被保留"),
+    _both("{subject} is held for its data or subscription", "{subject} 因本地数据或包年包月而被保留"),
     _both(
-        "The machine stays, and is billed, until you move its data or consent to losing it.",
-        "在您迁移数据或同意丢弃数据之前，该机器将一直保留并继续计费。",
+        "The machine stays, and is billed, until you release it as described.",
+        "在您按说明解除保留之前，该机器将一直保留并继续计费。",
     ),
     _STATUS,
 )
 _NO_LONGER_HELD = Wording(_both("{subject} is no longer held", "{subject} 已不再被保留"), _WATCHING, _STATUS)
+_EXPIRING = Wording(
+    _both("the subscription of {subject} expires soon", "{subject} 的包年包月即将到期"),
+    _both(
+        "After {until}, ECS may stop the machine. wdrip then replaces it like any broken one.",
+        "{until} 之后 ECS 可能停止该机器，届时 wdrip 会像处理故障机器一样替换它。",
+    ),
+    _STATUS,
+)
+_NO_LONGER_EXPIRING = Wording(
+    _both("the subscription of {subject} was renewed or has ended", "{subject} 的包年包月已续费或已结束"),
+    _WATCHING,
+    _STATUS,
+)
 _NOT_REPEATED = _both("Nothing: wdrip does not try again by itself.", "wdrip 不会自动重试。")
 _OF_OPERATION = {
     ("create", False): Wording(_FAILED, _NOT_REPEATED, "wdrip get operations {cluster}"),
@@ -305,6 +318,8 @@ def _choose_wording(event: Event) -> Wording:
         return _APPROVED_BY_POLICY_LATER
     if event.reason == Reason.MACHINE_HELD:
         return _NO_LONGER_HELD if event.resolved else _HELD
+    if event.reason == Reason.SUBSCRIPTION_EXPIRING:
+        return _NO_LONGER_EXPIRING if event.resolved else _EXPIRING
     if event.kind.is_operation and (special := _OF_OPERATION.get((event.reason, event.is_good))):
         return special
     return (_RESOLVED if event.resolved else _BEGUN).get(event.kind, _UNKNOWN)

@@ -14,6 +14,7 @@ from wdrip.planning.etcd.consistency import describe_corrupt_alarm, describe_dat
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.subscriptions import find_expiring
 from wdrip.planning.facts.system_events import list_events
 from wdrip.planning.masters.certificates import RENEW_BEFORE_EXPIRY, describe_expiry, expires_soon
 from wdrip.planning.reconcile.decide import Plan
@@ -170,7 +171,7 @@ def _find_failing_backups(backups: BackupHealth | None) -> Problem | None:
 
 
 def _find_maintenance(plane: ControlPlane) -> list[Problem]:
-    """Return a problem for the earliest maintenance event of each machine."""
+    """Return a problem for the earliest maintenance event of each machine, or else for its expiry."""
     found: dict[str, Problem] = {}
     for event in list_events(plane.memory, {machine.instance_id for machine in plane.observation.machines}):
         problem = Problem(
@@ -182,6 +183,8 @@ def _find_maintenance(plane: ControlPlane) -> list[Problem]:
             urgent=True,
         )
         found.setdefault(event.instance_id, problem)
+    for problem in find_expiring(plane.observation):
+        found.setdefault(problem.subject, problem)
     return list(found.values())[:MAX_ALERTS]
 
 

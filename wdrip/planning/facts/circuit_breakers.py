@@ -68,7 +68,11 @@ class GoneMachine(NamedTuple):
 
 
 def find_gone(observation: ClusterObservation, memory: Memory) -> dict[str, GoneMachine]:
-    """Return the machines that disappeared within CONFIRM_GONE_AFTER without wdrip deleting them."""
+    """Return the machines that disappeared within CONFIRM_GONE_AFTER without wdrip deleting them.
+
+    Spot instances are left out even if no notice was seen: wdrip may have been down for those five minutes.
+    """
+    spot_pools = {pool.name for pool in observation.node_pools or () if pool.spec.infra.spot is not None}
     gone: dict[str, GoneMachine] = {}
     for instance, known in memory.machines.items():
         since = symptoms.since(memory, symptoms.GONE, instance)
@@ -77,6 +81,8 @@ def find_gone(observation: ClusterObservation, memory: Memory) -> dict[str, Gone
     for node in nodes_without_machine(observation):
         # If the machine disappeared before the memory was created, only its Node shows that it existed.
         instance = instance_of(node.name)
+        if memory.machines[instance].spot if instance in memory.machines else node.node_pool in spot_pools:
+            continue
         since = symptoms.since(memory, symptoms.NODE_WITHOUT_MACHINE, node.name)
         if since is not None and instance not in gone and not symptoms.was_removed_by_wdrip(memory, instance):
             gone[instance] = GoneMachine(node.node_pool, since)
@@ -96,7 +102,7 @@ def disrupted_zones(
     zones = {
         machine.instance_id: machine.zone_id
         for machine in observation.machines
-        if machine.node_pool and machine.instance_id not in memory.held
+        if machine.node_pool and machine.instance_id not in memory.held and not machine.is_reclaimed
     }
     zones |= {instance: machine.zone for instance, machine in gone.items() if machine.pool}
 

@@ -31,6 +31,7 @@ from wdrip.planning.facts import (
 from wdrip.planning.facts.outdated_masters import OutdatedMasters, list_failed_drains
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER, Remediation
 from wdrip.planning.facts.retries import MAX_TRIES, RECENT
+from wdrip.planning.facts.subscriptions import why_subscription_holds
 from wdrip.planning.facts.topology import Master
 from wdrip.planning.workloads.volumes import has_consent, why_held
 
@@ -95,10 +96,10 @@ class ControlPlane:
 
     @cached_property
     def machines_by_pool(self) -> dict[str, tuple[MachineState, ...]]:
-        """The machines of each pool that has any, by the pool's name."""
+        """The machines of each pool that has any, by the pool's name, except those that ECS is reclaiming."""
         found: dict[str, list[MachineState]] = {}
         for machine in self.observation.machines:
-            if machine.node_pool:
+            if machine.node_pool and not machine.is_reclaimed:
                 found.setdefault(machine.node_pool, []).append(machine)
         return {pool: tuple(machines) for pool, machines in found.items()}
 
@@ -112,9 +113,19 @@ class ControlPlane:
 
     @property
     def desired_masters(self) -> int | None:
-        """`spec.replicas` of the MasterSet; None if it could not be read."""
+        """`spec.replicas` of the MasterSet; None if it could not be read.
+
+        A scale-down stops early, at an odd number, if it would have to remove a master with a subscription.
+        """
         master_set = self.observation.master_set
-        return None if master_set is None else master_set.replicas
+        if master_set is None:
+            return None
+        if not 0 < master_set.replicas < self.memory.masters_scaled_from:
+            return master_set.replicas
+        held = [one.machine for one in self.masters if one.is_voter and self.why_held(one.machine)]
+        if len(held) <= master_set.replicas or not any(machine.subscribed_until for machine in held):
+            return master_set.replicas
+        return min(len(held) + 1 - len(held) % 2, self.memory.masters_scaled_from)
 
     def is_paused(self, instance_id: str) -> bool:
         """True if the machine's Node is annotated so that no step touches the machine."""
@@ -148,6 +159,14 @@ class ControlPlane:
         return change is not None and change.is_active and change.ignores_nodes
 
     def why_held(self, machine: MachineState, *, planned: bool = False) -> str:
+        """Return why a subscription or local volumes keep wdrip from deleting the machine; else empty."""
+        return why_subscription_holds(machine) or self.why_data_held(machine, planned=planned)
+
+    def has_cause_for_hold(self, machine: MachineState) -> bool:
+        """True if the machine has a subscription or local volumes. Unreadable volumes do not count."""
+        return bool(machine.subscribed_until or self.node_data(machine).volumes)
+
+    def why_data_held(self, machine: MachineState, *, planned: bool = False) -> str:
         """Return why local volumes keep wdrip from destroying the machine; empty if it may be destroyed.
 
         planned: the machine would be replaced because it is outdated.
@@ -159,7 +178,7 @@ class ControlPlane:
         return "" if has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool)) else held
 
     def why_master_held(self, master: Master) -> str:
-        """Return why local volumes keep wdrip from replacing a working master; empty if they do not."""
+        """Return why wdrip must not replace a working master; empty if it may."""
         return self.why_held(master.machine, planned=master.id in self.outdated.ids)
 
     @property
@@ -386,7 +405,7 @@ class ControlPlane:
         instance id with the reason. The result is empty during healing or scaling."""
         surplus = len(self.masters) - (self.desired_masters or 0)
         # Once a replacement has begun, unreadable volumes do not stop it: the drain reads them again.
-        held = (one for one in self.masters if surplus == 0 or self.node_data(one.machine).volumes)
+        held = (one for one in self.masters if surplus == 0 or self.has_cause_for_hold(one.machine))
         candidates = set(candidates) - {master.id for master in held if self.why_master_held(master)}
         if surplus == 0 and len(self.serving_masters) == len(self.masters):
             events = system_events.find_due(self.memory, candidates, self.config.maintenance_windows, self.at)
@@ -448,7 +467,7 @@ class ControlPlane:
     def next_remediation(self, master: Master) -> Remediation:
         """Return the next remediation for an unhealthy master, skipping those that would break the quorum or
         wipe local volumes."""
-        skipped = {StepKind.REPLACE_SYSTEM_DISK} if self.why_held(master.machine) else set()
+        skipped = {StepKind.REPLACE_SYSTEM_DISK} if self.why_data_held(master.machine) else set()
         if master.member is not None:
             if not self.project_change(ChangeKind.INTERRUPT, master.member.id).safe:
                 skipped = {StepKind.REBOOT, StepKind.REPLACE_SYSTEM_DISK}
@@ -463,7 +482,7 @@ class ControlPlane:
             master.member is not None
             or master.node is None
             or not master.running
-            or self.why_held(master.machine)
+            or self.why_data_held(master.machine)
         ):
             return False
         last = self.memory.last(

@@ -178,5 +178,7 @@ def _uncertain_machine(instance_id: str, facts: _Facts) -> MachineState:
         status=UNKNOWN_STATUS,
         created=known.created,
         spec=known.spec,
+        spot=known.spot,
+        lock=names.LOCK_RECLAIMED if known.reclaim else "",
         discovery=Discovery.UNCLEAR,
     )

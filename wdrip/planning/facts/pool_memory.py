@@ -17,7 +17,11 @@ def update_pools(
     if observation.node_pools is None or observation.nodes is None:
         return memory.pools
     before = memory.pools or {}
-    counts = Counter(one.node_pool for one in observation.machines if one.instance_id not in memory.held)
+    counts = Counter(
+        one.node_pool
+        for one in observation.machines
+        if one.instance_id not in memory.held and not one.is_reclaimed
+    )
     return {
         pool.name: _pool_memory(
             pool,

@@ -12,7 +12,7 @@ from wdrip import names
 from wdrip.models.observation.cluster import ClusterObservation, Discovery, MachineState
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import RETENTION, KnownMachine, Memory, Outcome, PoolMemory
+from wdrip.models.reconcile.memory import RETENTION, KnownMachine, Memory, Outcome, PoolMemory, Reclaim
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import last_comparison, update_comparisons
 from wdrip.planning.facts import leases
@@ -36,7 +36,7 @@ LEARNER = "learner"
 MEMBER_WITHOUT_MACHINE = "member-without-machine"
 NODE_WITHOUT_MACHINE = "node-without-machine"
 GONE = "gone"
-"""A machine that had a Node no longer exists, and wdrip did not delete it."""
+"""A machine that had a Node no longer exists, and wdrip did not delete it. Spot instances do not count."""
 UNTAGGED = "untagged"
 CRD_MISSING = "definition-missing"
 API_UNLISTED = "api-unlisted"
@@ -245,7 +245,14 @@ def _update_machines(memory: Memory, observation: ClusterObservation) -> dict[st
         if instance not in existing and known.seen > at - RETENTION
     ]
     newest = sorted(absent, key=lambda item: (item[1].seen, item[0]))[-MAX_ABSENT:]
-    return {**dict(newest), **existing}
+    machines = {**dict(newest), **existing}
+    handled = {attempt.subject for attempt in memory.attempts if attempt.is_reclaim}
+    handled |= {instance for instance, known in memory.machines.items() if known.reclaim is Reclaim.HANDLED}
+    return machines | {
+        instance: known.model_copy(update={"reclaim": Reclaim.HANDLED})
+        for instance, known in machines.items()
+        if known.reclaim and instance in handled
+    }
 
 
 def _known_machine(machine: MachineState, at: datetime) -> KnownMachine:
@@ -257,6 +264,8 @@ def _known_machine(machine: MachineState, at: datetime) -> KnownMachine:
         created=machine.created,
         seen=at,
         spec=machine.spec,
+        spot=machine.spot,
+        reclaim=Reclaim.ANNOUNCED if machine.is_reclaimed else None,
     )
 
 
@@ -294,7 +303,8 @@ def _gone_symptoms(
 ) -> Iterator[str]:
     existing = {machine.instance_id for machine in observation.machines}
     for instance in joined:
-        if instance in machines and instance not in existing and not was_removed_by_wdrip(memory, instance):
+        is_missing = instance in machines and instance not in existing
+        if is_missing and not machines[instance].spot and not was_removed_by_wdrip(memory, instance):
             yield symptom(GONE, instance)
 
 

@@ -15,6 +15,7 @@ from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.memory import Memory, Obstacle
 from wdrip.models.reconcile.system_events import SystemEvent
 from wdrip.planning.facts.maintenance_windows import closed_until
+from wdrip.planning.facts.subscriptions import subscription_blockers
 
 READ_EVERY = timedelta(minutes=30)
 """ECS announces maintenance days ahead, so the events are read rarely."""
@@ -73,8 +74,9 @@ def find_due(
 
 
 def cloud_blockers(memory: Memory, observation: ClusterObservation) -> Iterator[Obstacle]:
-    """Yield the locks and the planned maintenance, for `wdrip status` and the MasterSet."""
-    for lock in sorted({machine.lock for machine in observation.machines} - {""}):
+    """Yield the subscriptions, locks and planned maintenance, for `wdrip status` and the MasterSet."""
+    yield from subscription_blockers(observation)
+    for lock in sorted({machine.lock for machine in observation.machines} - {"", names.LOCK_RECLAIMED}):
         locked = [machine for machine in observation.machines if machine.lock == lock]
         yield Obstacle(
             reason=Reason.MACHINE_LOCKED,

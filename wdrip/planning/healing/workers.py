@@ -35,12 +35,13 @@ def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
 
 
 def record_held(plane: ControlPlane) -> Memory:
-    """Return the memory with the held machines: broken ones that are kept because of their local volumes.
+    """Return the memory with the held machines: broken ones that are kept for their data or subscription.
 
     A machine stays held until it is healthy or gone. Call this after `refresh_memory`.
     """
     memory = plane.memory
-    if not plane.nodes_readable or not (memory.held or plane.observation.node_data):
+    subscribed = any(machine.subscribed_until for machine in plane.observation.machines)
+    if not plane.nodes_readable or not (memory.held or plane.observation.node_data or subscribed):
         return memory
     broken = {
         machine.instance_id
@@ -149,12 +150,12 @@ class _PoolHealer:
         return self._handle_not_ready(machine, node)
 
     def _release(self, machine: MachineState, node: NodeState | None) -> Act | Wait | None:
-        """Delete a held machine once its volumes no longer protect it. Until then, a user can repair it."""
+        """Delete a held machine once nothing holds it any more. Until then, a user can repair it."""
         if not self.plane.nodes_readable or not machine.is_confirmed or self.plane.why_held(machine):
             return None
         if node is None and machine.status == "Running":
             return self._handle_missing_node(machine)
-        why = f"{machine.instance_id} is broken, and no longer held for its local volumes"
+        why = f"{machine.instance_id} is broken, and no longer held"
         return self._act_with_backoff(machine, StepKind.DELETE_MACHINE, why)
 
     def _start(self, machine: MachineState) -> Act | Wait:
@@ -247,7 +248,9 @@ class _PoolHealer:
         why: str,
         step: StepKind = StepKind.DELETE_MACHINE,
     ) -> Act | Wait:
-        if self.plane.why_held(machine):
+        # A subscription prevents a deletion, but not a new system disk.
+        why_held = self.plane.why_held if step is StepKind.DELETE_MACHINE else self.plane.why_data_held
+        if why_held(machine):
             return report_held(self.plane, machine)
         until = self.plane.throttled_until(pool_group(self.name), len(self._machines), machine.instance_id)
         if until is not None:

@@ -1,4 +1,4 @@
-"""Holding the machines of current and former masters that have local volumes, instead of deleting them.
+"""Holding current and former masters that have local volumes or subscriptions, instead of deleting them.
 
 A former master is tagged as retired, so that no other planner sees it. Its Node stays, because that is where
 the volumes are located and where a user gives consent.
@@ -15,11 +15,14 @@ from wdrip.models.reconcile.decision import Act, Target, Wait
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import system_events
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.subscriptions import why_subscription_holds
 from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.workloads.volumes import why_held
 
 UNKNOWN_VOLUMES = "unknown"
 """The value of `names.TAG_HELD` if the volumes could not be read."""
+SUBSCRIPTION = "subscription"
+"""The tag's value for a machine that is held only for its subscription."""
 NODE_LOST = "node-lost"
 """The tag's value if the Node is gone although no user deleted it. Only a user can delete such a machine."""
 
@@ -33,8 +36,10 @@ def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
         return
     ids = [master.id for master in plane.remaining_masters]
     maintained = {event.instance_id for event in system_events.find_near(plane.memory, ids, plane.at)}
+    master_set = plane.observation.master_set
+    stops_early = master_set is not None and master_set.replicas != plane.desired_masters
     for master in plane.remaining_masters:
-        is_due = master.id in maintained or plane.outdated.choose([master.id])
+        is_due = stops_early or master.id in maintained or plane.outdated.choose([master.id])
         if is_due and (why := plane.why_master_held(master)):
             yield _notice(master.id, why)
     for machine in plane.observation.retired:
@@ -44,6 +49,8 @@ def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
 
 def why_still_held(machine: RetiredMachine) -> str:
     """Return why the machine is held; empty once a user has consented, or deleted its Node or volumes."""
+    if machine.subscribed_until:
+        return why_subscription_holds(machine)
     if machine.node is not None and machine.node.delete_local_volumes:
         return ""
     if machine.hold == NODE_LOST:
@@ -81,7 +88,9 @@ def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
     elif node is not None and node.delete_local_volumes:
         cause = f"its Node has the annotation {names.ANNOTATION_DELETE_LOCAL_VOLUMES}"
     else:
-        cause = "it has no local volumes"
+        cause = (
+            "it has no subscription any more" if machine.hold == SUBSCRIPTION else "it has no local volumes"
+        )
     # A missing Node counts as consent unless wdrip deleted it, as it does if ECS omits a machine for a while.
     ordered = not machine.has_node and plane.memory.last(instance_id, StepKind.DELETE_NODE) is None
     return Act(

@@ -13,7 +13,7 @@ from wdrip.planning.facts.outdated_masters import list_failed_drains
 from wdrip.planning.facts.remediation import CONFIRM_AFTER
 from wdrip.planning.facts.topology import Master, instance_of
 from wdrip.planning.masters.backup_first import backup_first, is_dead
-from wdrip.planning.masters.held import make_hold_tag
+from wdrip.planning.masters.held import SUBSCRIPTION, make_hold_tag
 
 MAX_LEADER_MOVES = 2
 """Attempts to move the leadership before the leader is removed anyway; etcd then elects another one. An
@@ -35,9 +35,12 @@ def plan_leave(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
         return Wait(message=f"{leaving.id} could not be deleted; the deletion will be retried", until=until)
     target = leaving.target.model_copy(update={"ordered": plane.is_removal_ordered(leaving)})
     data, title = plane.node_data(leaving.machine), ""
-    if data.volumes and not target.ordered and plane.why_held(leaving.machine):
+    if data.volumes and not target.ordered and plane.why_data_held(leaving.machine):
         target = target.model_copy(update={"held_for": make_hold_tag(data)})
         title = f"Hold {leaving.id} for its local volumes"
+    elif leaving.machine.subscribed_until:
+        target = target.model_copy(update={"held_for": SUBSCRIPTION})
+        title = f"Hold {leaving.id} for its subscription"
     return Act(step=StepKind.DELETE_MACHINE, target=target, reason=why, group=group, title=title)
 
 

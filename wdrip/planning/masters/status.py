@@ -110,6 +110,9 @@ def _cloud_conditions(plane: ControlPlane) -> Iterator[Condition]:
         yield _condition(Type.CLOUD_MAINTENANCE, True, Reason.MAINTENANCE_PLANNED, message)
     elif message := describe(Reason.MAINTENANCE_UNKNOWN):
         yield _condition(Type.CLOUD_MAINTENANCE, None, Reason.MAINTENANCE_UNKNOWN, message)
+    for reason in (Reason.SUBSCRIBED, Reason.SUBSCRIPTION_EXPIRING):
+        if message := describe(reason):
+            yield _condition(Type.SUBSCRIPTIONS, True, reason, message)
     if message := describe(Reason.MACHINE_LOCKED):
         yield _condition(Type.MACHINES_LOCKED, True, Reason.MACHINE_LOCKED, message)
 

@@ -53,7 +53,7 @@ class Rollout:
     launch_failed: bool = False
     """True if any machine of the pool's last launch failed."""
     held: tuple[MachineState, ...] = ()
-    """The due machines that stay because of their local volumes."""
+    """The due machines that stay because of their local volumes or subscriptions."""
 
     @property
     def is_active(self) -> bool:
@@ -134,7 +134,7 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
         return ready, not cordoned, unsafe, failures, machine.created, machine.instance_id
 
     # While volumes cannot be read, the rollout waits and keeps its surge machines.
-    held = tuple(one for one in due if plane.node_data(one).volumes and plane.why_held(one, planned=True))
+    held = tuple(one for one in due if plane.has_cause_for_hold(one) and plane.why_held(one, planned=True))
     skipped = {*plane.memory.paused_machines, *(machine.instance_id for machine in held)}
     replaceable = tuple(
         machine

@@ -16,6 +16,7 @@ from types import MappingProxyType
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list, singular_or_plural
+from wdrip.models.change.findings import Finding
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, Decision, Gate, Settled, StepKind, Target, Wait, first_of
@@ -25,7 +26,7 @@ from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.gates.crds import describe_crd_problem
 from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
 from wdrip.planning.gates.pause import wait_for_annotation
-from wdrip.planning.pools import grow, rollout, shrink
+from wdrip.planning.pools import grow, reclaims, rollout, shrink
 from wdrip.planning.pools.backoff import join_backoff, write_backoff
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.machines import classify_machines, find_replacements
@@ -91,14 +92,9 @@ def plan_pool(
     machines = classify_machines(plane, pool.name)
     context = PoolContext(plane, pool, machines, facts, scaling, cluster_zones, find_rollout(plane, pool))
     if pool.deleting:
-        return shrink.plan_deletion(context)
-    problems = (
-        *find_name_problems(pool.name),
-        *find_tag_count_problems(pool.spec, plane.config.iaas.tags),
-        *find_setup_problems(pool.spec, plane.config.node_setup),
-        *find_spec_problems(pool.spec, tuple(cluster_zones), plane.config.kubernetes.version),
-    )
-    if problems:
+        wait = reclaims.plan_during_reclaims(context) or reclaims.wait_for_release(context)
+        return wait or shrink.plan_deletion(context)
+    if problems := find_pool_problems(plane, pool, cluster_zones):
         return Wait(message=" | ".join(map(str, problems)), reason_code=Reason.REFUSED)
     size, resize = _plan_size(context)
     if isinstance(resize, Act):
@@ -114,6 +110,18 @@ def plan_pool(
         )
         decision = next(filter(None, waits), decision)
     return decision
+
+
+def find_pool_problems(
+    plane: ControlPlane, pool: NodePoolState, cluster_zones: Sequence[str]
+) -> tuple[Finding, ...]:
+    """Return the problems for which the pool is refused."""
+    return (
+        *find_name_problems(pool.name),
+        *find_tag_count_problems(pool.spec, plane.config.iaas.tags),
+        *find_setup_problems(pool.spec, plane.config.node_setup),
+        *find_spec_problems(pool.spec, tuple(cluster_zones), plane.config.kubernetes.version),
+    )
 
 
 def wait_if_protected(pool: NodePoolState) -> Wait | None:
@@ -157,11 +165,12 @@ def _plan_machines(context: PoolContext) -> Decision:
     """Return the next step towards the desired number of machines."""
     machines, desired = context.machines, context.pool.desired
     if (
-        removal := shrink.remove_failed(context)
+        urgent := reclaims.plan_during_reclaims(context)
+        or shrink.remove_failed(context)
         or shrink.remove_held(context)
         or remove_unused_surge(context)
     ):
-        return removal
+        return urgent
     if context.rollout.is_active and (decision := _plan_rollout(context)) is not None:
         return decision
     if len(machines.active) <= desired:

@@ -1,4 +1,4 @@
-"""Choosing the machines to remove from a pool, and reporting those that are held for their local volumes.
+"""Choosing the machines to remove from a pool, and reporting those that are held.
 
 If a drain times out, that machine is skipped for a while and another is removed instead. This is not done for
 a machine that could not be deleted: the cause, e.g. a missing permission, mostly affects the next machine
@@ -101,7 +101,9 @@ def remove_some(
     context: PoolContext, candidates: Sequence[MachineState], number: int, reason: str
 ) -> Decision:
     """Remove the first `number` candidates. A machine whose deletion was rejected counts towards `number`."""
-    undeletable = sum(is_undeletable(context.plane, machine, context.facts) for machine in candidates)
+    undeletable = sum(
+        is_undeletable(context.plane, one, context.facts) for one in candidates if not one.subscribed_until
+    )
     return _remove_first(context, candidates, min(max(0, number - undeletable), MAX_REMOVALS), reason)
 
 
@@ -206,7 +208,8 @@ def with_target(decision: Decision, **fields: object) -> Decision:
 
 def list_held(plane: ControlPlane, pool: NodePoolState) -> list[Wait]:
     """Return a notice for each held machine that is broken, outdated or due for the cloud's maintenance."""
-    if pool.deleting or not plane.observation.node_data:
+    subscribed = any(machine.subscribed_until for machine in plane.machines_by_pool.get(pool.name, ()))
+    if pool.deleting or not (plane.observation.node_data or subscribed):
         return []
     machines = classify_machines(plane, pool.name)
     ready = {machine.instance_id for machine in machines.ready}
@@ -217,7 +220,7 @@ def list_held(plane: ControlPlane, pool: NodePoolState) -> list[Wait]:
 
 
 def report_held(plane: ControlPlane, machine: MachineState) -> Wait:
-    """Return the notice that names the machine's data, and the command that gives consent."""
+    """Return the notice that says why the machine is held, and how to release it."""
     return Wait(message=plane.why_held(machine), reason_code=Reason.MACHINE_HELD, subject=machine.instance_id)
 
 
@@ -225,7 +228,8 @@ def _sort_for_removal(context: PoolContext) -> list[MachineState]:
     """Return the pool's active machines in the order in which they should be removed.
 
     First come unhealthy machines, then outdated ones, those due for the cloud's maintenance, cordoned ones,
-    empty ones, those without bare pods, and the newest. Those with local volumes follow, then paused ones.
+    empty ones, those without bare pods, and the newest. Subscriptions follow, then machines with local
+    volumes, then paused ones: no data is deleted just because another machine was converted.
     """
     cordoned = {node.name for node in context.plane.observation.nodes or () if node.unschedulable}
     ready = frozenset(machine.instance_id for machine in context.machines.ready)
@@ -238,7 +242,8 @@ def _sort_for_removal(context: PoolContext) -> list[MachineState]:
         load = context.facts.loads.get(machine.node_name, empty)
         return (
             context.plane.is_paused(machine.instance_id),
-            bool(context.plane.why_held(machine)),
+            bool(context.plane.why_data_held(machine)),
+            machine.subscribed_until is not None,
             bool(context.plane.node_data(machine).volumes),
             machine.instance_id in ready,
             machine.instance_id not in outdated,
@@ -258,6 +263,9 @@ def _remove_first(
 ) -> Decision:
     """Remove the first candidates whose removal has not failed recently, or wait for the next retry."""
     plane, facts = context.plane, context.facts
+    if all(machine.subscribed_until for machine in candidates):
+        return report_held(plane, candidates[0])
+    candidates = [machine for machine in candidates if not machine.subscribed_until]
     confirmed = [machine for machine in candidates if machine.is_confirmed]
     if not confirmed and (wait := wait_for_uncertain(plane, candidates)) is not None:
         return wait

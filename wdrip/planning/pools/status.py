@@ -128,7 +128,11 @@ def _find_phase(pool: NodePoolState, decision: Decision, machines: PoolMachines)
     if pool.deleting:
         return PoolPhase.DELETING
     if isinstance(decision, Wait):
-        phases: dict[str, PoolPhase] = {Reason.REFUSED: PoolPhase.REFUSED, Reason.JOINING: PoolPhase.GROWING}
+        phases: dict[str, PoolPhase] = {
+            Reason.REFUSED: PoolPhase.REFUSED,
+            Reason.JOINING: PoolPhase.GROWING,
+            Reason.REPLACING: PoolPhase.REPLACING,
+        }
         return phases.get(decision.reason_code, PoolPhase.WAITING)
     if not isinstance(decision, Act):
         return PoolPhase.READY

@@ -202,6 +202,10 @@ class Ecs:
             vpc_id="simulated",
             tags=tags if machine.is_confirmed else {},
             created=machine.created,
+            lock=machine.lock,
+            spot=machine.spot,
+            charge_type="PrePaid" if machine.subscribed_until else "PostPaid",
+            expires=machine.subscribed_until,
         )
 
     def zones(self) -> list[Zone]:
@@ -214,12 +218,24 @@ class Ecs:
         return InstanceType(type_id, CPUS[type_id], 8.0, "X86")
 
     def run_instance(
-        self, *, name: str, type_id: str, zone_id: str, tags: Mapping[str, str], client_token: str, **_: Any
+        self,
+        *,
+        name: str,
+        type_id: str,
+        zone_id: str,
+        tags: Mapping[str, str],
+        client_token: str,
+        **more: Any,
     ) -> str:
-        if not self._cluster.in_stock or zone_id in self._cluster.sold_out:
+        spot = more["spot"] is not None
+        if (
+            not self._cluster.in_stock
+            or zone_id in self._cluster.sold_out
+            or (spot and self._cluster.spot_sold_out)
+        ):
             raise OutOfStockError("OperationDenied.NoStock: the type is sold out")
         host = self._cluster.add_host(client_token, zone_id, tags[names.TAG_ROLE], tags[names.TAG_NODE_POOL])
-        self._names[host.id] = name
+        self._names[host.id], host.spot = name, spot
         self._cluster.types[host.id], host.spec = type_id, tags.get(names.TAG_SPEC, "")
         self._judge.look()
         self._timeline.count_write()
@@ -227,6 +243,8 @@ class Ecs:
 
     def delete_instance(self, instance_id: str) -> None:
         if host := self._cluster.hosts.get(instance_id):
+            if host.subscribed_until:
+                raise PermanentError("ChargeTypeViolation: the machine is a subscription")
             self._judge.allow("deletes", host.node_name)
             self._cluster.delete_host(instance_id)
             self._timeline.count_write()

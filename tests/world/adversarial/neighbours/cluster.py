@@ -77,6 +77,7 @@ class SharedCluster(PodControllers):
     """The instance types of the machines that pools have bought, by instance id."""
     sold_out: set[str] = field(default_factory=set)
     """The zones in which pools get no machine."""
+    spot_sold_out: bool = False
     volumes_torn_off: list[str] = field(default_factory=list)
     """Those that were still attached when wdrip deleted their machine."""
     controllers_renewed: datetime | None = None

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from wdrip.models.api.node_pool import NodePoolSpec, Strategy
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change.findings import Finding, Status, failed_if
+from wdrip.models.observation.cluster import MachineState
 from wdrip.models.observation.workload import (
     HOSTNAME,
     SAFE_TO_EVICT,
@@ -16,6 +17,7 @@ from wdrip.models.observation.workload import (
     VolumeState,
     Workload,
 )
+from wdrip.planning.facts import subscriptions
 from wdrip.planning.pools.drain import find_blocked_pods
 from wdrip.planning.workloads.removal import RemovalCost, assess_removal
 from wdrip.planning.workloads.scheduling import (
@@ -211,6 +213,13 @@ def check_volumes(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Fin
         else:
             remedy = f"move the data first, or allow its deletion with `{consent_command(node.name)}`"
             yield Finding(f"{text}, and would be deleted with its machine", remedy)
+
+
+def check_subscriptions(machines: Iterable[MachineState], replaced: Collection[str]) -> Iterator[Finding]:
+    """Warn about machines that the change cannot replace yet. replaced: the names of the Nodes to replace."""
+    if ids := [one.instance_id for one in machines if one.subscribed_until and one.node_name in replaced]:
+        text = f"the change will wait at {abbreviate_list(ids)}, because ECS does not delete a subscription"
+        yield Finding(text, subscriptions.REMEDY, Status.WARNING)
 
 
 def check_unlocated_volumes(volumes: Sequence[VolumeState], pods: Sequence[PodState]) -> Iterator[Finding]:

@@ -156,14 +156,17 @@ def record_scaling(memory: Memory, scaling: Mapping[str, ScalingDecision]) -> Me
 
 
 def _adjust_nodes(observed: Observed, workload: Workload, starting: set[str]) -> list[NodeCapacity]:
-    """Return the Nodes with the GPUs that they will soon report. Those with a startup taint are not Ready."""
+    """Return the Nodes with their expected GPUs. Starting and reclaimed ones are not Ready."""
     gpus = {
         machine.node_name: facts.gpus or 0
         for machine in observed.observation.machines
         if (facts := observed.pools.get(machine.node_pool)) and facts.instance_type == machine.instance_type
     }
+    closed = starting | {
+        machine.node_name for machine in observed.observation.machines if machine.is_reclaimed
+    }
     nodes = [
-        node.model_copy(update={"ready": False}) if node.name in starting else node for node in workload.nodes
+        node.model_copy(update={"ready": False}) if node.name in closed else node for node in workload.nodes
     ]
     return with_expected_gpus(nodes, gpus, observed.observation.at)
 
@@ -214,7 +217,9 @@ def _describe_pool(
             if (pause := backoff.removal_backoff(plane, machine, facts))
         }
         | {
-            machine.node_name: _describe_data(plane.node_data(machine))
+            machine.node_name: "it has a subscription"
+            if machine.subscribed_until
+            else _describe_data(plane.node_data(machine))
             for machine in machines.active
             if plane.why_held(machine)
         },

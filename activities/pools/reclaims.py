@@ -1,0 +1,140 @@
+"""Draining and replacing the spot instances that ECS is about to reclaim.
+
+These are two activities, so that a retry of one never delays the other.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+from temporalio import activity
+
+from activities.api.session import cluster_api
+from activities.machine.drain import drain
+from activities.machine.local_data import read_node_data
+from activities.machine.lookup import cluster_tags, find_machine, machines_in_service
+from activities.machine.node_labels import leave_load_balancers
+from activities.pools.steps import PoolSteps, name_machine
+from activities.runtime.step_activity import StepCall
+from activities.store.memory import read_memory
+from activities.store.records import read_record
+from activities.support import clock
+from activities.support.clients import ActivityGroup
+from activities.support.parallel import run_parallel
+from activities.support.waiting import Pending, wait_for
+from activities.tasks import ReclaimTask, StepResult
+from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
+from wdrip.errors import PermanentError, TemporaryError, WdripError
+from wdrip.models.api.node_pool import DrainPolicy
+from wdrip.models.base.text import truncate
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
+from wdrip.models.reconcile.decision import Act, Launch, Target
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import PoolMemory
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.create.images import why_pool_image_fails
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.pools.drain import DrainOutcome
+from wdrip.planning.pools.reclaims import count_replacements, place_replacements
+from wdrip.planning.pools.scale import find_pool_problems
+from wdrip.planning.pools.spec import zones_for
+from wdrip.planning.workloads.volumes import describe_deleted
+
+NOTICE_SECONDS = 300
+"""How long a machine still runs after its notice. Evictions are tried until the end."""
+
+
+class ReclaimSteps(ActivityGroup):
+    """The activities that respond to a notice. Both are idempotent, and check the notice again."""
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def drain_reclaimed(self, task: ReclaimTask) -> dict[str, str]:
+        """Drain the machines in parallel, and return what is lost with each, by instance id."""
+        record = read_record(self._clients, task.cluster)
+        calls = [partial(self._drain, record, instance_id) for instance_id in task.machines]
+        return dict(zip(task.machines, map(truncate, run_parallel(calls, len(calls))), strict=True))
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def replace_reclaimed(self, task: ReclaimTask) -> StepResult:
+        """Launch and join a replacement for each machine that its pool still needs."""
+        record = read_record(self._clients, task.cluster, fresh=True)
+        ecs, memory = self._clients.ecs(record.provider), read_memory(self._clients, task.cluster).memory
+        machines = machines_in_service(ecs, record)
+        observation = ClusterObservation(at=clock.now(), api=Health.HEALTHY, machines=machines)
+        plane = ControlPlane(observation, memory, record.config, record)
+        reclaimed = [one for one in machines if one.instance_id in task.machines and one.is_reclaimed]
+        step = StepCall(task.cluster, record, _grow(()), attempt_id="")
+        existing = {instance.name for instance in ecs.instances(tags=cluster_tags(record))}
+        launches: list[Launch] = []
+        with cluster_api(self._clients, record) as api:
+            for name in sorted({machine.node_pool for machine in reclaimed}):
+                if (raw := api.node_pool(name)) is None or _is_refused(plane, pool := node_pool_state(raw)):
+                    continue
+                wanted = _place(api, record, pool, [one for one in reclaimed if one.node_pool == name])
+                # An earlier try may have launched some. They count as the pool's, and must still join.
+                begun = [launch for launch in wanted if name_machine(step, launch) in existing]
+                launches += (
+                    begun + [one for one in wanted if one not in begun][: count_replacements(plane, pool)]
+                )
+        if not launches:
+            return StepResult(attempts=())
+        return PoolSteps(self._clients).add_machines(replace(step, act=_grow(launches)))
+
+    def _drain(self, record: ClusterRecord, instance_id: str) -> str:
+        def try_once() -> str | Pending:
+            try:
+                machine = find_machine(self._clients.ecs(record.provider), record, instance_id)
+                if machine is None or not machine.is_reclaimed:
+                    return "it was not drained, because it is gone or has no notice any more"
+                with cluster_api(self._clients, record) as api:
+                    return _drain_node(api, machine)
+            except TemporaryError as error:
+                # Temporal would retry only after the other drains have ended, which may be too late.
+                return Pending(seen=str(error))
+
+        try:
+            return wait_for(f"the drain of {instance_id}", try_once, "its pods end with the machine")
+        except PermanentError as error:
+            return f"it was not drained: {error}"
+
+
+def _drain_node(api: ClusterApi, machine: MachineState) -> str:
+    """Drain the machine's Node, and return which pods and volumes are lost with it."""
+    node = api.node(machine.node_name)
+    if node is None or node.paused:
+        return "it was not drained, because its Node is paused" if node else ""
+    api.set_unschedulable(node.name, True)
+    with suppress(WdripError):
+        leave_load_balancers(api, node.name)
+    policy = DrainPolicy()
+    with suppress(WdripError):
+        policy = node_pool_state(raw).spec.drain if (raw := api.node_pool(machine.node_pool)) else policy
+    volumes = describe_deleted(read_node_data(api, node.name))
+    last = drain(api, node.name, policy.model_copy(update={"timeout_seconds": NOTICE_SECONDS}))
+    pods = "" if last.outcome is DrainOutcome.EMPTY else last.remaining or last.message
+    return "; ".join(filter(None, (volumes, pods)))
+
+
+def _is_refused(plane: ControlPlane, pool: NodePoolState) -> bool:
+    """True if the pool's spec must not be used for a launch. The pool's status says why."""
+    config, known = plane.config, (plane.memory.pools or {}).get(pool.name, PoolMemory())
+    problems = find_pool_problems(plane, pool, config.iaas.all_zones)
+    return bool(problems or known.refusal or why_pool_image_fails(config, pool.spec.infra.image_id))
+
+
+def _place(
+    api: ClusterApi, record: ClusterRecord, pool: NodePoolState, machines: Sequence[MachineState]
+) -> list[Launch]:
+    with_volumes = [
+        one.instance_id for one in machines if (node := api.node(one.node_name)) and node.volumes_attached
+    ]
+    return place_replacements(machines, zones_for(pool.spec, record.config.iaas.all_zones), with_volumes)
+
+
+def _grow(launches: Sequence[Launch]) -> Act:
+    return Act(
+        step=StepKind.GROW_POOLS, target=Target(launches=tuple(launches)), reason="ECS reclaims machines"
+    )

@@ -1,0 +1,71 @@
+"""Waiting for ECS to announce that it reclaims a spot instance. All clusters of a region share one poll."""
+
+import asyncio
+from collections import defaultdict
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from logging import getLogger
+from time import monotonic
+
+from temporalio import activity
+
+from activities.support.clients import Clients
+from activities.support.waiting import deadline
+from activities.tasks import ReclaimTask
+from wdrip import names
+from wdrip.errors import TemporaryError, WdripError
+from wdrip.models.cluster.record import ClusterKey
+
+POLL_SECONDS = 5.0
+
+_log = getLogger(__name__)
+
+
+@dataclass
+class _Poll:
+    """The latest poll of one provider, which is an account in a region."""
+
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    next_at: float = float("-inf")
+    notices: dict[str, dict[str, str]] = field(default_factory=dict)
+    """Each machine's pool, by the cluster's uid and the instance id."""
+
+
+class ReclaimWatch:
+    """Polls ECS for as long as any cluster waits for a notice."""
+
+    def __init__(self, clients: Clients) -> None:
+        self._clients = clients
+        self._polls = defaultdict[str, _Poll](_Poll)
+
+    @activity.defn
+    async def await_reclaims(self, task: ReclaimTask) -> dict[str, str]:
+        """Return all machines with a notice as soon as one is not in the task, or when the time is up."""
+        while not activity.is_worker_shutdown():
+            notices = await self._read(task.cluster)
+            if notices.keys() - task.machines.keys() or datetime.now(UTC) >= deadline():
+                return notices
+            with suppress(TimeoutError):
+                seconds = self._polls[task.cluster.provider].next_at - monotonic()
+                await asyncio.wait_for(activity.wait_for_worker_shutdown(), seconds)
+        raise TemporaryError("the worker is stopping; another worker continues the watch", retry_after=0.1)
+
+    async def _read(self, cluster: ClusterKey) -> dict[str, str]:
+        poll = self._polls[cluster.provider]
+        async with poll.lock:
+            if monotonic() >= poll.next_at:
+                try:
+                    poll.notices = await asyncio.to_thread(self._list_notices, cluster.provider)
+                except WdripError as error:
+                    _log.warning("the notices for spot instances could not be read: %s", error)
+                poll.next_at = monotonic() + POLL_SECONDS
+        return poll.notices.get(cluster.uid, {})
+
+    def _list_notices(self, provider: str) -> dict[str, dict[str, str]]:
+        notices: dict[str, dict[str, str]] = {}
+        for instance in self._clients.ecs(provider).reclaimed_instances():
+            uid, pool = instance.tags.get(names.TAG_CLUSTER_UID), instance.tags.get(names.TAG_NODE_POOL)
+            if uid and pool:
+                notices.setdefault(uid, {})[instance.instance_id] = pool
+        return notices

@@ -1,0 +1,159 @@
+"""Reclaims and conversions: single histories, and random ones whose seeds WDRIP_WORLD_SEEDS chooses."""
+
+from datetime import timedelta
+from random import Random
+
+import pytest
+
+from tests.world.adversarial import history as happens
+from tests.world.adversarial.billing.history import BillingStage, Converts, Reclaims, SpotSoldOut
+from tests.world.adversarial.history import POOL, Event
+from tests.world.adversarial.neighbours.pods import Storage, Workload
+from tests.world.adversarial.rules import RuleBroken
+from tests.world.adversarial.settings import SEEDS
+from tests.world.adversarial.workloads.history import EditsPool, WorkerDies
+from wdrip.models.api.conditions import Reason
+from wdrip.models.reconcile.step_kind import StepKind
+
+WEB = Workload("web", POOL, 3, max_unavailable=1)
+A_WHILE = timedelta(minutes=8)
+HISTORIES = 4
+"""Of one seed."""
+
+
+def settle(stage: BillingStage, *events: Event) -> None:
+    stage.happen(events)
+    stage.run(A_WHILE)
+
+
+def held(stage: BillingStage) -> list[str]:
+    return [
+        action.subject for action in stage.loop.memory.actions_needed if "pay-as-you-go" in action.message
+    ]
+
+
+@pytest.mark.parametrize("mishaps", [(), (WorkerDies(0, 8),)])
+def test_whole_pool_is_drained_and_replaced_once_and_nobody_is_notified(mishaps: tuple[Event, ...]) -> None:
+    with BillingStage(1, 3, workloads=(WEB,), spot={}) as stage:
+        settle(stage, *mishaps, Reclaims(10, 3))
+        assert (stage.cut_off, stage.loop.problems, stage.unfinished()) == ([], [], "")
+        assert [host.spot for host in stage.cluster.bought] == [True] * 3
+        assert not any("GrowPools" in line for line in stage.judge.log)
+
+
+def test_autoscaler_adds_no_machine_for_the_pods_that_wait_for_a_replacement() -> None:
+    with BillingStage(1, 2, workloads=(Workload("large", POOL, 2, millicores=3000),), spot={}) as stage:
+        stage.patch_pool({"autoscaling": {"min": 1, "max": 5}})
+        settle(stage, Reclaims(10))
+        assert (len(stage.cluster.bought), len(stage.cluster.serving("large"))) == (1, 2)
+
+
+@pytest.mark.parametrize("fallback", [True, False])
+def test_sold_out_pool_buys_pay_as_you_go_only_if_it_falls_back(fallback: bool) -> None:
+    with BillingStage(1, 2, workloads=(WEB,), spot={"fallback": fallback}) as stage:
+        settle(stage, SpotSoldOut(0), Reclaims(10))
+        assert [host.spot for host in stage.cluster.bought] == ([False] if fallback else [])
+        assert stage.cut_off == []
+
+
+def test_pool_that_is_reclaimed_during_a_pause_is_replaced_right_after_it() -> None:
+    with BillingStage(1, 3, workloads=(WEB,), spot={}) as stage:
+        settle(stage, happens.Paused(0, 500), Reclaims(10, 3))
+        assert (len(stage.cut_off), stage.loop.problems, stage.unfinished()) == (3, [], "")
+
+
+def test_reclaim_buys_no_machine_for_a_spec_that_is_refused() -> None:
+    with BillingStage(1, 1, spot={"priceLimit": 0.1234}) as stage:
+        settle(stage, Reclaims(10))
+        status = stage.cluster.pool_objects[POOL]["status"]
+        assert (stage.cluster.bought, status["phase"]) == ([], "Refused")
+        assert "spec.infra.spot.priceLimit" in status["message"]
+
+
+def test_subscription_is_removed_last_and_only_after_it_is_converted_back() -> None:
+    with BillingStage(1, 3) as stage:
+        first = stage.cluster.workers(POOL)[0]
+        settle(stage, Converts(0, 1), happens.Workers(100, 1))
+        assert (stage.cluster.workers(POOL), stage.loop.problems) == ([first], [])
+        assert f"{first.id} (until 2026-03-31)" in stage.shown()
+        settle(stage, happens.PoolDeleted(0))
+        assert held(stage) == [first.id]
+        stage.finish()
+
+
+def test_lower_size_deletes_no_local_volume_in_place_of_a_subscription() -> None:
+    with BillingStage(1, 2, workloads=(Workload("db", POOL, 1, storage=Storage.LOCAL),)) as stage:
+        workers = stage.cluster.workers(POOL)
+        (empty,) = (host for host in workers if not stage.cluster.data_on(host.node_name))
+        settle(stage, Converts(0, 1 + workers.index(empty)), happens.Workers(100, 1))
+        assert (stage.cluster.workers(POOL), held(stage)) == (workers, [empty.id])
+
+
+def test_rollout_buys_no_replacement_for_a_subscription() -> None:
+    with BillingStage(1, 2, workloads=(WEB,)) as stage:
+        first = stage.cluster.workers(POOL)[0]
+        settle(stage, Converts(0, 1), EditsPool(100))
+        assert (stage.outdated(), held(stage), len(stage.cluster.bought)) == ([first], [first.id], 1)
+
+
+@pytest.mark.parametrize("which", [0, 3])
+def test_broken_subscription_is_replaced_and_held(which: int) -> None:
+    with BillingStage(3, 1) as stage:
+        broken = Converts(0, which).of(stage)
+        stage.happen([Converts(0, which), happens.Breaks(100, which, StepKind.DELETE_MACHINE)])
+        stage.run(timedelta(hours=2), until=lambda: held(stage))
+        stage.run(A_WHILE)
+        assert (len(stage.sound()), len(stage.sound(POOL)), held(stage)) == (3, 1, [broken.id])
+        assert stage.cluster.member_of(broken) is None
+        stage.finish()
+
+
+@pytest.mark.parametrize(("converted", "left"), [((2,), 1), ((1, 2), 3)])
+def test_masters_scale_down_to_an_odd_number_that_keeps_the_subscriptions(
+    converted: tuple[int, ...], left: int
+) -> None:
+    with BillingStage(3, 1) as stage:
+        ids = [stage.cluster.masters()[which].id for which in converted]
+        settle(stage, *(Converts(0, which) for which in converted), happens.Masters(100, 1))
+        assert set(ids) <= set(stage.cluster.backends)
+        assert (len(stage.sound()), held(stage)) == (left, ids if left > 1 else [])
+        stage.finish()
+
+
+def test_users_are_notified_in_the_week_before_a_subscription_expires() -> None:
+    with BillingStage(1, 1) as stage:
+        settle(stage, Converts(0, 0, days=6), Converts(0, 1, days=8))
+        found = {(problem.reason, problem.subject) for problem in stage.loop.problems}
+        assert found == {(Reason.SUBSCRIPTION_EXPIRING, stage.cluster.masters()[0].id)}
+
+
+def draw_event(random: Random, masters: int, *, spot: bool) -> Event:
+    pick, after = random.choice, random.choice((0, 5, 20, 60, 150, 400))
+    conversion = Converts(after, random.randrange(masters + 3))
+    return pick(
+        [
+            *[Reclaims(after, pick([1, 1, 2, 9])) if spot else conversion] * 5,
+            conversion,
+            SpotSoldOut(after) if spot else happens.Masters(after, pick([1, 3])),
+            *[happens.Workers(after, random.randrange(5))] * 2,
+            *[EditsPool(after, *pick([(1, 0), (0, 1), (2, 0)]))] * 2,
+            pick([happens.PoolDeleted(after), happens.Paused(after, pick([100, 600]))]),
+            WorkerDies(after, random.randint(1, 8)),
+        ]
+    )
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("number", SEEDS)
+@pytest.mark.slow
+def test_reclaims_and_conversions_waste_no_machine_and_trip_no_circuit_breaker(number: int) -> None:
+    random = Random(number)
+    for _ in range(HISTORIES):
+        masters, spot = random.choice([1, 1, 3]), random.choice([None, {}, {"fallback": True}])
+        events = [draw_event(random, masters, spot=spot is not None) for _ in range(random.randint(3, 6))]
+        with BillingStage(masters, 3, workloads=(WEB,), spot=spot) as stage:
+            try:
+                stage.play(events)
+            except RuleBroken as error:
+                pytest.fail(f"{masters} masters, spot {spot}, {events}\n{error}", pytrace=False)
+            assert Reason.CIRCUIT_BREAKER not in {problem.reason for problem in stage.loop.problems}, events

@@ -1,0 +1,95 @@
+"""Replacing the spot instances that ECS reclaims.
+
+A notice leaves five minutes, so the workflow drains and replaces such a machine in parallel with any step.
+The machine leaves its pool at once (`ControlPlane.machines_by_pool`), and ECS deletes it. Until the outcome
+is recorded, the pool only grows: its planner must not launch, join or remove the same replacement.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
+
+from wdrip.models.api.conditions import Reason
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
+from wdrip.models.reconcile.decision import Decision, Launch, Wait, first_of
+from wdrip.models.reconcile.memory import Memory, PoolMemory, Reclaim
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.pools import grow
+from wdrip.planning.pools.context import PoolContext
+
+MAX_RECLAIMS = 100
+"""How many machines of a cluster are handled at a time. The others follow."""
+
+
+def uses_spot(observation: ClusterObservation) -> bool:
+    """True if the cluster has spot instances, or may launch some in its next step."""
+    wanted = any(pool.spec.infra.spot is not None for pool in observation.node_pools or ())
+    return wanted or any(machine.spot for machine in observation.machines)
+
+
+def list_unhandled(memory: Memory) -> dict[str, str]:
+    """Return the pool of each machine whose notice has no recorded outcome yet, by instance id."""
+    return {
+        instance_id: known.node_pool
+        for instance_id, known in sorted(memory.machines.items())
+        if known.reclaim is Reclaim.ANNOUNCED
+    }
+
+
+def plan_during_reclaims(context: PoolContext) -> Decision | None:
+    """Return what the pool does while its reclaimed machines are being replaced; None if there are none."""
+    pool, machines = context.pool, context.machines
+    ids = [one for one, name in list_unhandled(context.plane.memory).items() if name == pool.name]
+    if not ids:
+        return None
+    message = f"ECS reclaims {abbreviate_list(ids)} of pool {pool.name}; wdrip drains and replaces each"
+    wait = Wait(message=message, reason_code=Reason.REPLACING)
+    size = pool.desired - len(ids)
+    if pool.deleting or machines.failed or machines.refused or len(machines.active) >= size:
+        return wait
+    # The joining machines may be the replacements, whose joins were not interrupted.
+    others = replace(machines, joining=(), unhealthy=(*machines.unhealthy, *machines.joining))
+    breaker = context.plane.wait_to_confirm_gone(pool.name) or context.plane.circuit_breaker_for_gone(
+        pool.name
+    )
+    return first_of((breaker or grow.plan_growth(replace(context, machines=others).with_size(size)), wait))
+
+
+def wait_for_release(context: PoolContext) -> Wait | None:
+    """Return a wait if the only machines of a deleted pool are those that ECS is about to release."""
+    name, machines = context.pool.name, context.plane.observation.machines
+    ids = [machine.instance_id for machine in machines if machine.node_pool == name]
+    if context.machines.all or not ids:
+        return None
+    return Wait(message=f"pool {name} is deleted once ECS has reclaimed {abbreviate_list(ids)}")
+
+
+def count_replacements(plane: ControlPlane, pool: NodePoolState) -> int:
+    """Return how many machines the pool lacks without its reclaimed ones. A shrinking pool may lack none."""
+    size, bounds = pool.desired, pool.spec.autoscaling
+    if bounds is not None:
+        known = (plane.memory.pools or {}).get(pool.name, PoolMemory())
+        size = min(max(size, known.size or 0), bounds.max)
+    staying = sum(
+        one.instance_id not in plane.memory.held for one in plane.machines_by_pool.get(pool.name, ())
+    )
+    return 0 if pool.deleting else max(size - staying, 0)
+
+
+def place_replacements(
+    reclaimed: Iterable[MachineState], zones: Sequence[str], with_volumes: Collection[str]
+) -> list[Launch]:
+    """Return a launch for each machine, in its zone if the pool still uses that.
+
+    zones: the pool's. with_volumes: the machines with attached cloud disks, which work only in that zone.
+    """
+    return [
+        Launch(
+            node_pool=machine.node_pool,
+            zone_id=machine.zone_id if machine.zone_id in zones else zones[0],
+            only_here=machine.zone_id in zones and machine.instance_id in with_volumes,
+            replaces=machine.instance_id,
+            reclaim=True,
+        )
+        for machine in reclaimed
+    ]

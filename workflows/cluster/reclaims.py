@@ -146,7 +146,8 @@ class Reclaims:
         async def replace() -> None:
             try:
                 summary = "Replace the spot instances that ECS reclaims"
-                result = await run_activity(ReclaimSteps.replace_reclaimed, task, summary, REPLACE_DEADLINE)
+                deadline = REPLACE_DEADLINE + cluster.record.config.node_setup.extra_time
+                result = await run_activity(ReclaimSteps.replace_reclaimed, task, summary, deadline)
                 launches.extend(result.attempts)
             except FailureError as error:
                 errors.append(f"the replacement failed: {describe_failure(error)}")

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from activities.api.admission import find_blockage
+from activities.api.admission import find_deadlock
 from activities.change.preflight import objects
 from activities.change.preflight.reads import API_SERVICES, NAMESPACES, Reads
 from activities.create import checklist
@@ -136,6 +136,7 @@ def check_edited_flags(reads: Reads) -> Iterator[Finding]:
 
 
 def check_static_pods(reads: Reads) -> Iterable[Finding]:
+    """Find manual changes to static pods, which would be lost when their masters are replaced."""
     record, scope = reads.record, reads.scope
     # After a stopped change, some masters may still run with that change's arguments.
     templates = [stage.template for stage in record.change.stages] if record.change else []
@@ -183,7 +184,7 @@ def check_crds(reads: Reads) -> Iterator[Finding]:
 
 
 def check_admission(reads: Reads) -> Iterator[Finding]:
-    if blocking := find_blockage(reads.api()):
+    if blocking := find_deadlock(reads.api()):
         yield Finding(blocking.problem, blocking.remedy)
 
 

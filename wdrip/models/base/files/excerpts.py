@@ -73,6 +73,7 @@ class Lines:
         return False
 
     def _mask(self, number: int) -> str:
+        """Return the line with this number, and hide whatever in it may be a secret."""
         line, (parent, grandparent) = self.content(number), self._find_parents(number)
         keys = list(_KEY.finditer(line))
         start = _match_end(_ITEM, line)

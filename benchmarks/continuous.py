@@ -11,7 +11,7 @@ from benchmarks.ratio import Ratio, time_call
 from tests.e2e import recording
 from tests.e2e.live_cluster import NAME, LiveCluster
 
-_SETTINGS = "backup: {intervalSeconds: 86400, keep: 10}\n"
+_SETTINGS = "backup: {intervalSeconds: 86400, keep: 10, continuous: true}\n"
 """A scheduled snapshot would shorten the replay, and those after a recovery must not displace its base."""
 
 _LOSS_RUNS = 5

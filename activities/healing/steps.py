@@ -6,7 +6,7 @@ from functools import partial
 from temporalio import activity
 
 from activities.api.session import await_node, cluster_api
-from activities.machine.bootstrap import replace_kubelet_certificate
+from activities.machine.bootstrap import prepare_disks, replace_kubelet_certificate
 from activities.machine.drain import drain
 from activities.machine.join import NodeJoiner
 from activities.machine.local_data import check_local_volumes, list_pods_with_data
@@ -190,6 +190,8 @@ class MachineSteps:
             pool = api.node_pool(machine.node_pool)
         if pool is None:
             raise PermanentError(f"there is no node pool {machine.node_pool}")
+        # The join would treat the disks as those of a new machine. After this, it formats nothing.
+        prepare_disks(self._clients, _node_task(task, machine), were_used=True)
         self.join_and_await(task, machine.instance_id, machine.node_pool, node_pool_state(pool).spec)
 
     @attempt_activity("delete_machine")
@@ -249,6 +251,8 @@ class MachineSteps:
             with suppress(WdripError):
                 known = read_memory(self._clients, task.cluster).memory.machines.get(instance_id)
                 tags |= {names.TAG_SPEC: known.spec} if known and known.spec else {}
+                # Without this one, a new system disk would not mount the data disks.
+                tags |= {names.TAG_DATA_DISKS: str(known.data_disks)} if known and known.data_disks else {}
         ecs.tag_instances([instance_id], {**cluster_tags(record), **tags})
         return f"tagged as a {role}"
 

@@ -59,8 +59,11 @@ def prepare_identity(clients: Clients, task: NodeTask) -> str:
         ) from error
 
 
-def prepare_disks(clients: Clients, task: NodeTask) -> None:
-    """Format and mount the data disks with which the machine was launched, whatever its spec says now."""
+def prepare_disks(clients: Clients, task: NodeTask, *, were_used: bool = False) -> None:
+    """Format and mount the data disks with which the machine was launched, whatever its spec says now.
+
+    were_used: the machine has run pods before, so unknown content of an encrypted disk may be users' data.
+    """
     machine, uses = task.machine, f"etcd|containers|{patterns.MOUNT_PATH}"
     if not machine.data_disks:
         return
@@ -69,11 +72,8 @@ def prepare_disks(clients: Clients, task: NodeTask) -> None:
         pause(seconds)
         disks = [disk for disk in ecs.own_disks(machine.instance_id) if re.fullmatch(uses, disk.use)]
         if len(disks) == machine.data_disks:
-            run(
-                clients,
-                task,
-                operations.prepare_disks((disk.disk_id, disk.use, disk.encrypted) for disk in disks),
-            )
+            listed = [(disk.disk_id, disk.use, disk.encrypted and not were_used) for disk in disks]
+            run(clients, task, operations.prepare_disks(listed))
             return
     raise PermanentError(
         f"{machine.instance_id} was launched with {machine.data_disks} data disks, but has {len(disks)}",

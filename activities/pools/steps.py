@@ -187,11 +187,14 @@ class PoolSteps:
     def _join(self, task: StepCall, launch: Launch, instance_id: str, pool: NodePoolState) -> None:
         record, ecs = task.record, self._clients.ecs(task.record.provider)
         machine = find_machine(ecs, record, instance_id) if launch.instance_id else None
-        if machine is not None and launch.rollout:
+        # A Ready Node only finishes the set-up that it has. The cluster's may have changed since.
+        if machine is not None and (launch.rollout or record.config.node_setup.revisions):
             with cluster_api(self._clients, record) as api:
                 if (node := api.node(machine.node_name)) is not None and node.is_ready:
                     joined = NodeTask(record=record, machine=machine.record)
                     MachineSetup(self._clients, joined, pool.spec.setup or "").run_after_join()
+                    if not (launch.rollout or node.last_applied) and (pool.spec.labels or pool.spec.taints):
+                        record_registration(api, node.name, pool.spec.marks)
                     return
         if machine is not None and machine.spec:
             # The join installs the current package, which may have changed since the launch.

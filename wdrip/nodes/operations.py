@@ -35,9 +35,9 @@ def prepare_identity(machine_name: str) -> NodeOperation:
 def prepare_disks(disks: Iterable[tuple[str, str, bool]]) -> NodeOperation:
     """Format the blank data disks, and mount all of them, now and at every boot.
 
-    disks: the id of each, its use (a mount path, `containers` or `etcd`), and whether it is encrypted. On a
-    new system disk, the state of containerd, the kubelet and etcd is deleted. Fails with DATA_IN_THE_WAY or
-    NOT_IN_TIME.
+    disks: the id of each, its use (a mount path, `containers` or `etcd`), and whether it is new and
+    encrypted, and thus blank even if it does not read as zeros. On a new system disk, the state of
+    containerd, the kubelet and etcd is deleted. Fails with DATA_IN_THE_WAY or NOT_IN_TIME.
     """
     # A disk's serial number is its id without the prefix.
     lines = "\n".join(

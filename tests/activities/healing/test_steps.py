@@ -19,6 +19,7 @@ from tests.activities.step_helpers import (
     task,
 )
 from wdrip import names
+from wdrip.clients.ecs import MachineDisk
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.memory import KnownMachine, Memory, Outcome
@@ -96,15 +97,36 @@ def test_missing_tags_are_restored(cloud: ScriptedCloud, run: Run, record: Clust
     assert cloud.machines.machines["i-w"].tags == {**tags(record), **worker}
 
 
-def test_spec_tag_is_restored_from_the_memory(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:
+def test_spec_and_disk_tags_are_restored_from_the_memory(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord
+) -> None:
     untagged_worker(cloud, record)
     own, at = indexed(cloud, record.model_copy(update={"vpc_id": "vpc-1"})), record.created
-    known = KnownMachine(role=names.ROLE_WORKER, node_pool="p", created=at, seen=at, spec="a-b-c-d.e")
+    known = KnownMachine(
+        role=names.ROLE_WORKER, node_pool="p", created=at, seen=at, spec="a-b-c-d.e", data_disks=2
+    )
     stored = StoredMemory(cluster_uid=own.uid, version=1, at=at, memory=Memory(machines={"i-w": known}))
     write_memory(cloud.clients(), own.key, stored)
     step = task(own, StepKind.TAG_MACHINES, node_pool="p", instance_ids=("i-w",))
     run(MachineSteps(cloud.clients()).tag_machines, step)
     assert cloud.machines.machines["i-w"].tags[names.TAG_SPEC] == known.spec
+    assert cloud.machines.machines["i-w"].data_disks == 2
+
+
+def test_healing_never_takes_an_encrypted_disk_with_content_for_blank(cloud, run, record, monkeypatch):
+    disks = []
+    cloud.api.pools["p"] = pool_item()
+    cloud.machines.add("i-w", tags(record) | {names.TAG_DATA_DISKS: "1"}, names.ROLE_WORKER, "p")
+    cloud.machines.own_disks = lambda _: [MachineDisk("d-1", "/mnt/data", 20, True, "")]
+
+    def refuse(listed):
+        disks.extend(listed)
+        raise PermanentError("it has data")
+
+    monkeypatch.setattr("wdrip.nodes.operations.prepare_disks", refuse)
+    step = task(record, StepKind.JOIN_WORKER, instance_id="i-w")
+    assert outcomes(run(MachineSteps(cloud.clients()).join_worker, step)) == [("i-w", Outcome.FAILED)]
+    assert disks == [("d-1", "/mnt/data", False)]
 
 
 @pytest.mark.parametrize(

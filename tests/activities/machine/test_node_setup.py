@@ -16,7 +16,8 @@ from starters.client.logs import list_logs
 from starters.client.node_setup import separate_setups
 from starters.view.operations import print_logs
 from tests.activities.recovery.recoveries import ATTEMPT, secrets_of
-from tests.activities.step_helpers import cloud, indexed, masters, pools, record, task
+from tests.activities.scripted import node_item, pool_item
+from tests.activities.step_helpers import cloud, indexed, masters, pools, record, tags, task
 from tests.wdrip.nodes.conftest import sandbox
 from tests.world.cloud import answer
 from wdrip import names
@@ -29,6 +30,7 @@ from wdrip.models.reconcile.decision import Launch
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.nodes.node_setup import AFTER_JOIN, BEFORE_JOIN
+from wdrip.nodes.operations import leave_cluster
 from wdrip.planning.change.differences import with_value
 
 __all__ = ["cloud", "pools", "record", "sandbox"]
@@ -202,3 +204,25 @@ def test_recovery_retains_a_setup_that_is_newer_than_the_backup_and_survives_its
     master = recovery.run(stages.build_recovery_master, recovery.task(backup))
     assert recovery.operations()[-1] == (master.instance_id, BEFORE_JOIN)
     assert "the command failed" in recovery.run(stages.finish_recovery_setup, recovery.task(backup, master))
+
+
+def test_resumed_join_of_a_ready_node_does_not_apply_a_newer_setup(cloud, record, apply, run, pools):
+    record, cloud.api.pools["p"] = apply(record, SIMPLE), pool_item()
+    old = cloud.machines.add("i-w", tags(record) | {names.TAG_SPEC: "a-b-c-d.e"}, names.ROLE_WORKER, "p")
+    node = names.node_name(old.private_ip, "i-w")
+    cloud.api.node_items[node] = node_item(node)
+    cloud.machines.outputs |= {BEFORE_JOIN: FAILED, AFTER_JOIN: "wdrip-setup done"}
+    launches = (Launch(node_pool="p", zone_id=old.zone_id, instance_id="i-w"),)
+    (attempt,) = run(pools.grow_pools, task(record, StepKind.GROW_POOLS, launches=launches)).attempts
+    assert attempt.outcome is Outcome.DONE
+    assert [name for _, name, _ in cloud.machines.commands] == [AFTER_JOIN]
+    assert cloud.machines.machines["i-w"].tags[names.TAG_SPEC] == "a-b-c-d.e"
+
+
+def test_machine_that_leaves_deletes_its_copy_of_the_setup(cloud, record, machine, apply, run, seen, sandbox):
+    run(MachineSetup(cloud, NodeTask(record=apply(record, SIMPLE), machine=machine)).run_before_join)
+    folder = sandbox.path("/var/lib/wdrip/setup")
+    assert folder.exists()
+    sandbox.program("ctr", "#!/bin/sh\nexit 1\n")
+    assert sandbox.launch(leave_cluster()).code == 0
+    assert not folder.exists()

@@ -150,6 +150,7 @@ class KnownMachine(WorkflowState):
     created: AwareDatetime
     seen: AwareDatetime
     """The last observation in which it existed."""
+    data_disks: int = Field(default=0, exclude_if=lambda count: not count)
     spec: str = Field("", exclude_if=lambda spec: not spec)
     """See `MachineState.spec`."""
     spot: bool = Field(False, exclude_if=lambda spot: not spot)

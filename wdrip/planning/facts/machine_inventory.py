@@ -159,6 +159,8 @@ def _fill_in(machine: MachineState, known: Mapping[str, _Facts]) -> MachineState
         machine = machine.model_copy(update={"private_ip": facts.get("private_ip", "")})
     if facts.get("spec") and not machine.spec:
         machine = machine.model_copy(update={"spec": facts["spec"], "lost_spec": True})
+    if facts.get("data_disks") and not machine.data_disks:
+        machine = machine.model_copy(update={"data_disks": facts["data_disks"]})
     missing = not machine.role or (machine.role == names.ROLE_WORKER and not machine.node_pool)
     if not missing and machine.is_confirmed:
         return machine
@@ -175,6 +177,7 @@ def _uncertain_machine(instance_id: str, facts: _Facts) -> MachineState:
         zone_id=known.zone_id,
         role=known.role,
         node_pool=known.node_pool,
+        data_disks=known.data_disks,
         status=UNKNOWN_STATUS,
         created=known.created,
         spec=known.spec,

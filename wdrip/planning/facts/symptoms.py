@@ -261,6 +261,7 @@ def _known_machine(machine: MachineState, at: datetime) -> KnownMachine:
         node_pool=machine.node_pool,
         zone_id=machine.zone_id,
         private_ip=machine.private_ip,
+        data_disks=machine.data_disks,
         created=machine.created,
         seen=at,
         spec=machine.spec,

@@ -26,7 +26,9 @@ PODS = "/registry/pods/"
 
 
 def succeed(machine, operation):
-    result = machine.launch(operation, 55)
+    result = machine.launch(operation)
+    while result.code == ExitCode.STILL_RUNNING:
+        result = machine.launch(operation)
     assert result.code == 0, result.output
     return result.output
 

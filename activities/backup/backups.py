@@ -134,6 +134,9 @@ class Backups(ActivityGroup):
         entry = entry.model_copy(update={"second_copy": copy, "shared_resources": shared})
         if record.config.backup.continuous:
             entry = entry.model_copy(update={"settings_digest": digest_settings(bucket, source, entry)})
+        else:
+            # No delta follows it, and 0.4.0 does not use the second copy of an entry with an unknown field.
+            entry = entry.model_copy(update={"history": ""})
         store.write_entry(entry)
         if not discarded:
             snapshots.discard(claim.instance_id, date)

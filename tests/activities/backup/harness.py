@@ -113,6 +113,7 @@ def _facts(content: str) -> str:
             "live_keys": 40 if writes else None,
             "marker": marker[1] if writes else "",
             "etcd_version": "3.4.23",
+            "history": "c" * 16,
         }
     )
 

@@ -37,13 +37,13 @@ def renew(harness):
 
 def test_each_master_gets_one_command_and_snapshots_carry_the_credential(recorded):
     recorded.take("first")
-    recorded.take("second")
+    assert recorded.take("second").history
     renew(recorded)
     assert recorder_commands(recorded) == ["install-recorder"] * 2
 
 
 def test_a_cluster_without_the_setting_gets_nothing(harness):
-    harness.take("first")
+    assert {"history", "settings_digest"}.isdisjoint(harness.take("first").model_dump())
     assert recorder_commands(harness) == []
     assert not [content for _, _, content in harness.cloud.machines.commands if "form-string" in content]
     assert recorder_key("c1") not in harness.objects

@@ -108,7 +108,7 @@ class SnapshotFacts(ObjectFacts):
     etcd_version: str
     """Without a leading `v`, e.g. `3.4.23`."""
     history: str = Field("", exclude_if=lambda history: not history)
-    """The `Delta.history` of the deltas that continue this snapshot; empty if an earlier version took it."""
+    """The `Delta.history` of the deltas that continue this snapshot; empty without continuous backup."""
 
 
 class SecondCopy(_Model):

@@ -8,6 +8,7 @@ from activities.recovery.offers import read_backup_record, read_backup_secrets
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.node_setups import with_current_setups
 from activities.store.packages import read_pinned_hashes
+from activities.store.secrets import read_bundle
 from activities.support.clients import ActivityGroup
 from activities.tasks import RetireTask
 from wdrip import names
@@ -42,6 +43,9 @@ class RecoveryIdentity(ActivityGroup):
         bucket = self._clients.bucket(record.provider)
         provider = self._clients.provider(record.provider)
         bundle = read_backup_secrets(self._clients, record.provider, backup)
+        if task.plan.point and task.plan.in_place and record.reads_encrypted and not bundle.secretbox_key:
+            # Encryption was turned on after the snapshot, so the deltas may have Secrets that need this key.
+            bundle = replace(bundle, secretbox_key=read_bundle(self._clients, record).secretbox_key)
         bundle = bundle.for_encryption(record.reads_encrypted)
         bundle = with_current_setups(self._clients, record, bundle)
         if not task.plan.in_place:

@@ -10,6 +10,9 @@ from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, Recovery
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.backup.timeline import PointInTime
+from wdrip.planning.change.differences import with_value
+from wdrip.security.encryption import encrypt_object, load_key
 
 OWN = names.secrets_key("c1")
 STAGED = names.staged_secrets_key("c1", ATTEMPT)
@@ -41,6 +44,18 @@ def test_secrets_are_staged_under_their_own_key(
     beside = recovery.opened(names.backup_secrets_key("c1", NEWEST), OWN)
     assert recovery.opened(STAGED) == beside
     assert {key for key in recovery.objects if recovery.objects[key] != before.get(key)} == {STAGED}
+
+
+def test_replayed_secrets_keep_a_key_that_is_newer_than_the_snapshot(
+    recovery: Recovery, identity: RecoveryIdentity, in_place_task: RecoverTask
+) -> None:
+    current, base = recovery.opened(OWN).for_encryption(True), in_place_task.plan.backup
+    recovery.objects[OWN] = encrypt_object(current.to_bytes(), load_key(recovery.cloud.provider("")), OWN)
+    recovery.record = with_value(recovery.record, "config.kubernetes.encryptSecrets", True)
+    point = PointInTime(date=base.date, history="c" * 16, revision=base.revision + 1, time=base.taken_at)
+    task = recovery.task(base)
+    recovery.run(identity.stage_identity, task.model_copy(update={"plan": task.plan.with_point(point)}))
+    assert recovery.opened(STAGED).secretbox_key == current.secretbox_key
 
 
 def test_retry_does_not_replace_staged_secrets(

@@ -17,6 +17,7 @@ from starters.shared.options import (
     backup_option,
     complete_names,
     context_option,
+    name_and_resources,
     name_argument,
     namespace_option,
     output_option,
@@ -228,8 +229,7 @@ def diff(name: str, date: str, at: datetime | None, namespace: str | None, outpu
 
 
 @command.command(name="log", short_help="list when objects were created, changed and deleted")
-@name_argument()
-@click.argument("resources", metavar="[KIND[/NAME]]...", nargs=-1)
+@name_and_resources
 @namespace_option
 @click.option(
     "--since",

@@ -197,6 +197,24 @@ def complete_dates(
 def selection_options(function: _Function) -> _Function:
     """Add the parameters `name`, `resources`, `date`, `namespace` and `selector`."""
 
+    @name_and_resources
+    @backup_option("the newest that has the objects")
+    @namespace_option
+    @click.option(
+        "-l", "--selector", metavar="SELECTOR", help="Only objects with these labels, as in kubectl."
+    )
+    @wraps(function)
+    def command(**options: Any) -> Any:
+        for option in ("namespace", "selector"):
+            options[option] = require_value(f"--{option}", options[option])
+        return function(**options)
+
+    return command
+
+
+def name_and_resources(function: _Function) -> _Function:
+    """Add the parameters `name` and `resources`. With -n, the first argument is a resource too."""
+
     @click.argument("argument", metavar="NAME", required=False, shell_complete=complete_names)
     @click.argument("resources", metavar="[KIND[/NAME]]...", nargs=-1)
     @click.option(
@@ -206,15 +224,8 @@ def selection_options(function: _Function) -> _Function:
         help="The cluster's name (`clusterid`).",
         shell_complete=complete_names,
     )
-    @backup_option("the newest that has the objects")
-    @namespace_option
-    @click.option(
-        "-l", "--selector", metavar="SELECTOR", help="Only objects with these labels, as in kubectl."
-    )
     @wraps(function)
     def command(*, name: str | None, argument: str | None, resources: tuple[str, ...], **options: Any) -> Any:
-        for option in ("namespace", "selector"):
-            options[option] = require_value(f"--{option}", options[option])
         if not (name and argument) or name == argument:
             return function(name=resolve_name(argument, name), resources=resources, **options)
         try:

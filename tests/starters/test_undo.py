@@ -175,6 +175,7 @@ def test_the_log_lists_changes_without_values_and_names_what_it_lacks(lab, clust
     listed = lab.wdrip(*log, "cm/prices", "--since", "1d", *JSON).out
     assert [found["revision"] for found in json.loads(listed)["items"]] == [102, 104]
     assert "cheap" not in listed
+    assert lab.wdrip("backup", "log", "-n", cluster.name, "cm/prices", "--since", "1d", *JSON).out == listed
     assert cluster.opened == []
 
 

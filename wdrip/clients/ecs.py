@@ -490,7 +490,7 @@ def _parse_image(entry: Any) -> Image:
 
 
 def _parse_instance_type(entry: Any) -> InstanceType:
-    # The only other GPU vendor, e.g. `AMD S7150`.
+    # Count only NVIDIA GPUs. The only other vendor is AMD, e.g. `AMD S7150`.
     is_amd = "AMD" in (entry.gpuspec or "")
     return InstanceType(
         entry.instance_type_id,

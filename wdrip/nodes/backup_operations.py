@@ -63,7 +63,7 @@ def take_snapshot(
 
     quorum: False for a surviving member that cannot write; no marker is written then, and live keys are not
         counted. A full etcd gets no marker either.
-    encrypt: with the cluster's backup key, which only masters have.
+    encrypt: encrypt the snapshot with the cluster's backup key, which only masters have.
     urls: pre-signed URLs by part number; those beyond the end of the file are ignored.
     continuous: False stops the recorders; otherwise, see `with_credential`.
 

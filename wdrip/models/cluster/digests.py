@@ -71,7 +71,7 @@ class DesiredSpecs:
 
 
 def master_digest(record: ClusterRecord) -> str:
-    """Return the tag of a master that is launched now."""
+    """Return the spec digest with which a new master is tagged."""
     config, versions = record.config, _versions(record, record.software)
     software = {
         "sans": sorted(set(config.sans)),
@@ -87,7 +87,7 @@ def master_digest(record: ClusterRecord) -> str:
 
 
 def worker_digest(record: ClusterRecord) -> str:
-    """Return the cluster's part of the tag of a worker node that is launched now."""
+    """Return the cluster-wide part of the spec digest with which a new worker node is tagged."""
     versions = _versions(record, record.worker_software or record.software)
     kubelet = record.config.kubernetes.model_dump(mode="json")["kubelet"]
     software = [kubelet, setup.revision] if (setup := record.config.node_setup.all) else kubelet
@@ -144,7 +144,7 @@ def runs_package(record: ClusterRecord, tag: str, role: str, package: PackageEnt
 
 
 def made_from(record: ClusterRecord, tag: str) -> ClusterRecord:
-    """Return the record as it was when the master with this tag was installed; the current one if unknown."""
+    """Return the record from which the master with this spec tag was installed; `record` if unknown."""
     software = (tag or untagged_specs(record).masters).partition("-")[0]
     change = record.change
     templates = [change.origin, *(stage.template for stage in change.stages)] if change else []
@@ -157,7 +157,7 @@ def _setup_digests(record: ClusterRecord) -> dict[str, str]:
 
 
 def _versions(record: ClusterRecord, package: PackageEntry | None) -> Versions:
-    """Return the package's versions, or the record's if it is too old to name a package."""
+    """Return the package's versions. An old record has no package, so its own versions are used."""
     return Versions.of_package(package) if package else record.actual or record.asked
 
 

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from temporalio import activity
 
 from activities.change.preflight.run import check_rollback, run_preflight
-from activities.create.references import require_references
 from activities.create.validation import require_command_fits, require_size
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
+from activities.machine.references import require_references
 from activities.store.index import read_stored_objects
 from activities.store.memory import read_memory
 from activities.store.node_setups import add_setups

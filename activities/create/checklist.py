@@ -10,7 +10,7 @@ from ipaddress import IPv4Network
 
 from cryptography import x509
 
-from activities.create.references import has_references, require_references
+from activities.machine.references import has_references, require_references
 from activities.machine.run_command import LAUNCHER_SECONDS
 from activities.store.packages import read_manifest, read_package_index
 from activities.support.clients import Clients

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from datetime import datetime
 
-from activities.create.references import require_kms_keys
+from activities.machine.references import require_kms_keys
 from activities.observation.workload import ApiView
 from wdrip.clients.ecs import EcsClient
 from wdrip.errors import InvalidInput, WdripError

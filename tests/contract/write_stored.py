@@ -59,6 +59,8 @@ VALUES = {
     "DataDisk.mount_path": "/mnt/data",
     "Iaas.security_group_ids": ["sg-1"],
     "Iaas.resource_group_id": "rg-1",
+    # A stored set-up has only its revision: the content is in the encrypted secrets.
+    **{f"Setup.{part}": [] for part in ("files", "pre_kubeadm_commands", "post_kubeadm_commands")},
     "Iaas.zoneid": "cn-hangzhou-k",
     "zones": ["cn-hangzhou-k", "cn-hangzhou-j"],
     **dict.fromkeys(("instance", "instance_type"), "ecs.c6.xlarge"),
@@ -88,8 +90,6 @@ VALUES = {
     "BackupPolicy.cron": "0 */2 * * *",
     "BackupPolicy.max_age_seconds": 90000,
     "BackupPolicy.recovery_window_seconds": 7200,
-    "SetupFile.path": "/etc/agent.conf",
-    "SetupFile.permissions": "0640",
     "BackupPolicy.full_drill_every_seconds": 604800,
     "QuorumLossPolicy.act_after_seconds": 900,
     "MaintenanceWindow.schedule": "0 2 * * 6",

@@ -47,7 +47,7 @@ VALUES = {
     "private_ip": "10.0.0.1",
     "peer_url": "https://10.0.0.1:2380",
     "sha256": SHA256,
-    "date": BACKUP_DATE,
+    **dict.fromkeys(("date", "base"), BACKUP_DATE),
     "BackupEntry.path": f"wdrip/backup/{CLUSTER}/{BACKUP_DATE}/snapshot.db",
     "BackupEntry.prefix": "wdrip/backup",
     "BackupIndex.not_understood": ["20240101-0000"],

@@ -53,5 +53,5 @@ def publish_changes(bucket: Bucket, base: BackupEntry, revision: int) -> Iterato
 def _until_cancelled(events: Iterable[DeltaEvent]) -> Iterator[DeltaEvent]:
     for event in events:
         if activity.is_cancelled():
-            raise CancelledError("cancelled while it read the deltas")
+            raise CancelledError("cancelled while reading the deltas")
         yield event

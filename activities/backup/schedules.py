@@ -180,6 +180,7 @@ async def find_attempt(client: Client, cluster: str) -> WorkflowExecutionDescrip
 
 
 async def _end_first_backup(client: Client, record: ClusterRecord) -> None:
+    """Terminate this cluster's first backup if it is still running."""
     found = await find_attempt(client, record.name)
     if found is None or found.status is not WorkflowExecutionStatus.RUNNING:
         return

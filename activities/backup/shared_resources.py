@@ -56,6 +56,7 @@ def _is_cloud_volume(spec: Json) -> bool:
 
 
 def _is_scheduled(spec: Json) -> bool:
+    """Return whether a CronJob is active, i.e. not suspended."""
     return not spec.get("suspend")
 
 

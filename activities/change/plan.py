@@ -120,7 +120,7 @@ def _resolve_image(ecs: EcsClient, present: str, written: str) -> tuple[str, lis
         )
     if current is None or current.family != written or newest.image_id == present:
         return newest.image_id, []
-    return present, [f"{written} has a newer image; to get it, write {newest.image_id} as iaas.image"]
+    return present, [f"{written} has a newer image; to use it, set iaas.image to {newest.image_id}"]
 
 
 def plan_rollback_or_finalize(clients: Clients, record: ClusterRecord, request: ChangeRequest) -> ChangePlan:

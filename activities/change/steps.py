@@ -35,7 +35,7 @@ class StageSteps(ActivityGroup):
         """Run the current stage's action, and store its notes as the attempt's detail."""
         change = task.record.change
         if change is None or change.stage is None or change.position != task.act.target.stage:
-            raise OutdatedError("the change has moved on since this step was decided")
+            raise OutdatedError("the change has advanced or ended since this step was planned")
         action = ACTIONS.get(change.stage.kind)
         if action is None:
             raise PermanentError(f"this version of wdrip does not know the stage {change.stage.kind}")

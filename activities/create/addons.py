@@ -41,7 +41,7 @@ _PROXY_CONFIG = "config.conf"
 _POLL_SECONDS = 0.5
 _SERVICE_CHECK_SECONDS = 15
 """Time allowed for resolving a name and reaching a Service; each takes at most a few seconds."""
-_REMEDY = "create it with --keep-on-failure to inspect it"
+_REMEDY = "create the cluster with --keep-on-failure to inspect it"
 
 
 @dataclass(frozen=True)
@@ -139,11 +139,11 @@ def check_services(clients: Clients, record: ClusterRecord) -> str:
     masters = (machine for machine in machines if machine.role == names.ROLE_MASTER)
     master = next((machine for machine in masters if machine.status == "Running"), None)
     if master is None:
-        return "no master is running that could check them"
+        return "no master is running to check DNS and Services"
     operation = operations.try_services(record.config.network.domain)
     found = query_machine(ecs, master.instance_id, operation, _SERVICE_CHECK_SECONDS)
     if found.output is None:
-        return f"{master.instance_id} did not check them within {_SERVICE_CHECK_SECONDS} s"
+        return f"{master.instance_id} did not check DNS and Services within {_SERVICE_CHECK_SECONDS} s"
     try:
         result = operations.parse_services_result(found.output)
     except ValueError as error:
@@ -191,7 +191,7 @@ class AddonWatch:
         if seen.runs != self._runs:
             self._runs, self._since = seen.runs, now
         if now - self._since < seen.steady_seconds:
-            return Pending(seen=f"all are Ready, for less than {seen.steady_seconds:.0f} s")
+            return Pending(seen=f"all are Ready, but so far for less than {seen.steady_seconds:.0f} s")
         if seen.has_dns and (message := self._check_services()):
             self.problems = (AddonProblem("Services", message),)
             return Pending(seen=message)

@@ -127,7 +127,7 @@ def check_references(candidate: Candidate) -> Finding:
         return Finding.passed("the file names no key pair, KMS key or group")
     notes = require_references(candidate.ecs, iaas, iaas.vpc.id if iaas.vpc else "")
     return Finding.passed(
-        "not all could be looked up" if notes else "the file's keys and groups exist", notes
+        "some keys or groups could not be looked up" if notes else "the file's keys and groups exist", notes
     )
 
 
@@ -308,7 +308,7 @@ def _require_routable_sources(config: ClusterConfig) -> None:
             if IPv4Network(source).subnet_of(cidr):
                 raise InvalidInput(
                     f"network.{field}",
-                    f"{cidr} contains {source} of apiEndpoint.allowedSources, which masters could not answer",
+                    f"{cidr} contains {source} of apiEndpoint.allowedSources, so replies would be misrouted",
                     "choose another range; the cluster's own pods need no entry in the list",
                 )
 

@@ -74,7 +74,7 @@ def _require_same_provider(request: CreateRequest, provider: Provider) -> None:
                 field,
                 f"of provider {provider.key} is {requested} in the request, "
                 f"{configured} in the worker's configuration",
-                "choose the intended context, or make both the same",
+                "choose the intended context, or set the same value in both configurations",
             )
 
 

@@ -85,6 +85,7 @@ class Batches:
             raise
 
     def _choose_gap(self, receiver: Receiver) -> float:
+        """Return the seconds to leave between two messages to the receiver."""
         if time.monotonic() < self._throttled_until.get(receiver.name, 0):
             return _THROTTLED_GAP_SECONDS
         if receiver.type in RATE_LIMIT_CODES:

@@ -63,7 +63,7 @@ def _finish_deletion(api: ClusterApi, stored: StoredObjects | None) -> bool | Pe
         others = [finalizer for finalizer in finalizers if finalizer != resources.POOL_FINALIZER]
         # A NodePool without a stored copy could not be recreated, so it keeps its finalizer.
         if stored is None or stored.pool(metadata["name"]) is None:
-            blockers.append(f"NodePool {metadata['name']}, which has no copy")
+            blockers.append(f"NodePool {metadata['name']}, which has no copy in the bucket")
         elif len(others) < len(finalizers) and "deletionTimestamp" in metadata:
             api.set_finalizers(pool, others)
         if others:
@@ -141,6 +141,7 @@ def _recreate_objects(api: ClusterApi, stored: StoredObjects) -> None:
 
 @contextmanager
 def _collect_refusal(refusals: list[str]) -> Iterator[None]:
+    """Append a refusal by the API server to `refusals` instead of raising it."""
     try:
         yield
     except WdripError as error:

@@ -85,6 +85,7 @@ class MachineSteps:
                 for heir in task.act.target.heirs:
                     carry_over(api, name, heir)
                 # On another Node, a pod would not start, or would start on an empty hostPath directory.
+                # So pods with local data stay, unless a user requested the removal (`ordered`).
                 keep = () if task.act.target.ordered else list_pods_with_data(api, name)
                 result = drain(api, name, policy, None, keep)
             except WdripError as error:

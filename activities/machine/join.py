@@ -40,6 +40,7 @@ class NodeJoiner:
         )
 
     def _hand_over(self, node: NodeTask, secrets_key: str) -> None:
+        """Send the secrets to the machine, encrypted with a key that the machine generates."""
         certificate = bootstrap.prepare_identity(self._clients, node)
         handover = HandoverTask(
             record=node.record, machine=node.machine, certificate=certificate, secrets_key=secrets_key

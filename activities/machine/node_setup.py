@@ -74,6 +74,7 @@ class MachineSetup:
         return ""
 
     def _is_rollout(self) -> bool:
+        """Return whether this is a new master in a rollout that still has outdated masters."""
         record = self.node.record
         if self.staged_secrets_key or record.stage_kind is not StageKind.ROLL_MASTERS:
             return False

@@ -108,7 +108,7 @@ class Recorders:
         ecs = self._clients.ecs(self._record.provider)
         result = query_machine(ecs, instance_id, operation, COMMAND_SECONDS)
         if result.output is None:
-            reason = result.refused or "it failed, or did not end in time"
+            reason = result.refused or "the command failed or timed out"
             activity.logger.warning("%s on %s: %s", operation.name, instance_id, reason)
         return result.output
 

@@ -73,7 +73,7 @@ def repair_joins(clients: Clients, task: StepCall) -> StepResult:
     def repair() -> str:
         found = read_problems()
         if not found:
-            return "nothing is damaged any more"
+            return "nothing is left to repair"
         ecs = clients.ecs(record.provider)
         machine = require_machine(ecs, record, instance_id)
         damaged = [name.removeprefix(_CONFIG_MAP) for name in found if name.startswith(_CONFIG_MAP)]

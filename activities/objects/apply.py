@@ -48,7 +48,7 @@ class Restores(ActivityGroup):
         except InvalidInput as error:
             # An InvalidInput error would wrongly tell the user that nothing was changed.
             raise PermanentError(
-                f"the restore has stopped, and may be incomplete: {error.problem}; repeat it when "
+                f"the restore has stopped, and may be incomplete: {error.problem}; restore again when "
                 f"{task.request.cluster} is Running"
             ) from error
 

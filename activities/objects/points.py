@@ -72,6 +72,7 @@ class ObjectPoints(ActivityGroup):
         return task.search.model_copy(update={"point": point}).with_notes(point.warning)
 
     def _add_undo(self, task: PointTask) -> BackupSearch:
+        """Add the revision just before the objects' deletion to the search, if a delta records it."""
         request = task.request
         with open_cluster(self._clients, request) as cluster:
             targets = cluster.try_read(lambda: list(_list_deleted(cluster.api, request)))
@@ -86,7 +87,7 @@ class ObjectPoints(ActivityGroup):
             _await_deltas(store, now, UPLOAD_WAIT)
             found = _search(store, targets, _WINDOWS)
         if found is None:
-            return task.search.with_notes("only snapshots are searched: no delta has the deletion")
+            return task.search.with_notes("only snapshots are searched: no delta records the deletion")
         chain, deletion = found
         point = store.resolve_revision(chain.history, deletion.first.revision - 1)
         return add_undo_point(task.search, chain, deletion, point)

@@ -49,7 +49,7 @@ class ObjectSearches(ActivityGroup):
         entry = None if request.source else index.find_entry(request.date)
         if entry is not None and entry.cluster_uid != request.uid:
             problem = f"{entry.date} belongs to an earlier cluster that was also named {entry.name}"
-            raise InvalidInput("--backup", problem, f"to restore from that one, add -f {entry.name}")
+            raise InvalidInput("--backup", problem, f"to restore from that cluster, add -f {entry.name}")
 
     def _check_cluster(self, request: DiffRequest, namespace: str = "") -> bool:
         """Check that the API server responds. Return True if `namespace` is Terminating."""

@@ -207,6 +207,7 @@ class ObjectWriter:
             self._api.merge(binding.path, reserve(found, claim))
 
     def _link(self, step: RestoreStep) -> list[str]:
+        """Point a restored object's ownerReferences at its live owners. Return notes for the user."""
         live = self._api.read(step.path)
         if live is None:
             return ["it was deleted again after it was restored"]

@@ -318,6 +318,7 @@ def _objects_to_store(
 
 
 def _find_terminating_pools(crds: Sequence[CrdState], pools: Sequence[Json]) -> tuple[StoredObject, ...]:
+    """Return the NodePools that the deletion of their CRD, current or earlier, is removing."""
     terminating = any(crd.name == NODE_POOL_CRD and crd.terminating for crd in crds)
     return tuple(
         StoredObject.of(pool) for pool in pools if terminating or was_deleted_with_earlier_crd(crds, pool)

@@ -88,7 +88,7 @@ class ReclaimSteps(ActivityGroup):
             try:
                 machine = find_machine(self._clients.ecs(record.provider), record, instance_id)
                 if machine is None or not machine.is_reclaimed:
-                    return "it was not drained, because it is gone or has no notice any more"
+                    return "it was not drained, because the machine or its reclaim notice is gone"
                 with cluster_api(self._clients, record) as api:
                     return _drain_node(api, machine)
             except TemporaryError as error:
@@ -128,6 +128,7 @@ def _is_refused(plane: ControlPlane, pool: NodePoolState) -> bool:
 def _place(
     api: ClusterApi, record: ClusterRecord, pool: NodePoolState, machines: Sequence[MachineState]
 ) -> list[Launch]:
+    """Choose zones for the replacements of reclaimed machines, considering their attached volumes."""
     with_volumes = [
         one.instance_id for one in machines if (node := api.node(one.node_name)) and node.volumes_attached
     ]

@@ -246,6 +246,7 @@ class _Removal:
         return self._attempt(Outcome.DONE, detail, vacated_zone=machine.zone_id if is_vacated else "")
 
     def _abandon(self, attempt: Attempt) -> Attempt:
+        """Give up the removal and return the Node to service, unless ECS reclaims the machine anyway."""
         ecs, machine = self.clients.ecs(self.task.record.provider), self.machine
         current = find_machine(ecs, self.task.record, machine.instance_id) if machine.spot else machine
         if current is None or current.is_reclaimed:

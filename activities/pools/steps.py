@@ -290,6 +290,7 @@ def name_machine(task: StepCall, launch: Launch, number: int = 0) -> str:
 
 
 def _launch_key(task: StepCall, launch: Launch, number: int) -> str:
+    """Return the idempotency key. All attempts to replace one reclaimed machine share a key."""
     purpose = f"reclaim/{launch.replaces}" if launch.reclaim else f"{task.attempt_id}/{number}"
     return f"{launch.node_pool}/{purpose}"
 

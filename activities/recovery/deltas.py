@@ -84,7 +84,7 @@ def falling_back(bucket: Bucket, plan: RecoveryPlan, point: PointInTime) -> Iter
         folder = deltas_folder(base.name, base.cluster_uid)
         is_marked = isinstance(error, DamagedDeltaError) and error.delta.key.startswith(folder)
         if not is_marked:
-            reason = f"their replay has failed (`--at {format_time(point.time)}` tries again): {error}"
+            reason = f"the replay has failed (`--at {format_time(point.time)}` tries again): {error}"
             bucket.put(_failure_key(base), reason.encode())
         raise ApplicationError(truncate(message), type=BACKUP_REFUSED, non_retryable=True) from None
 
@@ -94,6 +94,7 @@ def _failure_key(base: BackupEntry) -> str:
 
 
 def _without_deltas(base: BackupEntry, reason: str) -> PointInTime:
+    """Return the snapshot's own point in time, with a warning that says why no deltas are replayed."""
     return PointInTime(
         date=base.date,
         history=base.history,

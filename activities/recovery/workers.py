@@ -95,7 +95,7 @@ class RecoveryWorkers(ActivityGroup):
 
         with cluster_api(self._clients, task.record) as api:
             try:
-                wait_for("the workers to be Ready", check_ready, "healing continues with them")
+                wait_for("the workers to be Ready", check_ready, "healing will handle these workers")
             except PermanentError as error:
                 return str(error)
         return ""

@@ -133,7 +133,7 @@ class SandboxMachines(ActivityGroup):
                 reasons.append(str(error))
         raise InvalidInput(
             "iaas.instance",
-            f"the sandbox needs a machine of type {iaas.instance}, and no zone of {record.name} provides one "
+            f"the sandbox needs a machine of type {iaas.instance}, which no zone of {record.name} provides "
             f"({reasons[-1]})",
             "try again later",
         )

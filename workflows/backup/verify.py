@@ -39,7 +39,7 @@ class VerifyBackup:
         started = workflow.now()
         with show_work(request, _describe_drill(request, request.date)):
             result = await self._verify(request)
-        outcome = "it restores" if result.entry.good else f"it is bad: {result.entry.rejection}"
+        outcome = "it restores" if result.entry.good else f"the backup is bad: {result.entry.rejection}"
         proof = result.entry.delta_proof
         if proof:
             outcome += f"; {proof.describe()}"

@@ -84,7 +84,7 @@ class Backup:
                 Backups.retain_backups, request.key, "Remove old backups", RETENTION_DEADLINE, Queue.BACKUPS
             )
         except FailureError as error:
-            return f"older ones could not be removed: {describe_failure(error)}"
+            return f"older backups could not be removed: {describe_failure(error)}"
         parts = {
             "removed": result.removed or ("none",),
             "missing from the bucket, although wdrip did not remove them": result.lost,

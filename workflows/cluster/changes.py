@@ -68,7 +68,7 @@ def validate_request(cluster: ManagedCluster, request: ChangeRequest) -> None:
         remedy = f"follow it with `wdrip watch {name}`, or end it with `wdrip upgrade {name} --stop`"
         if change.message:
             first = f"`wdrip resume {name}` and " if cluster.record.pause else ""
-            remedy = f"it is being stopped; follow that with {first}`wdrip watch {name}`"
+            remedy = f"the change is being stopped; follow it with {first}`wdrip watch {name}`"
         raise invalid_request("name", f"a change of {name} is running ({change.describe()})", remedy)
 
 
@@ -350,7 +350,7 @@ async def _save_and_accept(cluster: ManagedCluster, operation: str) -> Accepted:
     if problem := await cluster.save_record_now("Record the change in the index"):
         notes.append(f"the request is accepted, but not in the bucket yet: {problem}")
     if step := cluster.tracker.running_step:
-        notes.append(f"it begins after the running step: {step.title}")
+        notes.append(f"the request begins after the running step: {step.title}")
     if pause := cluster.record.pause:
         notes.append(f"no step begins while the cluster is {pause.describe()}")
     return cluster.accepted(operation, *notes)

@@ -28,7 +28,7 @@ async def adopt(cluster: ManagedCluster, request: AdoptRequest) -> Accepted:
     """Handle the `adopt` update. If the cluster is not Running, only its ownership changes: the interrupted
     operation must be requested again."""
     if _is_adopted(cluster):
-        return cluster.accepted("adopt", "this installation already manages it")
+        return cluster.accepted("adopt", "this installation already manages the cluster")
     if cluster.record.phase is Phase.RUNNING:
         started = workflow.now()
         await ensure_adopted(cluster, take_over=request.take_over)

@@ -180,6 +180,7 @@ def make_failed_attempts(
 def _make_attempts(
     step: Act, started: datetime, finished: datetime, outcome: Outcome, detail: str = ""
 ) -> tuple[Attempt, ...]:
+    """Build one attempt per subject of the step, all with the same outcome."""
     cause = Cause.from_error(detail) if detail else None
     return tuple(
         Attempt(

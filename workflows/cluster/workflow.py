@@ -224,7 +224,7 @@ class Cluster:
 
     def _note_running_step(self) -> list[str]:
         step = self._cluster.tracker.running_step
-        return [f"it begins after the running step: {step.title}"] if step else []
+        return [f"the request begins after the running step: {step.title}"] if step else []
 
     # --- queries and signals --------------------------------------------------------------------
 

@@ -153,7 +153,7 @@ class RestoreObjects:
             await self._record(plan, started, describe_failure(error))
             raise
         except asyncio.CancelledError:
-            await self._record(plan, started, "it was cancelled; what was restored until then stays")
+            await self._record(plan, started, "it was cancelled; objects already restored are kept")
             raise
         if result.applied:
             counts = describe_counts(result.applied.counts)

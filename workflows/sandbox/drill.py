@@ -118,7 +118,7 @@ class FullDrill:
         try:
             await self._resources.release_machine()
         except FailureError as error:
-            note = f"its machine stays until ECS releases it: {describe_failure(error)}"
+            note = f"the sandbox's machine stays until ECS releases it: {describe_failure(error)}"
         # A failure is harmless: a hold expires, and a dump is deleted with its backup.
         with suppress(FailureError):
             await remove_leftovers(self._resources.leftovers)

@@ -189,5 +189,5 @@ class ExpireDumps:
 
 
 def _closed() -> ApplicationError:
-    message = "the sandbox has closed; send the request again, to a new one"
+    message = "the sandbox has closed; send the request again, to a new sandbox"
     return ApplicationError(message, type=SANDBOX_CLOSED, non_retryable=True)

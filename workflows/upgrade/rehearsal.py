@@ -148,7 +148,7 @@ class Rehearse:
         try:
             await self._resources.release_machine()
         except FailureError as error:
-            note = f"its machine stays until ECS releases it: {describe_failure(error)}"
+            note = f"the sandbox's machine stays until ECS releases it: {describe_failure(error)}"
         # A failure is harmless: the hold on the backup expires by itself.
         with suppress(FailureError):
             await remove_leftovers(self._resources.leftovers)

@@ -195,7 +195,7 @@ def _remove(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: Opt
     def pods_are_gone() -> bool | Pending:
         pods = map(addon_pod, api.list_system_pods())
         left = sum(pod.labels.get("k8s-app") == addon.name and pod.node not in held for pod in pods)
-        return Pending(seen=f"{left} are left") if left else True
+        return Pending(seen=f"{left} pods are left") if left else True
 
     wait_for(f"the pods of {addon.name} to end", pods_are_gone, _REMEDY)
     operation = lift_network_policies(addon.image)

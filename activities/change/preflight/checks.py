@@ -72,7 +72,7 @@ def check_nodes_ready(reads: Reads) -> Iterable[Finding]:
 def check_joins(reads: Reads) -> Iterator[Finding]:
     if problems := find_join_problems(reads.api()):
         text = f"no machine can join: {describe_problems(problems)}"
-        yield Finding(text, "wait until wdrip has repaired it; see `wdrip status`", Status.WARNING)
+        yield Finding(text, "wait for the automatic repair; see `wdrip status`", Status.WARNING)
 
 
 def check_members(reads: Reads) -> Iterable[Finding]:

@@ -270,7 +270,7 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         """Remove what was created, unless the user asked to preserve it. Return a message on what remains."""
         delete = f"`wdrip delete -n {self.cluster.name}`"
         if self._request.keep_on_failure:
-            outcome = f"what was created is preserved, as requested; {delete} removes it"
+            outcome = f"the partial cluster is preserved, as requested; {delete} removes it"
         elif problems := await teardown.tear_down(self.tracker, self.cluster.record, self._rollback):
             outcome = f"not everything could be removed: {'; '.join(problems)}; {delete} tries again"
         else:

@@ -48,7 +48,7 @@ class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
                 f"cluster {name} is protected from deletion",
                 f"`wdrip protect {name} --off` removes the protection"
                 if in_use
-                else f"it is {record.phase}, so --force deletes it anyway",
+                else f"the cluster is {record.phase}, so --force deletes it anyway",
             )
 
     async def accept(self, request: DeleteRequest) -> Accepted:

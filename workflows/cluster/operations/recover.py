@@ -52,7 +52,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
             raise invalid_request(
                 "from",
                 f"is {request.source} itself",
-                "leave it out to recover it in place, or name a backup of an earlier cluster of that name",
+                "omit --from to recover in place, or name a backup of an earlier cluster of that name",
             )
         validators.require_replaceable(self.cluster, request)
 

@@ -34,7 +34,7 @@ async def write_sizes(cluster: ManagedCluster) -> str:
             "the sizes from before the recovery are not written yet: ", describe_failure(error)
         )
     cluster.state.unwritten = None
-    why = "the recovery could not write them"
+    why = "the recovery could not write the sizes"
     cluster.log_operation("write-sizes", "MasterSet and NodePools", why, started, note="; ".join(notes))
     return ""
 
@@ -58,7 +58,7 @@ async def retry_unfinished_stages(cluster: ManagedCluster) -> str:
                 remaining[stage] = refusal.describe_failure(f"{spec.title}: ", failure)
                 continue
         cluster.log_operation(
-            stage.value, task.plan.target, "the recovery could not finish it", started, failure
+            stage.value, task.plan.target, "the recovery could not finish this stage", started, failure
         )
     state.unfinished = UnfinishedStages(task=task, stages=tuple(remaining)) if remaining else None
     return next(iter(remaining.values()), "")

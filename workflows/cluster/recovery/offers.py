@@ -199,7 +199,7 @@ class Offers:
         try:
             await self._run_with_record(Backups.take_backup, task, summary, _BACKUP_DEADLINE)
         except FailureError as error:
-            return (f"no backup could be taken of what etcd holds now: {describe_failure(error)}",)
+            return (f"no backup could be taken of etcd's current data: {describe_failure(error)}",)
         return ()
 
     async def _run_with_record(

@@ -156,7 +156,9 @@ def _project_new_learner(members: Sequence[EtcdMember]) -> Projection:
     waiting = [member for member in members if member.learner]
     if waiting:
         # etcd takes one learner at a time (--max-learners is 1 unless set).
-        return Projection(False, f"etcd allows one learner at a time, and has {_describe_member(waiting[0])}")
+        return Projection(
+            False, f"etcd allows one learner at a time, and already has {_describe_member(waiting[0])}"
+        )
     return Projection(True, f"a learner has no vote: {describe_quorum(members)}")
 
 

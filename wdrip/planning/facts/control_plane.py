@@ -218,7 +218,7 @@ class ControlPlane:
         return self.count_failures(subject, step) >= MAX_TRIES and self.last_refusal(subject, step) is None
 
     def last_refusal(self, subject: str, step: StepKind) -> Refusal | None:
-        """Return who refused the step's last attempt on the subject; None if it was not refused."""
+        """Return what (a webhook, policy, quota...) rejected the step's last attempt on the subject."""
         return retries.last_refusal(self.memory, subject, step)
 
     def pause_until(self, subject: str, step: StepKind) -> datetime | None:

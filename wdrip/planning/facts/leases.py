@@ -110,6 +110,7 @@ def find_unelected(
         return memory.unelected
 
     def is_unelected(name: str) -> bool:
+        """True if the lease is old because the component runs without leader election."""
         since = first_seen.get(f"{LEADER_OLD}/{name}")
         return since is not None and (
             name in memory.unelected

@@ -103,6 +103,7 @@ class OutdatedMasters:
 
     @cached_property
     def _specs(self) -> dict[str, str]:
+        """The spec of each current or remembered master, by instance id."""
         known = self.memory.machines.items()
         remembered = {id_: machine.spec for id_, machine in known if machine.role == names.ROLE_MASTER}
         return remembered | {master.id: master.machine.spec for master in self.masters}
@@ -140,6 +141,7 @@ class OutdatedMasters:
         return any(attempt.group == MASTERS for attempt in self.memory.tried(instance_id, _REMOVALS, since))
 
     def _why_failed(self, instance_id: str) -> str:
+        """Return why a new master was given up or replaced; empty if it was neither."""
         given_up = any(len(self._failures(instance_id, step)) >= MAX_FAILURES for step in _FINAL_STEPS)
         if not given_up and not self._was_replaced(instance_id):
             return ""

@@ -193,6 +193,7 @@ def _is_one_cluster(observation: ClusterObservation) -> bool:
 
 
 def _drop_future_entries(memory: Memory, at: datetime) -> Memory:
+    """Drop the entries that are dated in the future, as happens when the clock is set back."""
     latest = at + _MAX_CLOCK_SKEW
     changes = {
         "attempts": tuple(attempt for attempt in memory.attempts if attempt.finished <= latest),
@@ -304,6 +305,7 @@ def _gone_symptoms(
     machines: Mapping[str, KnownMachine],
     joined: Sequence[str],
 ) -> Iterator[str]:
+    """Yield GONE for each joined machine that vanished, except spot machines and those wdrip removed."""
     existing = {machine.instance_id for machine in observation.machines}
     for instance in joined:
         is_missing = instance in machines and instance not in existing
@@ -356,6 +358,7 @@ def _machine_symptoms(observation: ClusterObservation, joined: frozenset[str]) -
 
 
 def _api_server_symptoms(observation: ClusterObservation) -> Iterator[str]:
+    """Flag the masters missing from the API server's endpoints, provided that some master is listed."""
     listed = observation.api_servers or ()
     masters = [machine for machine in observation.machines if machine.role == names.ROLE_MASTER]
     if any(machine.private_ip in listed for machine in masters):

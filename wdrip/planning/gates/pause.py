@@ -52,6 +52,7 @@ def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause 
     kinds = _TIMED_SYMPTOMS | (set() if symptoms.since(memory, symptoms.API_DOWN) else {symptoms.GONE})
 
     def restart(key: str, since: datetime) -> datetime:
+        """Restart a symptom's timer if the pause of its machine, or of the cluster (""), just ended."""
         kind, _, subject = key.partition("/")
         return at if kind in kinds and ended & {"", subject} else since
 

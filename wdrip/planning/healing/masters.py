@@ -134,7 +134,7 @@ def _plan_remediation(plane: ControlPlane, master: Master, remediation: Remediat
         return Wait(
             message=f"{len(plane.unready_masters)} of {len(plane.masters)} masters became NotReady at once "
             "although etcd is healthy, and rebooting one did not help, so none is replaced. Check "
-            "what they share, e.g. the network. To replace one, run `kubectl delete node NAME`",
+            "for a shared cause, e.g. the network. To replace a master, run `kubectl delete node NAME`",
             until=plane.at + timedelta(minutes=1),
             reason_code=Reason.CIRCUIT_BREAKER,
         )
@@ -207,6 +207,7 @@ def remove_unhealthy_backends(plane: ControlPlane) -> Act | None:
 
 
 def _is_probably_down(plane: ControlPlane, master: Master) -> bool:
+    """True if the state of the master's etcd or kubelet suggests that its API server is down."""
     if plane.is_cut_off_from_etcd(master):
         return True
     if not master.etcd_healthy:

@@ -93,6 +93,7 @@ class _CircuitBreakers:
         return self._find_tripped({symptoms.UNREADY, symptoms.NODE_MISSING, symptoms.STOPPED})
 
     def _find_tripped(self, kinds: Collection[str]) -> dict[str, str]:
+        """Return, by pool, why these symptoms trip the pool's or the cluster's circuit breaker."""
         workers = {pool: self._list_workers(pool) for pool in self.pools}
         cluster = self._check("the cluster", [worker for ids in workers.values() for worker in ids], kinds)
         messages = {pool: self._check(f"pool {pool}", ids, kinds) or cluster for pool, ids in workers.items()}
@@ -221,7 +222,7 @@ class _PoolHealer:
         step = remediation.step
         message = f"{node.name} is not Ready {self.plane.describe_remediations(subject)}".rstrip()
         if not remediation.is_due(now):
-            return Wait(message=f"{message}; next {step.value}", until=remediation.ready_at)
+            return Wait(message=f"{message}; the next step is {step.value}", until=remediation.ready_at)
         tripped = self.plane.disrupted_zones.get(machine.zone_id) or self.breakers.not_ready.get(self.name)
         if tripped and (step.traits.destructive or self._restarts_are_failing):
             return self._wait_for_breaker(tripped)

@@ -41,6 +41,7 @@ def plan_join(plane: ControlPlane, master: Master) -> Act | Wait | None:
 
 
 def _await_machine(plane: ControlPlane, master: Master) -> Act | Wait | None:
+    """Start a new master's machine or wait for it to boot; delete it if it misses the boot deadline."""
     if master.member is not None:
         # The machine has already joined etcd, so healing starts it.
         return None
@@ -115,6 +116,7 @@ def _describe_lag(learner: EtcdMember, members: tuple[EtcdMember, ...]) -> str:
 
 
 def _must_join_control_plane(plane: ControlPlane, master: Master) -> bool:
+    """True if the master never joined, has a new system disk, or its join failed or may be incomplete."""
     if master.node is None:
         return master.id not in plane.memory.joined
     last = plane.memory.last(master.id, StepKind.REPLACE_SYSTEM_DISK, StepKind.JOIN_CONTROL_PLANE)

@@ -41,7 +41,7 @@ def plan_full(plane: ControlPlane) -> Act | Wait | None:
             # Defragment even if the quorum needs this member: a full etcd is read-only and cannot be healed.
             return master.act(StepKind.DEFRAGMENT, why)
     return Wait(
-        message=f"{why}; delete Events, ConfigMaps or whatever fills it: deletions still work, and wdrip "
+        message=f"{why}; delete Events, ConfigMaps or whatever fills etcd: deletions still work, and wdrip "
         "frees their space",
         until=min(recent.values(), default=plane.at) + FULL_RETRY_INTERVAL,
         reason_code=Reason.ETCD_FULL,

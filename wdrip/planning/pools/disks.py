@@ -42,25 +42,29 @@ def find_disk_problems(infra: PoolInfrastructure) -> Iterator[Finding]:
 def _check_size(disk: DataDisk, field: str) -> Iterator[Finding]:
     if disk.type not in _SIZES:
         problem = f"ECS sells no data disk of the category {disk.type}"
-        yield Finding(problem, "choose one such as cloud_essd", field=f"{field}.type")
+        yield Finding(problem, "choose a category such as cloud_essd", field=f"{field}.type")
         return
     least, most = _SIZES[disk.type]
     if disk.container_storage:
         least = _CONTAINER_GIGABYTES
     if not least <= disk.gigabytes <= most:
-        problem = f"this disk cannot have {disk.gigabytes}G"
+        problem = f"{disk.gigabytes}G is out of range for this disk"
         yield Finding(problem, f"choose {least}G to {most}G", field=f"{field}.size")
 
 
 def _check_use(disk: DataDisk, earlier: Sequence[DataDisk], field: str) -> Iterator[Finding]:
     path, remedy = disk.mount_path, "choose a path of its own, such as /mnt/data"
     if bool(path) == disk.container_storage:
-        yield Finding("needs exactly one use", "set either mountPath or containerStorage: true", field=field)
+        yield Finding(
+            "must be either mounted or used for containers",
+            "set either mountPath or containerStorage: true",
+            field=field,
+        )
         return
     if not path:
         if any(other.container_storage for other in earlier):
             problem = "another disk is already used for containers"
-            yield Finding(problem, "give this one a mountPath", field=f"{field}.containerStorage")
+            yield Finding(problem, "give this disk a mountPath", field=f"{field}.containerStorage")
         return
     taken = [other.mount_path for other in earlier if other.mount_path]
     if path.startswith("//") or ".." in path.split("/"):

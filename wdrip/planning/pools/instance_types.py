@@ -135,6 +135,7 @@ def _is_eligible(offer: TypeOffer) -> bool:
 
 
 def _grade(offer: TypeOffer) -> tuple[float, ...]:
+    """Return the type's size, and whether its vCPUs are dedicated."""
     return offer.cpu, offer.memory, bool(_DEDICATED.fullmatch(_family(offer.type_id)))
 
 
@@ -153,6 +154,7 @@ def _family(type_id: str) -> str:
 
 
 def _zones_selling(type_id: str, zones: Sequence[str], sold: _Stock) -> tuple[str, ...]:
+    """Return the zones that sell the type. A zone that lists no types is assumed to sell all."""
     return tuple(zone for zone in zones if not sold[zone] or type_id in sold[zone])
 
 
@@ -179,7 +181,7 @@ def _check_named_type(
         raise InvalidInput(
             field,
             f"{type_id} has an {offer.architecture} processor; the cluster's software is for {ARCHITECTURE}",
-            "choose a type of that architecture",
+            f"choose an instance type for {ARCHITECTURE}",
         )
     where = _zones_selling(type_id, zones, sold)
     if not where:

@@ -135,6 +135,7 @@ def plan_undo_carry_over(old: _Json, new: _Json) -> _Json | None:
 
 
 def _find_user_taints(old: _Json, new: _Json) -> list[_Json]:
+    """Return the old Node's taints that came from neither the pool's spec nor the system."""
     declared = [_parse(_annotation(node, names.ANNOTATION_LAST_APPLIED)) for node in (old, new)]
     known: set[tuple[str, str]] = {(taint.key, taint.effect) for marks in declared for taint in marks.taints}
     return [

@@ -161,11 +161,12 @@ def why_no_spec_tag(pool: NodePoolState) -> Finding | None:
     count = len(pool.spec.infra.tags)
     if count <= MAX_TAGS_BESIDE_SPEC:
         return None
-    problem = f"has {count} tags, and ECS has no room for the tag with which wdrip finds outdated machines"
+    problem = f"has {count} tags, and ECS has no room for the tag wdrip needs to find outdated machines"
     return Finding(problem, f"remove {count - MAX_TAGS_BESIDE_SPEC}", field="spec.infra.tags")
 
 
 def _find_due(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
+    """Return the outdated machines that the pool's rollout should replace."""
     record, specs = plane.record, plane.specs
     if record is None or specs is None or pool.deleting:
         return []
@@ -207,6 +208,7 @@ def _list_attempts(plane: ControlPlane, pool: NodePoolState) -> list[Attempt]:
 
 
 def _has_last_launch_failed(attempts: Sequence[Attempt]) -> bool:
+    """True if any launch of the latest batch failed. A batch's launches share their start time."""
     launches = [attempt for attempt in attempts if attempt.step is StepKind.GROW_POOLS]
     return any(one.outcome is Outcome.FAILED and one.started == launches[-1].started for one in launches)
 

@@ -42,7 +42,9 @@ def plan_during_reclaims(context: PoolContext) -> Decision | None:
     ids = [one for one, name in list_unhandled(context.plane.memory).items() if name == pool.name]
     if not ids:
         return None
-    message = f"ECS reclaims {abbreviate_list(ids)} of pool {pool.name}; wdrip drains and replaces each"
+    message = (
+        f"ECS reclaims {abbreviate_list(ids)} of pool {pool.name}; wdrip drains and replaces each machine"
+    )
     wait = Wait(message=message, reason_code=Reason.REPLACING)
     size = pool.desired - len(ids)
     if pool.deleting or machines.failed or machines.refused or len(machines.active) >= size:

@@ -340,6 +340,7 @@ def _choose_step(plane: ControlPlane, acts: Sequence[Act]) -> Act:
 
 
 def _resumes_drain(plane: ControlPlane, act: Act) -> bool:
+    """True if the step removes only machines whose Nodes are already cordoned."""
     if act.step is not StepKind.SHRINK_POOL:
         return False
     machines = plane.machines_by_pool.get(act.target.node_pool, ())

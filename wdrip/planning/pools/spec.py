@@ -55,7 +55,7 @@ def find_name_problems(name: str) -> tuple[Finding, ...]:
     """Check the name's length: Kubernetes accepts 253 characters, which is too long for a label."""
     if len(name) <= _MAX_NAME_LENGTH:
         return ()
-    problem = f"has {len(name)} characters; the label of its Nodes allows {_MAX_NAME_LENGTH}"
+    problem = f"has {len(name)} characters; it becomes a Node label value, limited to {_MAX_NAME_LENGTH}"
     return (Finding(problem, "create the pool under a shorter name", field="metadata.name"),)
 
 
@@ -97,14 +97,14 @@ def _check_labels(spec: NodePoolSpec) -> list[Finding]:
     for key in spec.labels:
         domain = key.partition("/")[0] if "/" in key else ""
         if not re.fullmatch(patterns.LABEL_KEY, key):
-            problem = f"{key!r} is not a label"
+            problem = f"{key!r} is not a label key"
         elif domain == "wdrip":
             problem = f"{key} is reserved for wdrip"
         elif _is_restricted(domain):
             problem = f"a kubelet may not set the label {key} on its Node"
         else:
             continue
-        problems.append(Finding(problem, "choose one such as example.com/tier", field="spec.labels"))
+        problems.append(Finding(problem, "choose a key such as example.com/tier", field="spec.labels"))
     return problems
 
 
@@ -128,7 +128,7 @@ def _check_arguments(spec: NodePoolSpec, kubernetes: str) -> list[Finding]:
     disallowed = [
         Finding(
             f"{name[:_MAX_QUOTED_LENGTH]!r} is not a flag that a pool may set",
-            _SET_ELSEWHERE.get(name, "use one that docs/operations/node-pools.md lists, such as max-pods"),
+            _SET_ELSEWHERE.get(name, "use a flag from docs/operations/node-pools.md, such as max-pods"),
             field=field,
         )
         for name in find_disallowed_flags(spec.kubelet_arguments)

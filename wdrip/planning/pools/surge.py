@@ -66,6 +66,7 @@ def _find_unused(context: PoolContext) -> dict[str, MachineState]:
     held = {machine.instance_id for machine in context.machines.active if plane.why_held(machine)}
 
     def is_used(old: str, new: MachineState) -> bool:
+        """True if `new` is still expected to replace `old`, in a rollout or before ECS maintenance."""
         if old in being_replaced:
             return new.instance_id not in due
         has_stalled = stall is not None and stall.at > new.created

@@ -102,6 +102,7 @@ def _choose(
     released: str,
     scaling: Mapping[str, ScalingDecision],
 ) -> Plan:
+    """Run the planners through the gates, and choose among their decisions by priority."""
     pacer, gated = Pacer(plane, released), list[Decision]()
     admit = _make_gate(pacer)
 

@@ -83,12 +83,12 @@ class Layout:
 
         def check_ports(target: SimulatedNode) -> str:
             in_use = {port for other in target.pods for port in other.host_ports}
-            return "its host port is in use there" if in_use & set(pod.host_ports) else ""
+            return "its host port is in use on the Node" if in_use & set(pod.host_ports) else ""
 
         def check_other_pods(target: SimulatedNode) -> str:
             domains = ((rule, _domain(rule, target)) for rule in repelling)
             repelled = any(domain and self._anti_affinities[rule][domain] for rule, domain in domains)
-            return "it violates the anti-affinity of a pod there" if repelled else ""
+            return "it violates the anti-affinity of another pod" if repelled else ""
 
         checks: list[_Check] = [check_node]
         if pod.host_ports:

@@ -91,13 +91,14 @@ def why_not_fit(pod: PodState, node: NodeCapacity, free: Amounts) -> str:
     if not matches_node(pod, node):
         return "its node affinity does not match"
     if not all(any(selects(term, node.labels) for term in terms) for terms in pod.volumes):
-        return "one of its volumes cannot be used there"
+        return "one of its volumes cannot be used on the Node"
     requests = requested_resources(pod)
     lacking = next((name for name, amount in requests.items() if amount > _available(name, free)), None)
     return f"requests more {lacking} than is available" if lacking is not None else ""
 
 
 def _available(resource: str, free: Amounts) -> int:
+    """Return the free amount. An unreported resource is 0, but an unreported volume limit is no limit."""
     return free.get(resource, sys.maxsize if resource.startswith(ATTACHABLE_VOLUMES_PREFIX) else 0)
 
 

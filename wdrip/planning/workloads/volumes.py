@@ -109,6 +109,7 @@ class VolumeLocations:
         return bool(created and volume.created and created > volume.created)
 
     def _is_zone(self, rule: Requirement) -> bool:
+        """True if the requirement selects zones, judging by its key or its values."""
         return rule.key.endswith("/zone") or not self._zones.isdisjoint(rule.values)
 
     def _is_shared(self, rule: Requirement) -> bool:

@@ -178,6 +178,7 @@ def _describe_pool(
     facts: PoolObservation,
     template: NodeCapacity,
 ) -> ScaledPool:
+    """Build the autoscaler's view of a pool: its size, its usable zones, and the Nodes that must stay."""
     machines = classify_machines(plane, pool.name)
     healing = [
         machine

@@ -50,7 +50,7 @@ class ScaleDown:
         return ScalingDecision(
             desired=pool.desired - len(names),
             remove=names,
-            reason=f"no pod waits for {', '.join(names)}, whose join is refused",
+            reason=f"no pending pod needs {', '.join(names)}, whose join is refused",
             under_used_since=dict(pool.memory.under_used_since),
         )
 
@@ -150,5 +150,5 @@ def why_unsafe_to_evict(pods: Iterable[PodState]) -> str:
         if not pod.owner and not pod.safe_to_evict:
             return f"{pod.full_name} has no controller"
         if pod.local_data and not pod.safe_to_evict:
-            return f"{pod.full_name} has data on it ({pod.local_data})"
+            return f"{pod.full_name} has data on the Node ({pod.local_data})"
     return ""

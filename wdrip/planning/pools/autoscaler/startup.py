@@ -34,7 +34,7 @@ class StuckNode:
             if not any(tolerates(toleration, taint) for toleration in pod.tolerations):
                 return (
                     f"new Node {self.name} still has the taint {taint.key}; repair the controller that "
-                    "should remove it, or add it to spec.taints"
+                    "should remove it, or add the taint to spec.taints"
                 )
         return ""
 

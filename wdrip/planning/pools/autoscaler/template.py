@@ -119,5 +119,6 @@ def lacks_gpus(pod: PodState, allocatable: Amounts) -> bool:
 
 
 def _may_still_report(node: NodeCapacity, now: datetime) -> bool:
+    """True if the Node's device plugin still has time to report its GPUs."""
     since = node.ready_since or node.created
     return since is not None and now < since + GPU_TIMEOUT

@@ -430,7 +430,7 @@ def test_one_under_used_machine_is_removed_if_its_pods_fit_elsewhere() -> None:
     [
         ({"owner": ""}, [], "default/p has no controller"),
         ({"safe_to_evict": False}, [], "default/p is marked as not safe to evict"),
-        ({"local_data": "emptyDir cache"}, [], "default/p has data on it (emptyDir cache)"),
+        ({"local_data": "emptyDir cache"}, [], "default/p has data on the Node (emptyDir cache)"),
         ({"host_ports": ("80/TCP",)}, [], "pod default/p would find no room elsewhere"),
         ({}, [budget("web", 0, "p")], "PodDisruptionBudget default/web blocks default/p"),
         ({"node_selector": {"disk": "ssd"}}, [], "pod default/p would find no room elsewhere"),

@@ -49,5 +49,6 @@ def require_installation(name: str, owner: Owner, installation: str) -> None:
             "name",
             f"{name} has been managed by another installation of wdrip "
             f"since {owner.since:%Y-%m-%d %H:%M} UTC: {owner.installation}",
-            f"if it no longer runs or should stop, take the cluster over: `wdrip adopt {name} --take-over`",
+            "if that installation is gone or should stop, take the cluster over: "
+            f"`wdrip adopt {name} --take-over`",
         )

@@ -123,7 +123,7 @@ def test_a_vswitch_without_enough_free_addresses_is_refused(local, create) -> No
     start_untagged(local, create(iaas=small.iaas))
     ((field, line),) = problems(local, iaas=small.iaas)
     assert field == f"iaas.vpc.vswitches.{ZONE}"
-    assert "too few free addresses: 2, of at least 3; release addresses" in line
+    assert "too few free addresses: 2, but needs 3; release addresses" in line
 
 
 def test_ranges_that_do_not_fit_the_vpc_are_refused(local, company) -> None:

@@ -74,6 +74,7 @@ def _find_last_progress(timeline: Timeline) -> datetime | None:
 
 
 def _find_problem(timeline: Timeline, now: datetime) -> tuple[str, str]:
+    """Return the reason and message of the recording's first problem, or two empty strings."""
     last = _find_last_progress(timeline)
     if last is None:
         return "", ""

@@ -65,6 +65,7 @@ def plan_retention(
 
 
 def _select_retained(entries: list[BackupEntry], policy: BackupPolicy) -> set[str]:
+    """Return the dates to keep: by count and tier, the newest good and verified, and recent bad ones."""
     usable = [entry for entry in entries if entry.quality is not Quality.BAD]
     retained = [*usable[: policy.keep]]
     retained += _last_per_period(usable, policy.tiers.hourly, lambda taken: f"{taken:%Y%m%d%H}")

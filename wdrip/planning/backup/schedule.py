@@ -80,7 +80,7 @@ def choose_backup_member(
     """
     healthy = [member for member in _list_voters(members) if member.health is Health.HEALTHY]
     if not healthy:
-        raise TemporaryError("no etcd member is healthy, so no backup can be taken from one")
+        raise TemporaryError("no etcd member is healthy, so no backup can be taken")
     if all(member.id in different for member in healthy):
         healthy = [member for member in healthy if member.leader] or healthy
 
@@ -139,6 +139,7 @@ def choose_backup_to_drill(
 
 
 def _pause_after(failures: int, policy: BackupPolicy) -> timedelta:
+    """Return the backoff after failed drills: none, 1 h, 4 h and so on, up to the drill interval."""
     if failures < 2:
         return timedelta()
     return min(timedelta(hours=4 ** min(failures - 2, 6)), timedelta(seconds=policy.drill_every_seconds))

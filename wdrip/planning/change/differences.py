@@ -149,6 +149,7 @@ def with_value(model: _Model, path: str, value: object) -> _Model:
 
 
 def _attribute(model: BaseModel, key: str) -> str:
+    """Return the Python name of the field that a file spells as `key`."""
     return next(name for name, field in type(model).model_fields.items() if (field.alias or name) == key)
 
 
@@ -218,7 +219,7 @@ def _require_same_network(present: ClusterConfig, desired: ClusterConfig) -> Non
         raise _fixed_error("iaas.vpc", "to another VPC", "machines cannot leave their VPC", present)
     for zone, vswitch in old.vpc.vswitches.items() if old.vpc else ():
         if new.vpc and new.vpc.vswitches[zone] != vswitch:
-            field, reason = f"iaas.vpc.vswitches.{zone}", "machines have their addresses from it"
+            field, reason = f"iaas.vpc.vswitches.{zone}", "machines have addresses in that vSwitch"
             raise _fixed_error(field, f"from {vswitch}", reason, present)
 
 

@@ -64,6 +64,7 @@ def _arguments(config: ClusterConfig) -> dict[str, str]:
 
 
 def _require_ordered_issuers(version: str) -> None:
+    """Refuse a version whose kubeadm reorders the service account issuers."""
     oldest = next((first for first in _OLDEST_WITH_ISSUERS if minor(first) >= minor(version)), version)
     if parse_version(version) < parse_version(oldest):
         problem = (

@@ -81,7 +81,7 @@ def plan_rollback(
         f"no old master is left: the control plane can be rolled back only from backup {backup.date}, "
         "in a recovery that you approve separately",
         f"the recovery loses {describe_loss(backup, now, None)}",
-        "it also stops every pod that is newer than the backup, such as those on replaced worker nodes",
+        "the recovery also stops every pod newer than the backup, such as those on replaced worker nodes",
         *([f"the backup is kept until {rollback.until:%Y-%m-%d %H:%M} UTC"] if rollback.until else []),
     ]
     stages = [] if are_workers_old(record, rollback, machines) else [_roll_back_pools(record, rollback)]
@@ -133,16 +133,18 @@ def plan_roll_forward(plane: ControlPlane) -> Act | None:
 
 
 def _belongs_to_upgrade(record: ClusterRecord, change: Change) -> bool:
-    """True if the change is part of the last upgrade or its rollback: it has switched the masters' package,
-    retries that upgrade, or switches only the worker nodes' package."""
+    """True if the change is part of the last upgrade or its rollback."""
     rollback = record.way_back
+    # The change has already switched the masters' package.
     if rollback is not None and change.origin.software != record.software:
         return True
     templates = [stage.template for stage in change.remaining if stage.template]
     is_retry = rollback is not None and any(one.software == rollback.new.software for one in templates)
-    # Do not interrupt WriteConfig: only the running change can undo what it has partly written.
+    # A retry of the upgrade counts, except during WriteConfig: a rollback would interrupt that stage,
+    # and only the running change can undo a partly written configuration.
     if is_retry and record.stage_kind is not StageKind.WRITE_CONFIG:
         return True
+    # The remaining stages switch only the worker nodes' package.
     return any(template.worker_software for template in templates) and not any(
         template.software for template in templates
     )

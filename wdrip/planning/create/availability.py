@@ -99,6 +99,7 @@ def require_instance_type(config: ClusterConfig, found: object | None, zones: Se
 
 
 def _require_sold(field: str, what: str, wanted: str, zone: str, sold: frozenset[str]) -> None:
+    """Refuse `wanted` if the zone does not sell it. An empty `sold` skips the check."""
     if sold and wanted not in sold:
         raise InvalidInput(
             field,

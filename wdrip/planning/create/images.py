@@ -65,7 +65,7 @@ def why_pool_image_fails(config: ClusterConfig, image: str) -> Finding | None:
         return Finding.of_error(error)
     if _uses_nftables(config) and known.kernel < _NFTABLES_KERNEL:
         problem = f"{known.describe()}, and kube-proxy's mode nftables needs {_dotted(_NFTABLES_KERNEL)}"
-        return Finding(problem, "leave it out, or choose a newer image", field=field)
+        return Finding(problem, "use the default mode, or choose a newer image", field=field)
     return None
 
 

@@ -94,7 +94,7 @@ def _find_vswitch_problem(
         return InvalidInput(field, f"{name} is in zone {vswitch.zone_id}", choose)
     needed = FIRST_ZONE_ADDRESSES if zone == config.iaas.zoneid else 1
     if vswitch.free_addresses < needed:
-        problem = f"{name} has too few free addresses: {vswitch.free_addresses}, of at least {needed}"
+        problem = f"{name} has too few free addresses: {vswitch.free_addresses}, but needs {needed}"
         return InvalidInput(field, problem, "release addresses in it, or choose another vSwitch")
     return None
 

@@ -84,6 +84,7 @@ def _filter_exact(config: ClusterConfig, packages: Sequence[PackageEntry]) -> li
 
 
 def _filter_nearest(config: ClusterConfig, packages: Sequence[PackageEntry]) -> list[PackageEntry]:
+    """Return the packages with the closest patch of the requested minor version; the newer wins a tie."""
     asked = parse_version(config.kubernetes.version)
     same_minor = [
         package for package in packages if parse_version(package.versions.kubernetes)[:2] == asked[:2]

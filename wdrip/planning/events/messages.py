@@ -244,7 +244,7 @@ _RESOLVED = {
     EventKind.APPROVAL_NEEDED: Wording(
         _both("the recovery no longer waits for approval", "集群恢复已不再等待批准"),
         _both(
-            "wdrip offers it again if etcd still has no quorum.",
+            "wdrip offers the recovery again if etcd still has no quorum.",
             "如果 etcd 仍然没有法定人数（quorum），wdrip 会再次发起恢复申请。",
         ),
         _STATUS,

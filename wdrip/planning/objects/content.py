@@ -93,6 +93,7 @@ def move(resource: str, item: Json, old: str, new: str) -> Json:
 
 
 def _move_subject(subject: Json, old: str, new: str) -> Json:
+    """Return the RBAC subject with namespace `old` replaced by `new`, also in user and group names."""
     if subject.get("namespace") == old:
         return subject | {"namespace": new}
     name = re.sub(rf"^(system:serviceaccounts?:){old}(?=:|$)", rf"\g<1>{new}", subject["name"])

@@ -67,7 +67,7 @@ def terminating_error(request: RestoreRequest) -> InvalidInput:
         "--to-namespace" if request.to_namespace else "--namespace",
         f"namespace {namespace} of {request.cluster} is still Terminating",
         f"wait until it is gone (`kubectl describe namespace {namespace}` shows what holds it), or restore "
-        "into another one with --to-namespace",
+        "into another namespace with --to-namespace",
     )
 
 

@@ -52,6 +52,7 @@ def index_warnings(events: Iterable[Json]) -> dict[str, str]:
 
 
 def _describe_replicas(resource: str, expected: Expectation, live: Json) -> str:
+    """Say why the workload's pods are not yet Ready and up to date, or return ""."""
     spec, status = live["spec"], nested(live, "status")
     if not kinds.is_observed(live):
         return "its controller has not acted on it yet"

@@ -121,4 +121,4 @@ def _read_varint(data: memoryview) -> tuple[int, memoryview]:
         number |= (byte & 0x7F) << 7 * position
         if byte < 0x80:
             return number, data[position + 1 :]
-    raise ValueError("a number does not end")
+    raise ValueError("a varint is unterminated")

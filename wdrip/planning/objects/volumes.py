@@ -76,7 +76,7 @@ def describe_unavailable(live: Volume, storage: str, old_claim: Key, new_claim: 
     """
     is_released = live.phase in ("Released", "Failed")
     if live.storage != storage:
-        return f"volume {live.name} is gone, and another one has its name"
+        return f"volume {live.name} is gone, and a different volume now has its name"
     if live.claim not in (None, new_claim) and not (live.claim == old_claim and is_released):
         return f"volume {live.name} belongs to claim {'/'.join(live.claim or ())}"
     if live.terminating or (live.was_bound and live.policy != _RETAIN and live.phase != "Failed"):

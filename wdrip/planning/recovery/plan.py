@@ -316,7 +316,7 @@ def _require_usable(
     if entry is not None and not problem:
         return entry
     if entry is not None and source.uid and entry.cluster_uid != source.uid:
-        raise InvalidInput("--backup", f"{date}: {problem}", f"to restore that one, add -f {source.name}")
+        raise InvalidInput("--backup", f"{date}: {problem}", f"to restore that backup, add -f {source.name}")
     older = next((other for other in usable if other.date < date), None)
     offered = older or next(iter(usable), None)
     remedy = (

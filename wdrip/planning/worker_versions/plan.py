@@ -196,7 +196,7 @@ def missing_features_error(build: str, blockers: Mapping[str, str]) -> InvalidIn
     return InvalidInput(
         "--build-id",
         f"version {build} lacks a feature: {', '.join(listed)}{more}",
-        "choose a version that has it; nothing was changed",
+        "choose a version with that feature; nothing was changed",
     )
 
 
@@ -217,8 +217,8 @@ def version_to_ramp(versions: Sequence[VersionUse], deployment: Deployment, buil
     if not new:
         raise InvalidInput(
             "--build-id",
-            "no worker is running whose version is newer than the current one",
-            f"start one, or name a version; {_SEE_STATUS}",
+            "no running worker is newer than the current version",
+            f"start a newer worker, or name a version; {_SEE_STATUS}",
         )
     return new[0]
 

@@ -204,7 +204,7 @@ CLAIM = item("PersistentVolumeClaim", "data", metadata=BOUND, spec={"volumeName"
             volume(),
             [volume(disk="d-2", phase="Released")],
             {},
-            "volume v is gone, and another one has its name",
+            "volume v is gone, and a different volume now has its name",
         ),
         (volume(), [volume("imported")], {}, "volume v is gone, and imported has its storage now"),
         (volume(hostPath={}), [], {"other_cluster": True}, "volume v is on a machine of the other cluster"),

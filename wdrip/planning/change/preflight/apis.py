@@ -92,6 +92,6 @@ def check_served_certificates(servers: Sequence[ServerMetrics]) -> Iterator[Find
                 peer = "an aggregated API" if "aggregator" in counter else "a webhook"
                 yield Finding(
                     f"the certificate of {peer} {flaw} ({counter}), which the new API servers reject",
-                    "find it by `invalid-cert.kubernetes.io` in the audit log and issue a new one; "
+                    "search the audit log for `invalid-cert.kubernetes.io` and reissue the certificate; "
                     "then ignore this check, because only an API server restart resets the metric",
                 )

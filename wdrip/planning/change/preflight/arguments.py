@@ -139,7 +139,7 @@ def check_files(edits: Iterable[Argument]) -> Iterator[Finding]:
         if argument.value.startswith("/") and not argument.name.endswith("log-path"):
             yield Finding(
                 f"--{argument.name} of {argument.component} names a file that new masters do not get",
-                f"make sure that their image has it, or remove it from {argument.source}",
+                f"add the file to their image, or remove the argument from {argument.source}",
                 Status.WARNING,
             )
 

@@ -16,7 +16,7 @@ from wdrip.planning.facts.topology import runs_on
 MAX_KUBELET_SKEW = 3
 """Minor versions by which a kubelet may be older than an API server (Kubernetes' version skew policy)."""
 
-_HEAL_FIRST = "wait until `wdrip status` shows that it is healed"
+_HEAL_FIRST = "wait until `wdrip status` shows a healthy cluster"
 
 
 def check_nodes_ready(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:

@@ -115,7 +115,9 @@ def check_budgets(
         stops = not all(spec and spec.drain.on_timeout == "Delete" for spec in specs)
         if name not in single:
             text = f"PodDisruptionBudgets {name} overlap, so pod {names} can never be evicted"
-            yield Finding(text, "change their selectors so that one covers each pod", failed_if(stops))
+            yield Finding(
+                text, "change their selectors so that each pod has only one budget", failed_if(stops)
+            )
         elif name in healthy:
             text = (
                 f"PodDisruptionBudget {name} allows no eviction of {names}, though all its pods are healthy"
@@ -233,9 +235,9 @@ def check_unlocated_volumes(volumes: Sequence[VolumeState], pods: Sequence[PodSt
     if unlocated:
         text = (
             f"PersistentVolume {abbreviate_list(unlocated)} is a hostPath that no pod mounts, so wdrip "
-            "cannot tell which machine has its data, and may delete it"
+            "cannot tell which machine has its data, and may delete that machine"
         )
-        yield Finding(text, "give it a node affinity, or copy the data first", Status.WARNING)
+        yield Finding(text, "give the volume a node affinity, or copy the data first", Status.WARNING)
 
 
 def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Finding]:
@@ -254,7 +256,7 @@ def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterat
         yield _report_lost_selector(f"pod {abbreviate_list(names)}", lost)
     for reason, names in sorted(unfit.items()):
         text = f"pod {abbreviate_list(names)} may fit on no Node after the change: {reason}"
-        yield Finding(text, "change the pod or the NodePool, or add a Node that suits it", Status.WARNING)
+        yield Finding(text, "change the pod or the NodePool, or add a Node that fits the pod", Status.WARNING)
 
 
 def check_evicted_pods(cost: RemovalCost) -> Iterator[Finding]:

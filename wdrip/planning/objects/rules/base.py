@@ -104,6 +104,7 @@ class Draft:
         return kinds.key_of(self.content)
 
     def skip_unless_named(self, reason: str) -> None:
+        """Skip the object, or only warn if the user selected it by name."""
         if self.is_named:
             self.warnings.append(reason)
         else:

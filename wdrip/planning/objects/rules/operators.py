@@ -19,6 +19,7 @@ _RUNS_AGAIN = "it had finished, and its operator may run it again"
 
 class Definition(Rule):
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        """Note the CRD if any of its versions has a status subresource."""
         if any("status" in nested(one, "subresources") for one in nested(item, "spec").get("versions") or ()):
             backup.status_subresources.add(item["metadata"]["name"])
 
@@ -58,7 +59,7 @@ class CustomResource(Rule):
         elif context.starts_empty(draft.key[0]) and not draft.is_named:
             draft.warnings.append(
                 "its status is left out, because the namespace's volumes start empty; "
-                "name the object to keep it"
+                "name the object to restore its status"
             )
         else:
             draft.step["status"] = _as_unobserved(nested(draft.item, "status"))
@@ -70,7 +71,9 @@ class CustomResource(Rule):
 
     def export(self, draft: Draft, context: Context) -> None:
         if draft.item.get("status"):
-            draft.warnings.append("its status is left out; if its operator needs it, use `wdrip restore`")
+            draft.warnings.append(
+                "its status is left out; if its operator needs the status, use `wdrip restore`"
+            )
 
     def expect(self, item: Json, backup: BackupFacts) -> Expectation | None:
         """Expect as many Ready pods as at the backup, because the restored status is out of date."""
@@ -90,6 +93,7 @@ class Issuance(Rule):
 
 
 def _says_finished(item: Json) -> bool:
+    """True if a phase, state, true flag or true condition in the status means "finished"."""
     status = nested(item, "status")
     flags = (field for field, value in status.items() if value is True)
     words = (*flags, *pick(status, "phase", "state", "status").values(), *kinds.true_conditions(item))

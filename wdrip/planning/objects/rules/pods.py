@@ -58,6 +58,7 @@ class Pod(Workload):
     pod_spec = ("spec",)
 
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        """Count the Ready pods of each owner."""
         if "Ready" in kinds.true_conditions(item) and not kinds.is_terminating(item):
             backup.ready_pods.update(owner["uid"] for owner in kinds.owners_of(item))
 

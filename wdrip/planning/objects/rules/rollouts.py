@@ -43,6 +43,7 @@ class Deployment(Workload):
 
 class ReplicaSet(Workload):
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        """Index the ReplicaSets that have replicas by the UID of their Deployment."""
         owner = kinds.controller_of(item)
         if owner and item["spec"].get("replicas") and not kinds.is_terminating(item):
             backup.replica_sets.setdefault(owner["uid"], []).append(Ref(resource, *kinds.key_of(item)))
@@ -76,6 +77,7 @@ class StatefulSet(Workload):
     """
 
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        """Note the revision that a partition holds pods on. Its ControllerRevision adds the template."""
         super().remember(resource, item, backup)
         if revision := _find_held_revision(item):
             backup.held_templates[revision] = None
@@ -122,6 +124,7 @@ class StatefulSet(Workload):
 
 class ControllerRevision(Rule):
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        """Store the pod template if a StatefulSet's partition holds pods on this revision."""
         if (key := kinds.key_of(item)) in backup.held_templates:
             backup.held_templates[key] = without(nested(item, "data", "spec", "template"), ("$patch",))
 

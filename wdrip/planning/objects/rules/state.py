@@ -91,7 +91,7 @@ class _Lockable(Rule):
 
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
         if _is_lock(draft.item):
-            draft.skip_unless_named("a running application keeps its leader or its state in it")
+            draft.skip_unless_named("a running application uses this object for leader election or state")
 
 
 class ConfigMap(_Lockable):

@@ -73,7 +73,9 @@ class PersistentVolume(Rule):
 
     def export(self, draft: Draft, context: Context) -> None:
         if draft.item["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
-            draft.warnings.append("its storage is deleted with its claim; check that it still exists")
+            draft.warnings.append(
+                "its storage is deleted with its claim; check that the storage still exists"
+            )
 
     def keep(self, replacement: Json, live: Json) -> Json:
         return replacement | pick(live, "spec")

@@ -197,4 +197,4 @@ def test_no_manifest_is_read_after_the_one_that_exceeds_the_total(dry_run, tmp_p
 
     monkeypatch.setattr(manifests, "MAX_BYTES", size - 1)
     assert dry_run(edited(both, "b.yaml", "b.yaml, missing.yaml")) == 2
-    assert_invalid(error_line(capsys), "addons.manifests", "when it reaches b.yaml")
+    assert_invalid(error_line(capsys), "addons.manifests", "once b.yaml is added")

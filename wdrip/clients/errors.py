@@ -123,7 +123,7 @@ class KeyRejectedError(InvalidInput):
 
     def __init__(self, code: str) -> None:
         remedy = "add its securityToken" if code.startswith("Missing") else "check the access key"
-        super().__init__("accessKeyId", f"the cloud does not accept it ({code})", remedy)
+        super().__init__("accessKeyId", f"the cloud does not accept the key ({code})", remedy)
         self.code = code
 
 
@@ -238,7 +238,7 @@ def _find_missing_permission(error: BaseException, text: str) -> ForbiddenError 
         return None
     if detail.get("NoPermissionType") == "ExplicitDeny":
         problem = f"a Deny statement ({detail.get('PolicyType')}) forbids {needed}"
-        return ForbiddenError(f"{text}: {problem}", remedy="exempt wdrip's user or role from it")
+        return ForbiddenError(f"{text}: {problem}", remedy="exempt wdrip's user or role from the statement")
     return ForbiddenError(f"{text}: the credentials lack {needed}", remedy=POLICY_REMEDY)
 
 
@@ -274,7 +274,7 @@ def _classify_code(code: str, status: int, text: str, retry_after: float | None)
         return NotFoundError(text)
     if _FORBIDDEN.search(code):
         # An API server also uses this code for admission and RBAC denials, which no cloud permission fixes.
-        remedy = "" if find_refusal(text) else "grant the access key's user the permission for it"
+        remedy = "" if find_refusal(text) else "grant the access key's user the permission for this call"
         return ForbiddenError(text, remedy=remedy)
     return PermanentError(text)
 

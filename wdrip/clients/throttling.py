@@ -42,6 +42,7 @@ class _ApiUsage:
     """Calls that each cluster may make in the first half of this minute. Unlimited for a single cluster."""
 
     def start_minute(self, minute: int) -> None:
+        """In a new minute, reset the counts and split half the limit among the clusters that called."""
         if minute > self.minute:
             clusters = len(self.calls.keys() - {""})
             self.share = max(_MIN_SHARE, self.limit // 2 // clusters) if clusters > 1 else math.inf

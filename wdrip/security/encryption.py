@@ -76,7 +76,7 @@ def decrypt_object(encrypted: bytes, key: MasterKey, purpose: str) -> bytes:
     if key_id not in key.ids:
         raise InvalidInput(
             FIELD,
-            f"{purpose} was encrypted with another key (id {key_id}, this one is {' or '.join(key.ids)})",
+            f"{purpose} was encrypted with another key (id {key_id}, the file has {' or '.join(key.ids)})",
             "use this bucket's latest key file; `wdrip key show` compares the file with the bucket",
         )
     key = key.select(key_id)
@@ -111,5 +111,5 @@ def generate_key_file(path: Path) -> bool:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         return create_file(path, MasterKey.generate())
     except OSError as error:
-        remedy = "run `wdrip key create` where it can be written, or name another path"
+        remedy = "run `wdrip key create` where the path is writable, or name another path"
         raise InvalidInput(FIELD, f"{path} cannot be written ({error.strerror})", remedy) from error

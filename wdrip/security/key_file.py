@@ -177,7 +177,7 @@ def lock_key_file(path: Path) -> Iterator[None]:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             problem = f"another `wdrip key rotate` is changing {path}"
-            raise InvalidInput(FIELD, problem, "wait until it has ended") from None
+            raise InvalidInput(FIELD, problem, "let that command finish") from None
         yield
     finally:
         os.close(descriptor)

@@ -146,7 +146,7 @@ class BackupStore:
         """
         (before, problem), dates = self._read_index(), self._entry_dates()
         if dates and problem:
-            _log.warning("%s; it is written again from the backups' own entries", problem)
+            _log.warning("%s; rebuilding the index from the backups' own entries", problem)
         for _ in range(_MAX_REWRITES):
             index = self._refresh_index(before, (), dates)
             text = index.model_dump_json(indent=2).encode()
@@ -199,6 +199,7 @@ class BackupStore:
         sizes = {info.key: info.size for info in listed}
 
         def is_used(marker: ObjectInfo, date: str) -> bool:
+            """Whether the marker is a hold on backup `date`, or its claim while it has no entry yet."""
             claimed = marker.key == names.backup_claim_key(self._cluster, date)
             has_entry = names.backup_entry_key(self._cluster, date) in sizes
             held = marker.key.startswith(names.backup_hold_key(self._cluster, date))

@@ -90,6 +90,7 @@ def copy_deltas(first: TimelineStore, second: TimelineStore, since: datetime, se
     copied = group_consecutive(second.list_manifests())
 
     def is_wanted(span: Span) -> bool:
+        """Whether the span continues a snapshot in the second bucket and is not copied yet."""
         bases = (entry for entry in second.index.entries if entry.history == span.history)
         return any(base.revision < span.last_revision for base in bases) and not any(
             group[0].first_revision <= span.first_revision and span.last_revision <= group[-1].last_revision

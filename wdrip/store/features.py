@@ -48,7 +48,7 @@ def read_stored_clusters(
                 present, pool.map(partial(_read_cluster, bucket, keys), present), strict=True
             ):
                 found[name].append(stored)
-    missing = problems[0] if problems else f"no bucket of {config.path} has its index entry"
+    missing = problems[0] if problems else f"no bucket of {config.path} has the cluster's index entry"
     return {name: stored or [missing] for name, stored in found.items()}
 
 

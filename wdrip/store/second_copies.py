@@ -15,7 +15,7 @@ def second_bucket(provider: Provider, bucket: str, region: str) -> Bucket:
         raise InvalidInput(
             "backup.copyTo.bucket",
             f"{bucket} is the primary bucket of the backups",
-            "name another one, preferably in another region",
+            "name another bucket, preferably in another region",
         )
     return Bucket(provider.with_bucket(bucket, region))
 

@@ -242,6 +242,7 @@ class TimelineStore:
                 return point
 
     def _verify(self, point: PointInTime) -> None:
+        """Raise unless the point's snapshot is retained and all deltas up to the point are intact."""
         base = self.index.find_entry(point.date)
         if base is None:
             raise PermanentError(f"backup {point.date} is no longer retained")
@@ -254,6 +255,7 @@ class TimelineStore:
             self._verified.add(delta.key)
 
     def _find_time(self, chain: Chain, at: datetime) -> PointInTime:
+        """Return the state at `at`, or the last state before it if no recorder ran at that time."""
         base = next(base for base in reversed(chain.bases) if base.uploaded_at <= at)
         revision, known = base.revision, base.uploaded_at
         for span in chain.spans:
@@ -308,6 +310,7 @@ class TimelineStore:
         return deltas
 
     def _without_damage(self, manifest: Span) -> list[Span]:
+        """Return the manifest, or only its intact deltas if it may list a damaged delta."""
         revisions = manifest.first_revision, manifest.last_revision
         if not any(
             # A forged delta can overlap all later manifests, which must not all be read.
@@ -323,6 +326,7 @@ class TimelineStore:
             return []
 
     def _exclude(self, delta: Delta) -> None:
+        """Record the delta as damaged."""
         # The key of a forged delta can name any time.
         end = min(delta.ended_at, delta.uploaded_at)
         revisions = delta.first_revision, delta.last_revision

@@ -180,7 +180,7 @@ async def _connection_error(folder: Path, section: dict[str, object]) -> str:
 async def test_refused_api_key_is_reported(tmp_path: Path) -> None:
     async with server() as address:
         message = await _connection_error(tmp_path, {"address": address})
-    assert message.startswith(f"temporal.apiKey: {address} refuses it (Request unauthorized); ")
+    assert message.startswith(f"temporal.apiKey: {address} refuses the API key (Request unauthorized); ")
 
 
 async def test_certificate_that_is_not_trusted_is_reported(tmp_path: Path) -> None:

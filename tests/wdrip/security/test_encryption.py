@@ -31,7 +31,7 @@ def test_two_encryptions_of_the_same_content_differ() -> None:
 
 def test_error_for_another_key_names_it() -> None:
     other = MasterKey(bytes(32))
-    with pytest.raises(PermanentError, match=f"another key \\(id {KEY.id}, this one is {other.id}\\)"):
+    with pytest.raises(PermanentError, match=f"another key \\(id {KEY.id}, the file has {other.id}\\)"):
         decrypt_object(encrypt_object(b"x", KEY, "a"), other, "a")
 
 

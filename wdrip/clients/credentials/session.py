@@ -115,7 +115,7 @@ class Session:
         """Return an error that explains why no credentials are usable. It is a copy, for thread safety."""
         if (error := self._error) is not None:
             return CredentialsError(error.field, error.problem, error.remedy)
-        return CredentialsError(self._source.field, problem, "check why its source does not renew it")
+        return CredentialsError(self._source.field, problem, "check why the source issues no new token")
 
 
 def session(provider: Provider) -> Session:

@@ -53,7 +53,7 @@ async def send(receiver: Receiver, message: Message) -> None:
     if is_rate_limited(receiver.type, body):
         raise ThrottledError(
             f"it answered {status}: {_quote(body, url, secret)}; a robot takes 20 messages a minute, so give "
-            "wdrip one of its own"
+            "wdrip its own robot"
         )
     if status // 100 != 2 or not is_accepted(receiver.type, body):
         raise TemporaryError(f"it answered {status}: {_quote(body, url, secret)}".removesuffix(": "))

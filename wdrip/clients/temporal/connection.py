@@ -190,8 +190,8 @@ def _explain_connection_error(message: str, target: str, *, tls: bool) -> Invali
     if refused := _REFUSED.search(message):
         return InvalidInput(
             "temporal.apiKey",
-            f"{target} refuses it ({refused['why'].rstrip('.')})",
-            "write a valid one there or in TEMPORAL_API_KEY, and the namespace that it is for",
+            f"{target} refuses the API key ({refused['why'].rstrip('.')})",
+            "set a valid key in this field or in TEMPORAL_API_KEY, and use the key's namespace",
         )
     if _SERVER_WITHOUT_TLS in message:
         return InvalidInput(
@@ -215,7 +215,7 @@ def _explain_connection_error(message: str, target: str, *, tls: bool) -> Invali
     return InvalidInput(
         "temporal.address",
         f"no Temporal server answers at {target}",
-        "start one (`wdrip up` for the local stack), or write its address there or in TEMPORAL_ADDRESS",
+        "start one (`wdrip up` for the local stack), or set its address in this field or in TEMPORAL_ADDRESS",
     )
 
 

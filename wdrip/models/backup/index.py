@@ -237,7 +237,7 @@ class BackupIndex(_Model):
     def _validate_order(self) -> Self:
         dates = [entry.date for entry in self.entries]
         if dates != sorted(set(dates), reverse=True):
-            raise ValueError("entries are not newest first, or two have one date")
+            raise ValueError("entries are not newest first, or two share a date")
         return self
 
     @classmethod

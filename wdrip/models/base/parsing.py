@@ -39,7 +39,7 @@ _FIELD_ERROR = "wdrip_refused"
 _MAX_PROBLEMS = 20
 """How many problems of one file are reported."""
 
-_BOOLEAN = ("must be true or false", "write one of the two, without quotes")
+_BOOLEAN = ("must be true or false", "write the value without quotes")
 _NUMBER = ("must be a whole number", "write digits only, without quotes")
 _KEYS = ("must have keys below it", "indent its keys as in docs/install.md")
 _MESSAGES = {

@@ -164,6 +164,7 @@ def _versions(record: ClusterRecord, package: PackageEntry | None) -> Versions:
 def _join_parts(
     record: ClusterRecord, software: object, instance_type: str, etcd_disk: Disk | None = None
 ) -> str:
+    """Join the digests of the software, image, system disk and other machine settings with hyphens."""
     iaas = record.config.iaas
     optional = _list_set_fields(
         etcdDisk=etcd_disk and _describe_disk(etcd_disk),

@@ -99,7 +99,7 @@ def find_bad_manifest(request: CreateRequest) -> InvalidInput | None:
     if (size := len(json.dumps(request.manifests))) > MAX_MANIFESTS_BYTES:
         problem = f"has {size} bytes, and at most {MAX_MANIFESTS_BYTES} are accepted"
         return InvalidInput(
-            "manifests", problem, "install a GitOps tool with them, and let it apply the rest"
+            "manifests", problem, "send only a GitOps tool's manifests, and let the tool apply the rest"
         )
     for number, content in enumerate(request.manifests):
         field = f"manifests[{number}]"

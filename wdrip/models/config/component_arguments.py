@@ -36,7 +36,7 @@ def _as_text(value: object) -> object:
     if isinstance(value, int | float):
         return str(value)
     if value is None:
-        raise field_error("has no value", 'write one, or "" for an empty one')
+        raise field_error("has no value", 'write a value, or "" for an empty string')
     if not isinstance(value, str):
         raise field_error("must be one value", "join several with commas, in quotes")
     return value
@@ -98,7 +98,7 @@ class Oidc(StoredDocument):
                 "is not an https address", "write one such as https://login.example", "issuerUrl"
             )
         if not self.client_id:
-            raise field_error("is empty", "take it from the provider", "clientId")
+            raise field_error("is empty", "copy the client id from the OIDC provider", "clientId")
         if self.ca and not _PEM.fullmatch(self.ca):
             raise field_error("is not a certificate in PEM", "copy the whole file below `ca: |`", "ca")
         return self

@@ -116,7 +116,7 @@ def _check_schedule(schedule: str) -> str:
         yearly = all(cron.first_after(eve).year == eve.year + 1 for eve in eves)
     except ValueError as error:
         return f"{error}, so the window never opens" if "no date" in str(error) else str(error)
-    return "" if yearly else "matches no date in some years, so the window never opens then"
+    return "" if yearly else "matches no date in some years, so the window never opens in those years"
 
 
 def _is_time_zone(name: str) -> bool:

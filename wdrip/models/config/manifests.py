@@ -113,7 +113,7 @@ def pack_manifests(manifests: Iterable[Manifest]) -> bytes:
         content = manifest.model_dump_json().encode()
         size += len(content) + len(",")
         if size > MAX_BYTES:
-            problem = f"has more than {MAX_BYTES / 1e6:.0f} MB of objects when it reaches {manifest.file}"
+            problem = f"has more than {MAX_BYTES / 1e6:.0f} MB of objects once {manifest.file} is added"
             raise InvalidInput("addons.manifests", problem, "apply some of them yourself afterwards")
         (first if manifest.content["kind"] in _FIRST else others).append(content)
     return gzip.compress(b"[%b]" % b",".join(first + others), mtime=0)

@@ -198,7 +198,7 @@ class NodeSetup(StoredDocument):
                 raise InvalidInput(field, problem, "use `wdrip create` or `wdrip apply`, which encrypt it")
             if setup.revision not in revisions:
                 remedy = "write the files and commands in its place"
-                raise InvalidInput(f"{field}.revision", "is not a set-up that this cluster has", remedy)
+                raise InvalidInput(f"{field}.revision", "matches no set-up of this cluster", remedy)
 
     @model_validator(mode="after")
     def _validate(self) -> Self:

@@ -72,6 +72,7 @@ class Alert(BaseModel):
     """Since when the problem has been more severe than `severity`."""
 
     def update_severity(self, severity: int, now: datetime) -> None:
+        """Track the lowest severity of an UNHEALTHY alert, and since when an announced alert exceeds it."""
         if self.problem.kind is not EventKind.UNHEALTHY:
             return
         is_worse = self.announced is not None and severity > self.severity

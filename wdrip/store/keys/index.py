@@ -48,7 +48,7 @@ def key_reminders(bucket: Bucket) -> list[str]:
         if index is None and not _has_encrypted_objects(bucket):
             return []
     except WdripError as error:
-        return [f"whether the encryption key of bucket {bucket.name} was saved is unknown: {error}"]
+        return [f"cannot check whether the encryption key of bucket {bucket.name} was saved: {error}"]
     return reminders(index, bucket.name)
 
 

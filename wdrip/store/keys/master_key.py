@@ -64,7 +64,7 @@ def require_active_key(
         raise WrongKeyError(
             field,
             f"{source} is from before a rotation: bucket {bucket} {difference}",
-            "use the key file that `wdrip key rotate` wrote, or a copy that was exported after it",
+            "use the key file that `wdrip key rotate` wrote, or a copy exported after the rotation",
         )
     raise WrongKeyError(
         field,

@@ -44,7 +44,7 @@ def read_signed(provider: Provider, bucket: Bucket) -> list[str]:
     try:
         content = decrypt_object(encrypted, load_key(provider), names.PACKAGE_HASHES_KEY)
     except PermanentError as error:
-        _log.warning("no package counts as signed: %s", error)
+        _log.warning("treating all packages as unsigned: %s", error)
         return []
     return list(json.loads(content)["packages"])
 

@@ -233,11 +233,13 @@ class Rotation:
                 FIELD,
                 f"clusters of bucket {self.bucket.name} are encrypted with key {abbreviate_list(missing)}, "
                 f"which {self._path} lacks",
-                "append the lines of that key file to this one",
+                "append the lines of the key file that has the missing keys",
             )
         return keys, index
 
     def _update_index(self, fingerprint: str, change: Callable[[KeyIndex], KeyIndex]) -> None:
+        """Renew the lock and apply `change`. Raise if the index no longer requires key `fingerprint`."""
+
         def checked_change(latest: KeyIndex | None) -> KeyIndex:
             if latest is None or fingerprint not in latest.required:
                 raise self._concurrent_rotation_error()
@@ -282,7 +284,7 @@ class Rotation:
         return InvalidInput(
             "bucketName",
             f"another `wdrip key rotate` is running on bucket {self.bucket.name}",
-            f"wait until it has ended, or {LEASE.seconds} s after it was killed",
+            f"let that command finish; if it was killed, its lock expires within {LEASE.seconds} s",
         )
 
 
@@ -297,6 +299,7 @@ def abort_rotation(bucket: Bucket, keys: Callable[[], MasterKey]) -> tuple[str, 
     fingerprint = index.rotating_to if index else ""
 
     def withdraw(latest: KeyIndex | None) -> KeyIndex:
+        """Drop an unused new key, or reactivate the previous key if the file lacks the new key."""
         if latest is None or not latest.rotating_to or latest.rotating_to != fingerprint:
             raise InvalidInput("--abort", f"bucket {bucket.name} has no unfinished rotation", "leave it out")
         if not latest.resealing:
@@ -304,7 +307,7 @@ def abort_rotation(bucket: Bucket, keys: Callable[[], MasterKey]) -> tuple[str, 
         in_file, previous = keys().ids, latest.fingerprints(KeyState.RETIRED)[-1]
         if fingerprint in in_file or previous not in in_file:
             problem = f"key {fingerprint} already encrypts objects"
-            raise InvalidInput("--abort", problem, "finish the rotation with the key file that has it")
+            raise InvalidInput("--abort", problem, "finish the rotation with a file that has this key")
         return latest.with_active(previous).model_copy(update={"resealing": False})
 
     update_index(bucket, withdraw)

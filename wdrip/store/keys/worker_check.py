@@ -162,6 +162,7 @@ class KeyWatch:
             bucket.put(names.key_report_key(self._identity), report.model_dump_json().encode())
 
     def _is_fatal(self, provider: str, error: WdripError | None) -> bool:
+        """A wrong key is always fatal; other key errors only until the provider's key is confirmed."""
         return isinstance(error, WrongKeyError) or (_is_key_error(error) and provider not in self._confirmed)
 
 

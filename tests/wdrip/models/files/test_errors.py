@@ -50,7 +50,7 @@ def assert_shown(message, text, line, *named):
         ('region: "cn-hangzhou"', "region: 华东1（杭州）", ["iaas.region", "write one such as cn-hangzhou"]),
         ('region: "cn-hangzhou"', "region: oss-cn-hangzhou", ["OSS endpoint", "write cn-hangzhou"]),
         ("cn-hangzhou-k", "杭州（可用区K）", ["iaas.zoneid", "write one such as cn-hangzhou-k"]),
-        ("cn-hangzhou-k", "$ZONE", ["iaas.zoneid", "variable of a shell"]),
+        ("cn-hangzhou-k", "$ZONE", ["iaas.zoneid", "shell variable"]),
         ("namespace: default", "backup: {copyTo: {bucket: 'oss://spare'}}", ["bucket", "without `oss://`"]),
         ("namespace: default", "backup: {copyTo: {bucket: Spare}}", ["bucket", "lower-case letters"]),
         ("namespace: default", "backup: {copyTo: spare}", ["backup.copyTo", "indent `bucket: …` below it"]),

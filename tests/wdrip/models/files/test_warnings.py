@@ -102,7 +102,7 @@ def test_value_that_cannot_do_what_was_meant_is_named(text, field, cause):
         ("1.30# 注释", "`#` without a space"),
         ("A=true，B=true", "full-width comma"),
         ("/var/${NAME}/log", "unexpanded variable ${NAME}"),
-        ("$NAME", "variable of a shell"),
+        ("$NAME", "shell variable"),
     ],
 )
 def test_argument_is_read_as_written_and_quotes_end_the_warning(written, cause):
@@ -132,7 +132,7 @@ def test_full_width_comma_between_brackets_is_named():
         ("&Zq9x", None, "begins with `&`"),
         ("&Zq9x rest", "rest", "begins with `&`"),
         ("#Zq9x", None, "begins with `#`"),
-        ("$Zq9x", "$Zq9x", "variable of a shell"),
+        ("$Zq9x", "$Zq9x", "shell variable"),
         ("a${Zq9x}c", "a${Zq9x}c", "an unexpanded variable;"),
         ("Zq9xＱ", "Zq9xＱ", "a full-width character;"),
     ],
@@ -167,8 +167,8 @@ def test_lost_password_is_the_cause_of_the_error_that_it_is_missing():
         (f"{ACCESS}notifications:\n  heartbeat:\n    url: https://a.example/Zq9x,", "url: has a note"),
         (edited(MAIL, "smtps://a.example", "smtp://a.example:465"), "begin it with smtps://"),
         (edited(MAIL, "smtps://a.example", "smtps://a.example:587"), "begin it with smtp://"),
-        (edited(ACCESS, "LTAIexample", "$KEY_ID"), "accessKeyId: looks like a variable"),
-        (edited(ACCESS, "very-secret", "'%KEY_SECRET%'"), "accessKeySecret: looks like a variable"),
+        (edited(ACCESS, "LTAIexample", "$KEY_ID"), "accessKeyId: looks like a shell variable"),
+        (edited(ACCESS, "very-secret", "'%KEY_SECRET%'"), "accessKeySecret: looks like a shell variable"),
         (edited(ACCESS, "cn-hangzhou", "local"), "region: is not a region id"),
         (edited(ACCESS, "cn-hangzhou", "oss-cn-hangzhou"), "write cn-hangzhou"),
         (f"{ACCESS}temporal:\n  namespace: ${{NS}}", "temporal.namespace: has the unexpanded variable"),

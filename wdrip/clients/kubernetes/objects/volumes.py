@@ -91,6 +91,7 @@ def _is_ephemeral(claim_metadata: Json) -> bool:
 
 
 def _has_data(volume: Json) -> bool:
+    """Whether the volume is claimed, or keeps a former claim's data under the Retain policy."""
     spec, phase = volume["spec"], get_map(volume, "status").get("phase")
     if phase in ("Released", "Failed") and spec.get("persistentVolumeReclaimPolicy") != "Retain":
         return False

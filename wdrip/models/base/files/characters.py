@@ -41,7 +41,7 @@ def find_shell_variable(text: str) -> Cause | None:
     """Recognize `$VAR`, `%VAR%` and `$(command)`. The message omits the text, which may be a password."""
     if not _SHELL_VARIABLE.fullmatch(text):
         return None
-    return "looks like a variable of a shell, but is used as written", _EXPAND
+    return "looks like a shell variable, but is not expanded", _EXPAND
 
 
 def hide_secret(cause: Cause) -> Cause:

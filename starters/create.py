@@ -48,7 +48,7 @@ def command(config_file: Path, wait: bool, keep_on_failure: bool, dry_run: bool,
     from starters.client.cluster_file import read_cluster_file
 
     if output and not dry_run:
-        raise InvalidInput("--output", "applies only with --dry-run", "add that, or leave it out")
+        raise InvalidInput("--output", "applies only with --dry-run", "add --dry-run, or omit --output")
     file = read_cluster_file(config_file)
     if dry_run:
         return _dry_run(file.config, output or "yaml")

@@ -277,8 +277,8 @@ def rotate(add_only: bool, abort: bool, timeout: float, ignore_other_installatio
         fingerprint, generated = rotation.add_key()
         if generated:
             print(
-                f"added key {fingerprint} to {path}. No saved copy has it, and once it is used, no cluster "
-                "can be recovered without it: run `wdrip key export FILE` and `wdrip key verify FILE` again",
+                f"added key {fingerprint} to {path}. Your exports lack this key. Once it encrypts secrets, "
+                "every recovery needs it: run `wdrip key export FILE` and `wdrip key verify FILE` again",
                 flush=True,
             )
         else:

@@ -34,7 +34,7 @@ def command(first: str | None, operation: str | None, name: str | None, listed: 
         first, operation = None, first
     name = resolve_name(first, name)
     if output not in TABLES and not listed:
-        raise InvalidInput("--output", "a log is plain text", "add --list, or leave it out")
+        raise InvalidInput("--output", "a log is plain text", "add --list, or omit --output")
     config = load_config()
     bucket = open_bucket(config.provider())
     logs = list_logs(bucket, name)

@@ -128,7 +128,7 @@ async def _rescue(force: bool) -> int:
         elif result.blocker:
             log(
                 f"{workflow.id}: version {build} lacks a feature: the cluster {result.blocker}; start a "
-                f"worker of version {workflow.build_id}, or promote another that has it"
+                f"worker of version {workflow.build_id}, or promote a version with that feature"
             )
         else:
             log(

@@ -28,7 +28,9 @@ def read_changes(
     store = _open_timeline(bucket, name)
     chains = store.load().chains
     if not chains:
-        remedy = f"they begin with the first backup after `wdrip backup policy {name} --set continuous=true`"
+        remedy = (
+            f"recording begins with the first backup after `wdrip backup policy {name} --set continuous=true`"
+        )
         raise InvalidInput("--name", f"{name} has no recorded changes", remedy)
     _log_unknown_periods(chains, since)
     changes, count = deque[ObjectChange](maxlen=MAX_CHANGES), 0

@@ -129,7 +129,7 @@ def _read_secrets(provider: Provider, bucket: Bucket, entry: BackupEntry) -> Sec
     key = names.backup_secrets_key(entry.name, entry.date)
     encrypted = bucket.get(key)
     if encrypted is None:
-        raise PermanentError(f"{key} is missing from the bucket, and with it the key of the snapshot")
+        raise PermanentError(f"{key} is missing from the bucket; it held the key of the snapshot")
     # The ciphertext is bound to the object key that it was copied from.
     content = decrypt_object(encrypted, load_key(provider), names.secrets_key(entry.name))
     return SecretsBundle.from_bytes(content)

@@ -161,7 +161,9 @@ async def observe_management(
     for record, other in zip(orphans, others, strict=True):
         if other:
             message = f"{record.name} is managed by another installation of wdrip: {other}"
-            remedy = f"if that one no longer runs, take over with `wdrip adopt {record.name} --take-over`"
+            remedy = (
+                f"if that installation no longer runs, take over with `wdrip adopt {record.name} --take-over`"
+            )
             states[record.name] = ManagementState(None, detail=f"{message}; {remedy}", orphaned=True)
     return states
 

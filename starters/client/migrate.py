@@ -85,7 +85,7 @@ async def migrate_cluster(
     state.bucket = wanted.bucket
     if state.progress.phase not in (Phase.RUNNING, Phase.DELETING):
         raise PermanentError(
-            f"it is {state.progress.phase}: start the worker of 0.2.0 again, wait until that has ended, and "
+            f"it is {state.progress.phase}: restart the worker of 0.2.0, let the operation finish, "
             "then migrate"
         )
     await _terminate_legacy_backups(client, cluster)
@@ -120,7 +120,7 @@ async def _terminate_legacy_backups(client: Client, cluster: str) -> None:
                 if event.HasField("workflow_task_completed_event_attributes")
             ]
             if workers and names.is_legacy_worker(workers[0]):
-                await handle.terminate(reason="started by wdrip 0.2.0; this version runs the next one")
+                await handle.terminate(reason="started by wdrip 0.2.0; this version runs the next backup")
         except RPCError as error:
             # The workflow does not exist, or has already ended.
             if error.status != RPCStatusCode.NOT_FOUND:

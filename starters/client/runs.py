@@ -141,5 +141,5 @@ class Run(Generic[Result]):
             # Otherwise the workflow would run unexpectedly after the worker is upgraded.
             await self.handle.terminate(reason="the worker does not have this workflow")
             problem = f"the worker has no workflow {self.job.workflow}: it is older than this command"
-            raise InvalidInput("worker", problem, "upgrade it; see `wdrip rollout status`")
+            raise InvalidInput("worker", problem, "upgrade the worker; see `wdrip rollout status`")
         return False

@@ -95,7 +95,7 @@ def no_worker_error(client: "Client") -> InvalidInput:
     return InvalidInput(
         "temporal.address",
         f"no worker polls task queue `{names.TASK_QUEUE}` at {target}",
-        "start one with `wdrip up` (local stack) or `python -m worker`, or use an address that has one; "
+        "start one with `wdrip up` (local stack) or `python -m worker`, or use an address with a worker; "
         "`wdrip rollout status` shows which version is needed",
     )
 
@@ -108,7 +108,7 @@ def _translate_missing_namespace(client: "Client") -> Iterator[None]:
         if error.status == RPCStatusCode.NOT_FOUND:
             target = client.service_client.config.target_host
             problem = f"there is no namespace {client.namespace} at {target}"
-            remedy = "correct it there or in TEMPORAL_NAMESPACE, or register the namespace"
+            remedy = "correct this setting or TEMPORAL_NAMESPACE, or register the namespace"
             raise InvalidInput("temporal.namespace", problem, remedy) from error
         raise
 

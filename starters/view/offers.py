@@ -124,7 +124,7 @@ def describe_differences(plan: RecoveryPlan) -> list[str]:
         )
         if difference.setting == ENCRYPT_SECRETS and not difference.from_backup:
             lines.append(
-                "restored Secrets are encrypted when they are next written; to do that for all: "
+                "restored Secrets are encrypted when they are next written; to encrypt all now: "
                 "kubectl get secrets -A -o json | kubectl replace -f -"
             )
     return lines

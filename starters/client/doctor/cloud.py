@@ -168,7 +168,7 @@ def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | No
     each = availability.count_daily_commands(new.backup if new else BackupPolicy(), now)
     needed = sum(availability.count_daily_commands(policy, now) for policy in policies.values())
     message = (
-        f"ECS reports {quota} Cloud Assistant commands a day; if it enforces that, it is enough for "
+        f"ECS reports {quota} Cloud Assistant commands a day; if enforced, this quota is enough for "
         f"{availability.count_clusters_in_quota(quota, each)} clusters that need {each} each"
     )
     if not needed or availability.count_clusters_in_quota(quota, needed):

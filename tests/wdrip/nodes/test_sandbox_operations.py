@@ -37,7 +37,9 @@ def test_the_api_server_gets_the_arguments_that_reading_needs_and_none_about_cli
 
 def test_a_full_drill_isolates_every_service_that_a_master_has():
     units = resources.files("wdrip.nodes").joinpath("units").iterdir()
-    assert {unit.name for unit in units if unit.name.endswith(".service")} == set(SERVICES.values())
+    # Only a backup or a master's join installs the recorder, and mounting disks uses no network.
+    exempt = {"recorder.service", "mount-disks.service"}
+    assert {unit.name for unit in units if unit.name.endswith(".service")} == {*SERVICES.values(), *exempt}
     script = isolate_services("10.0.0.1").script
     assert all(f"{unit} /usr/local/" in script for unit in SERVICES)
 

@@ -58,6 +58,8 @@ class SecretsTask(_Task):
     record: ClusterRecord
     token_reference: str | None
     """Bucket key of the encrypted kubeadm token. If None, a token is generated."""
+    setup_reference: str | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Bucket key of the encrypted content of the new revisions in `nodeSetup`."""
 
 
 class TransitObject(_Task):
@@ -145,6 +147,14 @@ class StepResult(_Task):
     """The result of a step: one attempt for each of its subjects."""
 
     attempts: tuple[Attempt, ...]
+
+
+class ReclaimTask(_Task):
+    """Handle spot instances that ECS is about to reclaim, or wait for further ones."""
+
+    cluster: ClusterKey
+    machines: dict[str, str]
+    """The pool of each machine, by instance id."""
 
 
 class BackupTask(_Task):

@@ -2,6 +2,7 @@
 
 import asyncio
 import getpass
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -11,10 +12,12 @@ from click.shell_completion import CompletionItem
 from starters.runtime.commands import find_similar, unknown_word_error
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
+from starters.runtime.times import at_option, format_utc_and_local, parse_since
 from starters.shared.options import (
     backup_option,
     complete_names,
     context_option,
+    name_and_resources,
     name_argument,
     namespace_option,
     output_option,
@@ -49,13 +52,23 @@ class _BackupGroup(click.Group):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Remove a cluster name from the arguments before click looks for a subcommand."""
         _, rest, _ = self.make_parser(ctx).parse_args(list(args))
-        if rest and rest[0] not in self.commands:
+        if rest and (rest[0] not in self.commands or self._names_cluster_log(ctx, rest)):
             if len(rest) > 1 and rest[1] not in self.commands and not rest[1].startswith("-"):
                 near = find_similar(rest[0], self.commands)
                 raise unknown_word_error("command", f"backup {rest[0]}", near and f"backup {near}", ctx)
             ctx.meta[_ARGUMENT], *rest = rest
             args = [*args[: len(args) - len(rest) - 1], *rest]
         return super().parse_args(ctx, args)
+
+    def _names_cluster_log(self, ctx: click.Context, words: list[str]) -> bool:
+        """True for `backup log` without a name, which backs up a cluster named `log`, as in 0.4.0."""
+        if words[0] != "log" or ctx.resilient_parsing:
+            return False
+        try:
+            options, rest, _ = self.make_parser(ctx).parse_args(words[1:])
+        except click.UsageError:
+            return False
+        return not rest and "name" not in options and set(words).isdisjoint(ctx.help_option_names)
 
 
 @click.group(
@@ -92,7 +105,7 @@ def command(context: click.Context, name: str | None, wait: bool, output: str) -
 def verify(name: str, date: str, full: bool, output: str) -> int:
     """Run a restore test (drill): restore a backup into a separate etcd on a master, and read it.
 
-    The result is stored with the backup. The exit code is 1 if the backup is bad or the full drill fails.
+    The result is stored with the backup. Exits with 1 if it or its deltas are bad, or the full drill fails.
     --full launches a machine that is billed for a few minutes; `wdrip status` shows its result.
     """
     return asyncio.run((_run_full_drill if full else _verify)(name, date, output))
@@ -141,6 +154,7 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
 @command.command(name="download", short_help="write a backup to a snapshot file for etcd's tools")
 @name_argument()
 @backup_option("the newest good one")
+@at_option
 @click.option("-w", "--write", "path", metavar="FILE", required=True, help="A new file to write.")
 @click.option(
     "--write-encryption-config",
@@ -149,7 +163,7 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
     help="A new file for the EncryptionConfiguration, without which encrypted Secrets cannot be read.",
 )
 @context_option
-def download_command(name: str, date: str, path: str, config_path: str | None) -> int:
+def download_command(name: str, date: str, at: datetime | None, path: str, config_path: str | None) -> int:
     """Write a backup's decrypted snapshot to a file, for `etcdutl snapshot restore FILE`.
 
     The file contains every Secret of the cluster. Needs neither Temporal nor the cluster.
@@ -158,17 +172,27 @@ def download_command(name: str, date: str, path: str, config_path: str | None) -
     from starters.client.download import download
     from starters.client.session import load_config, open_bucket
     from wdrip.store.backups import BackupStore
+    from wdrip.store.timeline import TimelineStore
 
     provider = load_config().provider()
     bucket = open_bucket(provider)
     if date:
         require_backup(bucket, name, date)
     index = BackupStore(bucket, name).index()
+    point = None
+    if at and index.entries:
+        point = TimelineStore(bucket, name, index.entries[0].cluster_uid, index).resolve_time(
+            at, datetime.now(UTC)
+        )
+        date = point.date
+        log(f"replay the deltas up to {format_utc_and_local(point.time)}, revision {point.revision}")
+        if point.warning:
+            log(f"warning: {point.warning}")
     entry = index.find_entry(date) if date else next((entry for entry in index.entries if entry.good), None)
     if entry is None:
         raise InvalidInput("--name", f"{name} has no good backup", f"see `wdrip get -r backup {name}`")
     target = Path(path).expanduser()
-    download(provider, bucket, entry, target, Path(config_path).expanduser() if config_path else None)
+    download(provider, bucket, entry, target, Path(config_path).expanduser() if config_path else None, point)
     log(f"write backup [{entry.date}] of cluster [{name}] to file [{target}]")
     return DONE
 
@@ -178,10 +202,11 @@ def download_command(name: str, date: str, path: str, config_path: str | None) -
 )
 @name_argument()
 @backup_option("the newest that has the namespace")
+@at_option
 @namespace_option
 @output_option()
 @context_option
-def diff(name: str, date: str, namespace: str | None, output: str) -> int:
+def diff(name: str, date: str, at: datetime | None, namespace: str | None, output: str) -> int:
     """List the objects that were deleted, changed and added since a backup.
 
     Ignores status, leases, events and controller-owned objects. Lists the fields that differ, never their
@@ -193,7 +218,7 @@ def diff(name: str, date: str, namespace: str | None, output: str) -> int:
     from wdrip.models.objects.requests import DIFF_WORKFLOW, DiffRequest, FindRequest
     from wdrip.planning.objects.selection import check_request
 
-    request = DiffRequest(cluster=name, date=date, namespace=require_value("--namespace", namespace))
+    request = DiffRequest(cluster=name, date=date, at=at, namespace=require_value("--namespace", namespace))
     check_request(FindRequest.of(request))
     with open_session() as session:
         result = session.start(DIFF_WORKFLOW, "diff", request, BackupDiff).result()
@@ -203,8 +228,44 @@ def diff(name: str, date: str, namespace: str | None, output: str) -> int:
     return DONE
 
 
+@command.command(name="log", short_help="list when objects were created, changed and deleted")
+@name_and_resources
+@namespace_option
+@click.option(
+    "--since",
+    metavar="TIME",
+    default="1h",
+    show_default=True,
+    help="List the changes since TIME: 8h or 2026-01-31T14:00+08:00. A time without a zone is in UTC.",
+)
+@output_option()
+@context_option
+def log_command(name: str, resources: tuple[str, ...], namespace: str | None, since: str, output: str) -> int:
+    """List when objects were created, changed and deleted, to find a time for --at.
+
+    Reads the deltas of continuous backup, and never shows a value. Leases and events are not recorded. Needs
+    no sandbox, and neither Temporal nor the cluster.
+    """
+    from starters.client.change_log import read_changes
+    from starters.client.session import load_config, open_bucket
+    from starters.view.objects import print_changes
+    from wdrip.models.objects.requests import FindRequest
+    from wdrip.planning.objects.changes import parse_patterns
+    from wdrip.planning.objects.selection import check_request
+
+    namespace = require_value("--namespace", namespace)
+    check_request(FindRequest(cluster=name, namespace=namespace, resources=resources))
+    start, patterns = parse_since(since, datetime.now(UTC)), parse_patterns(namespace, resources)
+    changes = read_changes(open_bucket(load_config().provider()), name, start, patterns)
+    print_changes(changes, output)
+    if not changes:
+        log(f"no change since {start:%Y-%m-%dT%H:%M:%SZ} matches; check the spelling, or widen --since")
+    return DONE
+
+
 @command.command(name="export", short_help="write objects of a backup as YAML for `kubectl apply`")
 @selection_options
+@at_option
 @click.option(
     "-w",
     "--write",
@@ -226,6 +287,7 @@ def export(
     name: str,
     resources: tuple[str, ...],
     date: str,
+    at: datetime | None,
     namespace: str,
     selector: str,
     path: str,
@@ -249,6 +311,7 @@ def export(
         cluster=cluster,
         source="" if cluster == name else name,
         date=date,
+        at=at,
         namespace=namespace,
         resources=resources,
         selector=selector,
@@ -272,10 +335,8 @@ def export(
     for reason, count in omitted.items():
         log(f"left out: {count} ({reason})")
     secrets = f" (Secrets, with their values: {written['secrets']})" if written["secrets"] else ""
-    log(
-        f"write objects of backup [{found.dump.date}] of cluster [{name}] to file [{path}]: "
-        f"{written.total()}{secrets}"
-    )
+    origin = found.origin if found.dump.point else f"backup [{found.dump.date}]"
+    log(f"write objects of {origin} of cluster [{name}] to file [{path}]: {written.total()}{secrets}")
     return DONE
 
 
@@ -312,6 +373,10 @@ async def _verify(name: str, date: str, output: str) -> int:
     if not entry.good:
         raise PermanentError(f"backup {entry.date} of {name} is bad: {entry.rejection}")
     log(describe_drill(entry))
+    if proof := entry.delta_proof:
+        if proof.failed:
+            raise PermanentError(proof.describe())
+        log(f"warning: {proof.describe()}" if proof.reason else proof.describe())
     return DONE
 
 

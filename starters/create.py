@@ -48,7 +48,7 @@ def command(config_file: Path, wait: bool, keep_on_failure: bool, dry_run: bool,
     from starters.client.cluster_file import read_cluster_file
 
     if output and not dry_run:
-        raise InvalidInput("--output", "applies only with --dry-run", "add that, or leave it out")
+        raise InvalidInput("--output", "applies only with --dry-run", "add --dry-run, or omit --output")
     file = read_cluster_file(config_file)
     if dry_run:
         return _dry_run(file.config, output or "yaml")
@@ -82,6 +82,7 @@ async def create_cluster(
     """Upload the encrypted token and manifests, request the create, and return the exit code."""
     from starters.client.cluster import request_create
     from starters.client.create import EncryptedUpload, announce_key, check_config
+    from starters.client.node_setup import separate_setups
     from starters.client.session import cluster_context, context_ref
     from starters.client.temporal import NoAnswerError, connect_with_worker
     from starters.view.follow import follow
@@ -92,16 +93,18 @@ async def create_cluster(
     plain_token = cluster.token()
     token = EncryptedUpload(provider, plain_token.encode() if plain_token else None)
     addons = EncryptedUpload(provider, manifests)
+    public, setups = separate_setups(provider, cluster.without_token())
     request = CreateRequest(
-        config=cluster.without_token(),
+        config=public,
         **dict(cluster_context(provider)),
         token_reference=token.reference,
         manifests_reference=addons.reference,
+        setup_reference=setups.reference,
         keep_on_failure=keep_on_failure,
         requested_by=getpass.getuser(),
     )
     try:
-        for part in (token, addons):
+        for part in (token, addons, setups):
             await asyncio.to_thread(part.upload)
         await asyncio.to_thread(announce_key, provider)
         accepted = await request_create(client, request)
@@ -111,7 +114,7 @@ async def create_cluster(
     except BaseException:
         # Report why the request was rejected, even if the cleanup fails too.
         with suppress(WdripError):
-            for part in (token, addons):
+            for part in (token, addons, setups):
                 await asyncio.to_thread(part.delete)
         raise
     for note in accepted.notes:

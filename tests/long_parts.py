@@ -61,7 +61,10 @@ PARTS = {
     "healing": Part("six faults at once, untagged machines", 25, _e2e("healing")),
     "lost-masters": Part("released and switched-off masters", 20, _e2e("lost_masters")),
     "pools": Part("node pools and the autoscaler", 20, _e2e("node_pools")),
+    "node-setup": Part("own files and commands, their rollout and recovery", 20, _e2e("node_setup"), _BOTH),
+    "spot": Part("reclaimed spot instances, and the fallback", 15, _e2e("spot"), _BOTH),
     "recovery": Part("recovery in place and onto another cluster", 25, _e2e("recovery")),
+    "continuous": Part("deltas, undo, point-in-time recovery", 20, _e2e("continuous_backup"), _BOTH),
     "sandbox": Part("opened backups, full drills", 25, _e2e("sandbox"), _BOTH),
     "rehearsal": Part("an upgrade's rehearsal passes, and fails", 10, _e2e("rehearsal"), _BOTH),
     "restore": Part("a backup's objects are restored", 20, _e2e("restore", "restore_cases"), _BOTH),
@@ -91,6 +94,12 @@ PARTS = {
     "preflight": Part("the preflight on a real API server", 3, _e2e("preflight"), (NEWEST_VERSION,)),
     "on-call": Part("notifications, history, a pause, diagnose", 25, _e2e("on_call"), _BOTH),
     "company": Part("an existing VPC, the least policy, expiring tokens", 15, _e2e("company_account")),
+    "disks": Part(
+        "data disks, and etcd on its own disk",
+        15,
+        ("tests/localcloud/machines/test_data_disks.py", *_e2e("disks")),
+        _BOTH,
+    ),
     "tutorial": Part("the commands of docs/tutorial.md", 15, _e2e("tutorial"), (NEWEST_VERSION,)),
     "examples": Part(
         "the programs in examples/, the dashboard", 15, (*_e2e("examples"), "tests/examples"), _BOTH

@@ -51,6 +51,8 @@ MEMO_CLUSTER_UID = "wdrip-cluster-uid"
 """The memo key for the cluster's uid, on workflows whose ID has only the cluster's name."""
 
 METRIC_LAST_GOOD_BACKUP = "wdrip_last_good_backup_timestamp_seconds"
+METRIC_RECOVERABLE_SINCE = "wdrip_recoverable_since_timestamp_seconds"
+METRIC_NEWEST_DELTA = "wdrip_newest_delta_timestamp_seconds"
 METRIC_BACKUP_ALARMS = "wdrip_backup_alarms"
 METRIC_ETCD_SIZE = "wdrip_etcd_size_bytes"
 METRIC_ETCD_IN_USE = "wdrip_etcd_in_use_bytes"
@@ -112,8 +114,13 @@ TAG_HELD = "wdrip/held"
 """On a retired machine that is kept because of its local volumes. The value identifies the volumes."""
 TAG_SPEC = "wdrip/spec"
 """The digest of the specification from which the machine was created."""
+TAG_DATA_DISKS = "wdrip/data-disks"
+"""The number of data disks with which a machine was launched. It is absent if there were none."""
 TAG_SANDBOX = "wdrip/sandbox"
 """The purpose of a sandbox's machine. Its role is ROLE_COMING, which no version of wdrip reconciles."""
+
+LOCK_RECLAIMED = "recycling"
+"""The lock that ECS puts on a spot instance five minutes before it reclaims it."""
 
 API_PORT = 6443
 """Port of the API server on machines and on the load balancer (kubeadm's default)."""
@@ -314,6 +321,11 @@ def backup_claim_key(cluster: str, date: str) -> str:
 def backup_drill_log_key(cluster: str, date: str) -> str:
     """Bucket key of the log of the backup's latest drill (text, no secrets)."""
     return f"{backup_folder(cluster)}{date}/drill.log"
+
+
+def backup_replay_failure_key(cluster: str, date: str) -> str:
+    """Bucket key of the reason why a recovery could not replay the backup's deltas (text, no secrets)."""
+    return f"{backup_folder(cluster)}{date}/replay-failure.log"
 
 
 def backup_hold_key(cluster: str, date: str, user: str = "") -> str:

@@ -180,6 +180,7 @@ async def find_attempt(client: Client, cluster: str) -> WorkflowExecutionDescrip
 
 
 async def _end_first_backup(client: Client, record: ClusterRecord) -> None:
+    """Terminate this cluster's first backup if it is still running."""
     found = await find_attempt(client, record.name)
     if found is None or found.status is not WorkflowExecutionStatus.RUNNING:
         return
@@ -189,6 +190,21 @@ async def _end_first_backup(client: Client, record: ClusterRecord) -> None:
             await client.get_workflow_handle(found.id, run_id=found.run_id).terminate(
                 reason="the cluster's backups have ended", rpc_timeout=_RPC_TIMEOUT
             )
+
+
+async def start_recording_backup(client: Client, record: ClusterRecord, task_queue: str) -> None:
+    """Start a backup from which the deltas can continue, unless one is running. Does not wait for it."""
+    with suppress(WorkflowAlreadyStartedError):
+        await client.start_workflow(
+            "Backup",
+            _build_request(record).model_copy(update={"reason": "as a base for continuous backup"}),
+            id=names.backup_workflow_id(record.name),
+            task_queue=task_queue,
+            # Like the first backup, it never stands in for one that a user requests later.
+            memo={names.MEMO_CLUSTER_UID: record.uid, MEMO_FIRST_BACKUP: True},
+            static_summary=f"Base backup of {record.name}",
+            rpc_timeout=_RPC_TIMEOUT,
+        )
 
 
 async def find_schedule(client: Client, cluster: ClusterKey) -> ScheduleDescription | None:

@@ -3,9 +3,11 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
+from activities.machine.recorders import Recorders
 from activities.machine.run_command import run_operation, start_unattended
 from activities.support import clock
 from wdrip import names
@@ -19,6 +21,7 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.nodes import backup_operations as operations
+from wdrip.nodes.replay import NO_CHANGES, ReplayFile
 from wdrip.planning.backup.schedule import choose_backup_member, choose_surviving_member
 from wdrip.planning.backup.versions import can_read, list_old_members, record_of_master
 from wdrip.planning.etcd.quorum import has_quorum
@@ -55,6 +58,8 @@ class Snapshots:
     ecs: EcsClient
     bucket: Bucket
     record: ClusterRecord
+    recorders: Recorders | None = None
+    """If given, the command that takes a snapshot also renews their credential."""
 
     def guess_source(self, memory: Memory) -> MachineState | None:
         """Choose the machine for a snapshot from the last known etcd members; None if they have no quorum.
@@ -123,10 +128,12 @@ class Snapshots:
             self.record.uid,
             quorum=quorum,
             encrypt=encrypt,
+            continuous=bool(self.record.config.backup.continuous),
             upload_id=upload_id,
             urls=self._urls(date, upload_id, range(1, operations.PARTS_AHEAD + 1)),
         )
-        output = run_operation(self.ecs, machine.instance_id, operation)
+        run = partial(run_operation, self.ecs, machine.instance_id)
+        output = self.recorders.run_with_credential(run, operation) if self.recorders else run(operation)
         with parsing_output(f"{machine.instance_id} did not report its snapshot"):
             facts = operations.parse_snapshot_facts(output)
             ciphertext = operations.parse_ciphertext_facts(output) if encrypt else None
@@ -155,10 +162,19 @@ class Snapshots:
         if found is None or found.size != size:
             raise PermanentError(f"{key} did not arrive complete in the bucket; take another backup")
 
-    def verify(self, instance_id: str, entry: BackupEntry, *, keep: bool = False) -> tuple[Verification, str]:
+    def verify(
+        self,
+        instance_id: str,
+        entry: BackupEntry,
+        *,
+        keep: bool = False,
+        changes: ReplayFile = NO_CHANGES,
+        hash_keys: bool = False,
+    ) -> tuple[Verification, str]:
         """Test-restore the backup on the machine; see `verify_snapshot`. Return the result and the log."""
         url = self.bucket.presigned_get(entry.path, URL_SECONDS)
-        output = run_operation(self.ecs, instance_id, operations.verify_snapshot(entry, url, keep=keep))
+        operation = operations.verify_snapshot(entry, url, keep=keep, changes=changes, hash_keys=hash_keys)
+        output = run_operation(self.ecs, instance_id, operation)
         with parsing_output(f"{instance_id} reported no verification result"):
             return operations.parse_verification(output, clock.now()), output
 

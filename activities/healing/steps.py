@@ -6,7 +6,7 @@ from functools import partial
 from temporalio import activity
 
 from activities.api.session import await_node, cluster_api
-from activities.machine.bootstrap import replace_kubelet_certificate
+from activities.machine.bootstrap import prepare_disks, replace_kubelet_certificate
 from activities.machine.drain import drain
 from activities.machine.join import NodeJoiner
 from activities.machine.local_data import check_local_volumes, list_pods_with_data
@@ -85,6 +85,7 @@ class MachineSteps:
                 for heir in task.act.target.heirs:
                     carry_over(api, name, heir)
                 # On another Node, a pod would not start, or would start on an empty hostPath directory.
+                # So pods with local data stay, unless a user requested the removal (`ordered`).
                 keep = () if task.act.target.ordered else list_pods_with_data(api, name)
                 result = drain(api, name, policy, None, keep)
             except WdripError as error:
@@ -153,7 +154,7 @@ class MachineSteps:
         """Replace the system disk, and wait until Cloud Assistant responds."""
         record, ecs, instance_id = task.record, self._ecs(task), task.act.target.instance_id
         machine = self._require_machine(task)
-        token = names.client_token(record.uid, f"disk/{task.attempt_id}")
+        token, iaas = names.client_token(record.uid, f"disk/{task.attempt_id}"), record.config.iaas
         # Check what ECS would reject before the machine is stopped.
         gigabytes = max(ecs.system_disk_gigabytes(instance_id), self._desired_disk_gigabytes(task, machine))
         image = ecs.image(machine.image_id)
@@ -167,7 +168,9 @@ class MachineSteps:
             await_status(ecs, instance_id, "Stopped")
         try:
             # The token makes a retry idempotent: it only starts the machine again.
-            ecs.replace_system_disk(instance_id, machine.image_id, gigabytes, token)
+            ecs.replace_system_disk(
+                instance_id, machine.image_id, gigabytes, token, iaas.key_pair_name, iaas.tags
+            )
         except PermanentError:
             ecs.start_instance(instance_id)
             raise
@@ -188,6 +191,8 @@ class MachineSteps:
             pool = api.node_pool(machine.node_pool)
         if pool is None:
             raise PermanentError(f"there is no node pool {machine.node_pool}")
+        # The join would treat the disks as those of a new machine. After this, it formats nothing.
+        prepare_disks(self._clients, _node_task(task, machine), were_used=True)
         self.join_and_await(task, machine.instance_id, machine.node_pool, node_pool_state(pool).spec)
 
     @attempt_activity("delete_machine")
@@ -247,6 +252,8 @@ class MachineSteps:
             with suppress(WdripError):
                 known = read_memory(self._clients, task.cluster).memory.machines.get(instance_id)
                 tags |= {names.TAG_SPEC: known.spec} if known and known.spec else {}
+                # Without this one, a new system disk would not mount the data disks.
+                tags |= {names.TAG_DATA_DISKS: str(known.data_disks)} if known and known.data_disks else {}
         ecs.tag_instances([instance_id], {**cluster_tags(record), **tags})
         return f"tagged as a {role}"
 

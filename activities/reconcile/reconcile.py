@@ -34,6 +34,7 @@ from wdrip.planning.facts.blockers import (
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
+from wdrip.planning.pools.reclaims import MAX_RECLAIMS, list_unhandled, uses_spot
 from wdrip.planning.pools.scale import why_drain_is_preempted
 from wdrip.planning.reconcile.decide import Plan, decide, why_preempted
 from wdrip.planning.recovery.approval import describe_quorum_return
@@ -94,12 +95,14 @@ def reconcile(access: Access, task: PassTask) -> Pass:
             replicas=observation.master_set.replicas if observation.master_set else stored_replicas,
             last_revision=max(revisions, default=None),
         ),
-        step_seconds=_drain_timeout(plan.chosen, observation),
+        step_seconds=_setup_timeout(plan.chosen, plane) or _drain_timeout(plan.chosen, observation),
         record=change,
         memory_version=version,
         reported=reported,
         write_failed=bool(select_write_blockers(context.memory.obstacles)),
         notes=tuple(context.notes),
+        uses_spot=uses_spot(observation),
+        reclaims=dict(itertools.islice(list_unhandled(context.memory).items(), MAX_RECLAIMS)),
         actions_needed=context.memory.actions_needed,
         problems=list_problems(plane, plan, task.backups),
         unknown=list_unknown(plane, plan, task.backups),
@@ -223,6 +226,13 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
     blockers = (*(other for other in memory.obstacles if other not in failed), *write_blockers(errors))
     context.memory = memory.model_copy(update={"reported": written, "obstacles": blockers})
     return bool(written)
+
+
+def _setup_timeout(decision: Decision, plane: ControlPlane) -> int:
+    """Return the seconds that the user's set-up may add to the decided join; 0 for other decisions."""
+    joins = (StepKind.GROW_POOLS, StepKind.JOIN_WORKER, StepKind.JOIN_ETCD, StepKind.JOIN_CONTROL_PLANE)
+    is_join = isinstance(decision, Act) and decision.step in joins
+    return int(plane.config.node_setup.extra_time.total_seconds()) if is_join else 0
 
 
 def _drain_timeout(decision: Decision, observation: ClusterObservation) -> int | None:

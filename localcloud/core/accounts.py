@@ -51,10 +51,12 @@ class AccountState(BaseModel):
     locked: it owes money, so it can buy and start nothing, and OSS refuses it.
     verified: it has passed the real-name authentication, without which it gets no machine.
     max_vcpus: the quota of pay-as-you-go machines. max_daily_commands: is reported, but not enforced.
+    max_spot_vcpus: the quota of spot instances. spot_price_per_vcpu, spot_sold_out: their market.
     public_oss_forbidden: it is new to OSS, and may not use the default public domain in the mainland.
     oss_domains: buckets by the custom domain that is bound to them.
     bucket_policies: by bucket; only their Deny statements count, and for every caller.
     token_characters: the length of the security tokens that STS issues.
+    key_pairs: their names. resource_groups: their ids. kms_keys: the state of each key, e.g. `Enabled`.
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True)
@@ -62,11 +64,17 @@ class AccountState(BaseModel):
     locked: bool = False
     verified: bool = True
     max_vcpus: int = 10_000
+    max_spot_vcpus: int = 10_000
+    spot_price_per_vcpu: float = 0.04
+    spot_sold_out: bool = False
     max_daily_commands: int = 500_000
     public_oss_forbidden: bool = False
     oss_domains: dict[str, str] = Field(default_factory=dict)
     bucket_policies: dict[str, dict[str, Any]] = Field(default_factory=dict)
     token_characters: int = Field(default=800, ge=16)
+    key_pairs: tuple[str, ...] = ()
+    resource_groups: tuple[str, ...] = ()
+    kms_keys: dict[str, str] = Field(default_factory=dict)
 
 
 class Accounts:

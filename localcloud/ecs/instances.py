@@ -11,10 +11,13 @@ from collections import Counter
 from ipaddress import IPv4Network
 from typing import Any
 
+from localcloud.core.account_resources import parse_key_pair
 from localcloud.core.context import Context
 from localcloud.core.errors import ApiError
 from localcloud.core.rpc_request import RpcRequest
+from localcloud.ecs.disk_parameters import parse_encryption
 from localcloud.ecs.launch import Launch, find_image, new_instance_record
+from localcloud.ecs.spot import TIME_FORMAT, require_offer, with_notice
 from localcloud.images import ImageError, rootfs
 from localcloud.machines.runtime import Machine, MachineError, MachineRuntime, PowerEnd
 from localcloud.network.addresses import gateway
@@ -66,7 +69,8 @@ class Instances:
                 document = new_instance_record(launch, index, instance_id, self._now())
                 document["SerialNumber"] = str(uuid.uuid4())
                 self.records.save(document)
-                self._new_disk(document, launch.disk_category, launch.disk_size)
+                for disk in launch.disks:
+                    self._new_disk(document, {**disk, "Tags": launch.tags})
             self._context.idempotency.remember(request, answer)
         for instance_id in ids:
             self._in_background(self._boot(instance_id), f"boot {instance_id}")
@@ -85,7 +89,10 @@ class Instances:
         return instance
 
     def system_disk(self, instance_id: str) -> Document:
-        return next(iter(self.disks.all(lambda disk: bool(disk["InstanceId"] == instance_id))))
+        return next(disk for disk in self._disks_of(instance_id) if disk.get("Type") != "data")
+
+    def _disks_of(self, instance_id: str) -> list[Document]:
+        return self.disks.all(lambda disk: bool(disk["InstanceId"] == instance_id))
 
     def interface(self, instance: Document) -> Interface:
         record = self._network.interfaces.of(instance["InstanceId"]) or {}
@@ -125,6 +132,12 @@ class Instances:
         self._change_status(instance_id, ("Running",), "Stopping", Force=True)
         await self._shut_down(instance_id, force=True)
 
+    def reclaim(self, instance_id: str, seconds: float) -> None:
+        """Give a spot instance its notice, and remove it after that time."""
+        instance = with_notice(self.get(instance_id), seconds, self._context)
+        self.records.save(instance)
+        self._schedule_release(instance)
+
     async def delete(self, instance_ids: list[str], *, force: bool) -> None:
         """Delete instances: all, or none if one may not be deleted.
 
@@ -151,6 +164,9 @@ class Instances:
         if instance["Status"] != "Stopped":
             raise _incorrect_status(instance)
         find_image(self._context.config, image_id)
+        # The new disk inherits neither the encryption nor the key pair nor the tags.
+        disk = {**instance["SystemDisk"], "Size": size, **parse_encryption(request, self._context)}
+        instance["KeyPairName"] = parse_key_pair(request, self._context)
         least = self.system_disk(instance_id)["Size"]
         if size < least:
             raise ApiError(
@@ -164,7 +180,7 @@ class Instances:
             self.disks.delete(self.system_disk(instance_id)["DiskId"])
             instance["ImageId"] = image_id
             self.records.save(instance)
-            disk_id = self._new_disk(instance, instance["SystemDisk"]["Category"], size)
+            disk_id = self._new_disk(instance, disk)
             self._context.idempotency.remember(request, {"DiskId": disk_id})
         return disk_id
 
@@ -202,15 +218,17 @@ class Instances:
         self._in_background(work, f"take up {instance_id}")
 
     def _schedule_release(self, instance: Document) -> None:
-        if instance.get("AutoReleaseTime"):
+        if instance.get("AutoReleaseTime") or instance.get("TerminationTime"):
             self._in_background(
                 self._release_on_time(instance["InstanceId"]), f"release {instance['InstanceId']}"
             )
 
     async def _release_on_time(self, instance_id: str) -> None:
-        """Remove the instance at its AutoReleaseTime. It polls, because a test may move the cloud's clock."""
+        """Remove the instance when its time is up. It polls, because a test may move the cloud's clock."""
         while (instance := self.records.find(instance_id)) and not instance.get("Leaving"):
-            if self._now() >= instance["AutoReleaseTime"]:
+            release, termination = instance.get("AutoReleaseTime"), instance.get("TerminationTime")
+            is_reclaimed = termination and self._context.now().strftime(TIME_FORMAT) >= termination
+            if is_reclaimed or (release and self._now() >= release):
                 self._set(instance_id, Leaving=True)
                 await self._remove(instance_id)
                 return
@@ -256,6 +274,11 @@ class Instances:
                 image=image,
                 namespace=self._network.fabric.machine_namespace(instance_id),
                 memory=int(kind.memory_gib * 2**30),
+                data_disks={
+                    disk["SerialNumber"]: disk["Size"] * 2**30
+                    for disk in self._disks_of(instance_id)
+                    if disk.get("Type") == "data"
+                },
             )
         )
 
@@ -275,7 +298,8 @@ class Instances:
             await self._runtime.remove(instance_id)
             await self._network.fabric.detach(instance_id)
             with self._context.store.transaction():
-                self.disks.delete(self.system_disk(instance_id)["DiskId"])
+                for disk in self._disks_of(instance_id):
+                    self.disks.delete(disk["DiskId"])
                 self._network.interfaces.release(instance_id)
                 self.records.delete(instance_id)
         self._locks.pop(instance_id, None)
@@ -291,13 +315,18 @@ class Instances:
         await self._network.fabric.detach(instance_id)
         self._set(instance_id, Status="Stopped")
 
-    def used_vcpus(self) -> int:
+    def used_vcpus(self, *, spot: bool = False) -> int:
         cores = {offered.id: offered.cores for offered in self._context.config.instance_types}
-        return sum(cores.get(instance["InstanceType"], 0) for instance in self.records.all())
+        counted = (instance for instance in self.records.all() if bool(instance.get("Spot")) == spot)
+        return sum(cores.get(instance["InstanceType"], 0) for instance in counted)
 
     def count_available(self, launch: Launch) -> int:
         limits, existing = self._context.config.limits, self.records.all()
-        free_vcpus = self._context.accounts.state.max_vcpus - self.used_vcpus()
+        account = self._context.accounts.state
+        free_vcpus = account.max_vcpus - self.used_vcpus()
+        if launch.bid is not None:
+            require_offer(launch.bid, launch.instance_type, account)
+            free_vcpus = account.max_spot_vcpus - self.used_vcpus(spot=True)
         by_quota = min(limits.instances - len(existing), free_vcpus // launch.instance_type.cores)
         if by_quota < launch.least:
             raise ApiError(
@@ -314,15 +343,15 @@ class Instances:
             )
         return min(launch.amount, by_quota, by_stock)
 
-    def _new_disk(self, instance: Document, category: str, size: int) -> str:
+    def _new_disk(self, instance: Document, disk: Document) -> str:
         disk_id = new_id("d")
         self.disks.save(
             {
                 "DiskId": disk_id,
                 "InstanceId": instance["InstanceId"],
-                "ImageId": instance["ImageId"],
-                "Category": category,
-                "Size": size,
+                "ImageId": "" if disk.get("Type") == "data" else instance["ImageId"],
+                "SerialNumber": disk_id.removeprefix("d-"),
+                **disk,
                 "CreationTime": self._now(),
             }
         )

@@ -47,6 +47,7 @@ def _read_config(path: Path) -> tuple[ClusterConfig, tuple[str, ...]]:
     """Return the cluster's configuration, including its audit policy, and the warnings that were logged."""
     source = _read_standard_input() if str(path) == "-" else _read(path, "--config", SETTINGS)
     cluster, warnings = read_with_warnings(ClusterConfig, source)
+    cluster.node_setup.require_not_empty()
     lines = format_warnings(warnings)
     if (name := cluster.kubernetes.audit_policy_file) is not None:
         source = _read_named("kubernetes.auditPolicyFile", name, path.parent, SETTINGS)

@@ -12,9 +12,11 @@ from types import MappingProxyType
 
 from pydantic import BaseModel, ConfigDict, TypeAdapter
 
+from wdrip.models.backup.deltas import RECORDER_PREFIX
 from wdrip.models.backup.index import BackupEntry, ObjectFacts, SnapshotFacts, Verification, VerificationKind
 from wdrip.models.recovery.plan import RestoredEtcd
 from wdrip.nodes.launcher import NodeOperation, curl_config, render
+from wdrip.nodes.replay import NO_CHANGES, ReplayFile, render_key_ranges
 
 MARKER_KEY = "/wdrip/backup-marker"
 """An etcd key outside Kubernetes' prefix. Its value identifies the backup that was restored."""
@@ -52,6 +54,7 @@ def take_snapshot(
     *,
     quorum: bool = True,
     encrypt: bool = False,
+    continuous: bool = False,
     upload_id: str = "",
     urls: Mapping[int, str] = MappingProxyType({}),
     part_bytes: int = PART_BYTES,
@@ -62,6 +65,7 @@ def take_snapshot(
         counted. A full etcd gets no marker either.
     encrypt: encrypt the snapshot with the cluster's backup key, which only masters have.
     urls: pre-signed URLs by part number; those beyond the end of the file are ignored.
+    continuous: False stops the recorders; otherwise, see `with_credential`.
 
     Parts are uploaded while the snapshot is written, or afterwards if it is encrypted. A failed part is no
     error: `upload_parts` retries it. The machine deletes the file once every part is uploaded; otherwise
@@ -75,11 +79,13 @@ def take_snapshot(
             "IP": ip,
             "QUORUM": "yes" if quorum else "no",
             "ENCRYPT": "yes" if encrypt else "no",
+            "CONTINUOUS": "yes" if continuous else "no",
+            "PREFIX": RECORDER_PREFIX,
             "MARKER_KEY": MARKER_KEY,
             "MARKER": f"{cluster_uid}/{date}",
             **upload_parameters(upload_id, urls, part_bytes),
         },
-        parts=("etcd", "snapshot", "upload"),
+        parts=("etcd", "snapshot", "upload", "recording"),
         private=part_url_files(urls),
     )
 
@@ -144,13 +150,22 @@ def discard_snapshot(date: str) -> NodeOperation:
     return render("discard-snapshot", {"DATE": date}, parts=("snapshot",), caches_success=False)
 
 
-def verify_snapshot(entry: BackupEntry, url: str, *, keep: bool = False) -> NodeOperation:
+def verify_snapshot(
+    entry: BackupEntry,
+    url: str,
+    *,
+    keep: bool = False,
+    changes: ReplayFile = NO_CHANGES,
+    hash_keys: bool = False,
+) -> NodeOperation:
     """Download a backup and verify that it restores, on any machine with the package installed.
 
     Checks size, both hashes, structure and revision. Then restores it into a temporary etcd that only root
-    can reach, and checks revision, key count and marker. An encrypted backup needs a master's secrets.
-    keep: leave a good file for `restore_etcd`.
-    Fails with DOWNLOAD_FAILED, NO_SPACE, NOT_IN_TIME, MACHINE_FAILED or WRONG_KEY; none makes the backup bad.
+    can reach, and checks revision, key count and marker. keep: leave a good file for `restore_etcd`. An
+    encrypted backup needs a master's secrets. Fails with DOWNLOAD_FAILED, NO_SPACE, NOT_IN_TIME,
+    MACHINE_FAILED or WRONG_KEY; none of these makes the backup bad.
+
+    changes: are replayed after the checks. hash_keys: finally print what `find_key_digest` reads.
     """
     return render(
         "verify-snapshot",
@@ -158,15 +173,18 @@ def verify_snapshot(entry: BackupEntry, url: str, *, keep: bool = False) -> Node
             **backup_parameters(entry),
             "LIVE_KEYS": "" if entry.live_keys is None else str(entry.live_keys),
             "KEEP": "yes" if keep else "no",
+            "KEY_RANGES": render_key_ranges() if hash_keys else "",
+            **changes.parameters,
         },
-        parts=("fetch", "snapshot"),
+        parts=("fetch", "snapshot", "replay", "key-digest"),
+        private=changes.private,
         url=url,
         caches_success=False,
     )
 
 
 def restore_etcd(
-    entry: BackupEntry, url: str, member_name: str, ip: str, cluster_token: str
+    entry: BackupEntry, url: str, member_name: str, ip: str, cluster_token: str, last_revision: int = 0
 ) -> NodeOperation:
     """Start a new one-member etcd from a backup. Needs `install_package` and `receive_secrets`.
 
@@ -174,6 +192,8 @@ def restore_etcd(
     tools support that, and the old leader leases are deleted. Other etcd data on the machine is never
     replaced (DATA_IN_THE_WAY). Also fails with NOT_IN_TIME, NO_SPACE, DOWNLOAD_FAILED, WRONG_KEY or
     SNAPSHOT_CORRUPTED.
+
+    last_revision: that of the changes that will be replayed. The revision is raised from there.
     """
     return render(
         "restore-etcd",
@@ -182,7 +202,7 @@ def restore_etcd(
             "MEMBER_NAME": member_name,
             "IP": ip,
             "CLUSTER_TOKEN": cluster_token,
-            "BUMP": str(REVISION_BUMP),
+            "BUMP": str(REVISION_BUMP + max(0, last_revision - entry.revision)),
         },
         parts=("etcd", "etcd-space", "fetch", "snapshot"),
         url=url,

@@ -40,7 +40,7 @@ from workflows.cluster.managed import ManagedCluster, describe_requester
 from workflows.cluster.ownership import ensure_adopted
 from workflows.cluster.state import RECONCILE
 from workflows.common.failures import describe_failure, invalid_request, reject_if, unwrap
-from workflows.common.run_activity import run_check, wait_for_completion
+from workflows.common.run_activity import run_activity, run_check, wait_for_completion
 from workflows.create.allow_list import ChangeAllowList
 from workflows.upgrade.rehearsal import Rehearse
 
@@ -51,6 +51,7 @@ _MAX_COUNTED_GAP = timedelta(hours=1)
 """At most this much time between two passes counts as a stall: all Temporal workers may have been down."""
 
 _PLAN_DEADLINE = timedelta(minutes=3)
+_SETUPS_DEADLINE = timedelta(seconds=45)
 _REMOVAL_DEADLINE = timedelta(seconds=45)
 """Together with `_PLAN_DEADLINE`, this must be shorter than the command's timeout."""
 
@@ -67,7 +68,7 @@ def validate_request(cluster: ManagedCluster, request: ChangeRequest) -> None:
         remedy = f"follow it with `wdrip watch {name}`, or end it with `wdrip upgrade {name} --stop`"
         if change.message:
             first = f"`wdrip resume {name}` and " if cluster.record.pause else ""
-            remedy = f"it is being stopped; follow that with {first}`wdrip watch {name}`"
+            remedy = f"the change is being stopped; follow it with {first}`wdrip watch {name}`"
         raise invalid_request("name", f"a change of {name} is running ({change.describe()})", remedy)
 
 
@@ -108,6 +109,8 @@ async def apply(cluster: ManagedCluster, request: ChangeRequest) -> Accepted:
             await _await_removal(cluster)
         before = cluster.record.template, cluster.record.change
         approved = await plan(cluster, request)
+        if request.setup_reference and approved.find_refusal(request) is None:
+            await _store_setups(cluster, request)
     finally:
         cluster.run.applying = False
     validate_request(cluster, request)
@@ -308,6 +311,16 @@ def _ask_to_stop(cluster: ManagedCluster, why: str) -> None:
         cluster.wakeup.wake()
 
 
+async def _store_setups(cluster: ManagedCluster, request: ChangeRequest) -> None:
+    # A recovery or a deletion may have begun during the planning, and these write the secrets too.
+    validate_request(cluster, request)
+    task, summary = PlanTask(cluster=cluster.record.key.any_copy, request=request), "Store the new set-ups"
+    try:
+        await run_activity(ChangePlanning.store_setups, task, summary, _SETUPS_DEADLINE)
+    except FailureError as error:
+        raise unwrap(error) from error
+
+
 def _apply_plan(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRequest) -> None:
     """Put an approved plan's configuration into the record, and start its stages."""
     by, ignores_nodes = request.requested_by, PreflightCheck.NODES in request.ignored_checks
@@ -337,7 +350,7 @@ async def _save_and_accept(cluster: ManagedCluster, operation: str) -> Accepted:
     if problem := await cluster.save_record_now("Record the change in the index"):
         notes.append(f"the request is accepted, but not in the bucket yet: {problem}")
     if step := cluster.tracker.running_step:
-        notes.append(f"it begins after the running step: {step.title}")
+        notes.append(f"the request begins after the running step: {step.title}")
     if pause := cluster.record.pause:
         notes.append(f"no step begins while the cluster is {pause.describe()}")
     return cluster.accepted(operation, *notes)

@@ -64,6 +64,10 @@ MASTER_SET_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
         Reason.BACKUP_FAILED,
         Reason.BACKUP_MISSED,
         Reason.BACKUP_NOT_COPIED,
+        Reason.RECORDING_BEHIND,
+        Reason.RECORDING_GAP,
+        Reason.RECORDING_CLOCK_WRONG,
+        Reason.RECORDING_BAD,
         Reason.DRILL_MISSED,
         Reason.BACKUPS_NOT_UNDERSTOOD,
         Reason.BACKUPS_UNKNOWN,
@@ -95,6 +99,7 @@ MASTER_SET_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
     ConditionType.MAINTENANCE_PENDING: (Reason.OUTSIDE_WINDOW,),
     ConditionType.CLOUD_MAINTENANCE: (Reason.MAINTENANCE_PLANNED, Reason.MAINTENANCE_UNKNOWN),
     ConditionType.MACHINES_LOCKED: (Reason.MACHINE_LOCKED,),
+    ConditionType.SUBSCRIPTIONS: (Reason.SUBSCRIBED, Reason.SUBSCRIPTION_EXPIRING),
     ConditionType.CHANGING: (Reason.CHANGE_RUNNING, Reason.CHANGE_STOPPED),
 }
 

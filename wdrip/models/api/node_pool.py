@@ -8,9 +8,10 @@ import json
 from collections.abc import Mapping
 from datetime import datetime
 from enum import StrEnum
+from pathlib import PurePosixPath
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import BeforeValidator, Field, Strict, StringConstraints, model_validator
+from pydantic import BeforeValidator, Field, Strict, StringConstraints, field_validator, model_validator
 
 from wdrip.models.api.conditions import Condition
 from wdrip.models.base import patterns
@@ -37,6 +38,11 @@ MAX_CPU = 1024
 MAX_MEMORY = 24576
 """GiB: more than the largest instance type has."""
 
+MIN_PRICE = 0.001
+MAX_PRICE = 10000
+"""The bounds of a spot price limit. ECS accepts three decimals."""
+
+MAX_DATA_DISKS = 16
 MAX_TAINTS = 32
 MAX_LABELS = 64
 MAX_ARGUMENTS = 64
@@ -84,6 +90,41 @@ _BudgetName = Annotated[str, StringConstraints(pattern=anchor(BUDGET_NAME))]
 _Zone = Annotated[str, StringConstraints(pattern=anchor(patterns.REGION_OR_ZONE))]
 
 
+class SpotOptions(Document):
+    """`spec.infra.spot`: buy the pool's machines as spot instances."""
+
+    price_limit: Annotated[float, Strict(), Field(ge=MIN_PRICE, le=MAX_PRICE)] | None = Field(
+        default=None, alias="priceLimit", exclude_if=lambda limit: limit is None
+    )
+    """The highest hourly price of one instance, in the account's currency. None: any market price."""
+    fallback: Annotated[bool, Strict()] = False
+    """If True, pay-as-you-go instances are bought while no spot instance is available."""
+
+
+class DataDisk(Disk):
+    """An item of `spec.infra.dataDisks`. It has either `mountPath` or `containerStorage`."""
+
+    size: Annotated[str, StringConstraints(pattern=anchor(patterns.DATA_DISK_SIZE))]
+    mount_path: Annotated[str, StringConstraints(pattern=anchor(patterns.MOUNT_PATH))] | None = Field(
+        default=None, alias="mountPath", exclude_if=lambda path: path is None
+    )
+    container_storage: Annotated[bool, Strict()] = Field(
+        default=False, alias="containerStorage", exclude_if=lambda used: not used
+    )
+    """If True, the disk holds the directories of containerd and the kubelet."""
+
+    @field_validator("size")
+    @classmethod
+    def _validate_size(cls, size: str) -> str:
+        """Accept any size. The limits depend on the category, so the pool's condition reports them."""
+        return size
+
+    @property
+    def use(self) -> str:
+        """The normalized mount path, or `containers`."""
+        return str(PurePosixPath(self.mount_path)) if self.mount_path else "containers"
+
+
 class PoolInfrastructure(Document):
     """`spec.infra`: the machines of the pool."""
 
@@ -107,8 +148,19 @@ class PoolInfrastructure(Document):
     """Empty: all zones of the cluster."""
     disk: Disk | None = None
     """The system disk. None: the cluster's disk settings."""
+    data_disks: Annotated[list[DataDisk], Field(max_length=MAX_DATA_DISKS)] = Field(
+        default_factory=list, alias="dataDisks", exclude_if=lambda disks: not disks
+    )
     tags: Annotated[dict[str, _TagValue], Field(max_length=MAX_TAGS)] = Field(default_factory=dict)
     """ECS tags, in addition to wdrip's own."""
+    spot: SpotOptions | None = Field(default=None, exclude_if=lambda spot: spot is None)
+    """None: pay-as-you-go."""
+
+    @property
+    def disks_by_field(self) -> dict[str, Disk]:
+        """The disks that the pool specifies, by their path in the NodePool."""
+        data = {f"spec.infra.dataDisks[{index}]": disk for index, disk in enumerate(self.data_disks)}
+        return {**({"spec.infra.disk": self.disk} if self.disk else {}), **data}
 
 
 class Taint(Document):
@@ -192,6 +244,10 @@ class NodePoolSpec(Document):
         default_factory=dict, alias="kubeletArguments"
     )
     """Flags of the kubelet without the leading hyphens, e.g. `{"max-pods": "64"}`."""
+    setup: Annotated[str, StringConstraints(pattern=anchor(patterns.DNS_LABEL))] | None = Field(
+        default=None, exclude_if=lambda name: name is None
+    )
+    """A name in the cluster's `nodeSetup.named`."""
     autoscaling: AutoscalingBounds | None = None
     drain: DrainPolicy = Field(default_factory=DrainPolicy)
     deletion_protection: Annotated[bool, Strict()] = Field(

@@ -53,6 +53,40 @@ class Verification(_Model):
     """Why the check failed; empty if it passed."""
 
 
+class ProofOutcome(StoredEnum):
+    """Whether the previous snapshot and its deltas add up to a snapshot."""
+
+    MATCH = "match"
+    MISMATCH = "mismatch"
+    DAMAGED = "damaged"
+    GAP = "gap"
+    UNKNOWN = "unknown"
+    """The comparison could not be finished."""
+
+
+class DeltaProof(_Model):
+    """What a drill found when it replayed the deltas that lead to a snapshot."""
+
+    base: Date
+    """The snapshot onto which they were replayed."""
+    outcome: ProofOutcome
+    reason: Text = ""
+    """Empty for a match."""
+    keys: int = 0
+    """How many keys matched."""
+
+    @property
+    def failed(self) -> bool:
+        """True if deltas exist, but are wrong."""
+        return self.outcome in (ProofOutcome.MISMATCH, ProofOutcome.DAMAGED)
+
+    def describe(self) -> str:
+        subject = f"the deltas since backup {self.base}"
+        if self.outcome is ProofOutcome.MATCH:
+            return f"{subject} reproduce all {self.keys} recorded keys and their values"
+        return f"{subject} {'are bad' if self.failed else 'were not compared'}: {self.reason}"
+
+
 class ObjectFacts(_Model):
     """The hash and size of a file."""
 
@@ -73,6 +107,8 @@ class SnapshotFacts(ObjectFacts):
     """The value written to MARKER_KEY just before the snapshot; empty if etcd accepted no write."""
     etcd_version: str
     """Without a leading `v`, e.g. `3.4.23`."""
+    history: str = Field("", exclude_if=lambda history: not history)
+    """The `Delta.history` of the deltas that continue this snapshot; empty without continuous backup."""
 
 
 class SecondCopy(_Model):
@@ -115,6 +151,12 @@ class BackupEntry(SnapshotFacts):
     """None if the policy asked for no copy."""
     shared_resources: SharedResources | None = Field(None, exclude_if=lambda found: found is None)
     """None: unknown, because an earlier version took the backup or the API server did not answer."""
+    delta_proof: DeltaProof | None = Field(default=None, exclude_if=lambda proof: proof is None)
+    """None unless a drill has checked the deltas before it. It does not affect the snapshot's quality."""
+    settings_digest: str = Field("", exclude_if=lambda digest: not digest)
+    """Changes with the versions, settings and keys that open the backup. Empty without continuous backup."""
+    base_only: bool = Field(False, exclude_if=lambda only: not only)
+    """True if the backup is retained only as a base for point-in-time recovery."""
 
     @model_validator(mode="after")
     def _validate_path(self) -> Self:
@@ -195,13 +237,18 @@ class BackupIndex(_Model):
     def _validate_order(self) -> Self:
         dates = [entry.date for entry in self.entries]
         if dates != sorted(set(dates), reverse=True):
-            raise ValueError("entries are not newest first, or two have one date")
+            raise ValueError("entries are not newest first, or two share a date")
         return self
 
     @classmethod
     def of(cls, entries: Iterable[BackupEntry]) -> "BackupIndex":
         """Build an index from entries in any order."""
         return cls(entries=tuple(sorted(entries, key=lambda entry: entry.date, reverse=True)))
+
+    @property
+    def is_continuous(self) -> bool:
+        """True if one of the backups was taken with continuous backup, so that deltas may follow it."""
+        return any(entry.settings_digest for entry in self.entries)
 
     def find_entry(self, date: str) -> BackupEntry | None:
         """Return the entry with that date, or None."""

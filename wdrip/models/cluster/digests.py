@@ -4,10 +4,12 @@ Default values are left out, so that a new version of wdrip makes no machine out
 
 A master's tag is `SOFTWARE-IMAGE-DISK-MACHINE`, and SOFTWARE begins with the digest of the versions. A worker
 node's tag has the same cluster-wide part, followed by `.POOL`, the digest of its pool's own fields.
+If the pool names a set-up, the cluster's part ends with `-SETUP`, the digest of its revision.
 """
 
 import hashlib
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import accumulate
 from typing import Self
@@ -16,6 +18,7 @@ from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.change.template import Template, Transition, UntaggedSpecs
 from wdrip.models.cluster.record import ClusterRecord, Versions
+from wdrip.models.config.cluster import Disk
 from wdrip.models.package import PackageEntry
 
 _LENGTH = 10
@@ -41,10 +44,14 @@ class DesiredSpecs:
     workers: str
     """The cluster's part of a worker node's tag."""
     untagged: UntaggedSpecs
+    setups: Mapping[str, str]
+    """The digest of each named set-up."""
 
     @classmethod
     def of(cls, record: ClusterRecord) -> Self:
-        return cls(master_digest(record), worker_digest(record), untagged_specs(record))
+        return cls(
+            master_digest(record), worker_digest(record), untagged_specs(record), _setup_digests(record)
+        )
 
     def is_master_outdated(self, tag: str) -> bool:
         return (tag or self.untagged.masters) != self.masters
@@ -52,6 +59,8 @@ class DesiredSpecs:
     def is_behind_cluster(self, tag: str, pool: NodePoolSpec) -> bool:
         """True if a worker node is outdated in what it inherits from the cluster, such as the package."""
         made = tag.partition(".")[0] or self.untagged.workers
+        if tag and not made.endswith(self.setups.get(pool.setup or "", "")):
+            return True
         inherited = (True, not pool.infra.image_id, pool.infra.disk is None, True)
         parts = zip(inherited, made.split("-"), self.workers.split("-"), strict=False)
         return any(counts and actual != desired for counts, actual, desired in parts)
@@ -71,15 +80,18 @@ def master_digest(record: ClusterRecord) -> str:
         ),
         **(record.transition or Transition()).model_dump(mode="json", exclude_defaults=True),
     }
+    if setup := config.node_setup.all:
+        software["nodeSetup"] = setup.revision
     package = _digest([versions.kubernetes, versions.etcd, versions.runtime])
-    return package + _join_parts(record, software, config.iaas.instance)
+    return package + _join_parts(record, software, config.iaas.instance, config.iaas.etcd_disk)
 
 
 def worker_digest(record: ClusterRecord) -> str:
     """Return the cluster-wide part of the spec digest with which a new worker node is tagged."""
     versions = _versions(record, record.worker_software or record.software)
     kubelet = record.config.kubernetes.model_dump(mode="json")["kubelet"]
-    return _digest([versions.kubernetes, versions.runtime]) + _join_parts(record, kubelet, "")
+    software = [kubelet, setup.revision] if (setup := record.config.node_setup.all) else kubelet
+    return _digest([versions.kubernetes, versions.runtime]) + _join_parts(record, software, "")
 
 
 def pool_digest(pool: NodePoolSpec) -> str:
@@ -90,15 +102,19 @@ def pool_digest(pool: NodePoolSpec) -> str:
         "memory": infra.memory,
         "instanceType": infra.instance_type,
         "imageId": infra.image_id,
-        "disk": infra.disk and [infra.disk.type, infra.disk.gigabytes],
+        "spot": infra.spot is not None,
+        "disk": infra.disk and _describe_disk(infra.disk),
+        "dataDisks": {disk.use: _describe_disk(disk) for disk in infra.data_disks},
         "kubeletArguments": pool.kubelet_arguments,
+        "setup": pool.setup,
     }
     return _digest({name: value for name, value in fields.items() if value})
 
 
 def worker_tag(record: ClusterRecord, pool: NodePoolSpec) -> str:
-    """Return the spec digest with which a new worker node of this pool is tagged."""
-    return f"{worker_digest(record)}.{pool_digest(pool)}"
+    """Return the tag of a worker node that is launched now."""
+    parts = worker_digest(record), _setup_digests(record).get(pool.setup or "")
+    return f"{'-'.join(filter(None, parts))}.{pool_digest(pool)}"
 
 
 def untagged_specs(record: ClusterRecord) -> UntaggedSpecs:
@@ -136,15 +152,36 @@ def made_from(record: ClusterRecord, tag: str) -> ClusterRecord:
     return next((found for found in earlier if master_digest(found).startswith(software)), record)
 
 
+def _setup_digests(record: ClusterRecord) -> dict[str, str]:
+    return {name: _digest(setup.revision) for name, setup in record.config.node_setup.named.items()}
+
+
 def _versions(record: ClusterRecord, package: PackageEntry | None) -> Versions:
     """Return the package's versions. An old record has no package, so its own versions are used."""
     return Versions.of_package(package) if package else record.actual or record.asked
 
 
-def _join_parts(record: ClusterRecord, software: object, instance_type: str) -> str:
+def _join_parts(
+    record: ClusterRecord, software: object, instance_type: str, etcd_disk: Disk | None = None
+) -> str:
+    """Join the digests of the software, image, system disk and other machine settings with hyphens."""
     iaas = record.config.iaas
-    machine = [instance_type, iaas.metadata_tokens]
-    return "-".join(map(_digest, (software, iaas.image, [iaas.disk.type, iaas.disk.gigabytes], machine)))
+    optional = _list_set_fields(
+        etcdDisk=etcd_disk and _describe_disk(etcd_disk),
+        keyPairName=iaas.key_pair_name,
+        securityGroupIds=sorted(set(iaas.security_group_ids)),
+    )
+    machine = [instance_type, iaas.metadata_tokens, *optional]
+    return "-".join(map(_digest, (software, iaas.image, _describe_disk(iaas.disk), machine)))
+
+
+def _describe_disk(disk: Disk) -> list[object]:
+    optional = _list_set_fields(level=disk.performance_level, encrypted=disk.encrypted, key=disk.kms_key_id)
+    return [disk.type, disk.gigabytes, *optional]
+
+
+def _list_set_fields(**fields: object) -> list[object]:
+    return [[name, value] for name, value in fields.items() if value]
 
 
 def _digest(value: object) -> str:

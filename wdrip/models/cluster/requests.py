@@ -43,6 +43,8 @@ class CreateRequest(ClusterContext):
     manifests: list[dict[str, Any]] = Field(default_factory=list, exclude_if=lambda objects: not objects)
     """Kubernetes objects to apply once, for callers that cannot upload encrypted manifests. They enter the
     workflow's history, so Secrets are rejected."""
+    setup_reference: str | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Bucket key of the encrypted content of the new revisions in `nodeSetup`."""
     keep_on_failure: bool = False
     """Preserve the resources of a failed or cancelled create for inspection. They continue to cost money."""
     requested_by: Text = ""
@@ -97,7 +99,7 @@ def find_bad_manifest(request: CreateRequest) -> InvalidInput | None:
     if (size := len(json.dumps(request.manifests))) > MAX_MANIFESTS_BYTES:
         problem = f"has {size} bytes, and at most {MAX_MANIFESTS_BYTES} are accepted"
         return InvalidInput(
-            "manifests", problem, "install a GitOps tool with them, and let it apply the rest"
+            "manifests", problem, "send only a GitOps tool's manifests, and let the tool apply the rest"
         )
     for number, content in enumerate(request.manifests):
         field = f"manifests[{number}]"

@@ -96,6 +96,18 @@ class BackupPolicy(StoredDocument):
         # Omitted when unset: versions that do not know the key would retain more backups.
         exclude_if=lambda target: target is None,
     )
+    continuous: Annotated[bool, Strict()] | None = Field(
+        None,
+        description="Record etcd's changes between snapshots, for point-in-time recovery. If omitted, "
+        "`wdrip apply` leaves it unchanged.",
+        exclude_if=lambda continuous: continuous is None,
+    )
+    recovery_window_seconds: _Seconds | None = Field(
+        None,
+        alias="recoveryWindowSeconds",
+        description="How far back point-in-time recovery reaches, from an hour to 7 days; by default a day.",
+        exclude_if=lambda seconds: seconds is None,
+    )
 
     @model_validator(mode="after")
     def _validate(self) -> Self:
@@ -127,7 +139,14 @@ class BackupPolicy(StoredDocument):
         if self.full_drill_every_seconds is not None and self.full_drill_every_seconds < 3600:
             remedy = "write 3600 or more, or leave it out for no full drills"
             raise field_error("is less than an hour", remedy, "fullDrillEverySeconds")
+        if self.recovery_window_seconds is not None and not 3600 <= self.recovery_window_seconds <= 604_800:
+            remedy = "write 3600 to 604800; `tiers` retains snapshots for longer"
+            raise field_error("is not between an hour and 7 days", remedy, "recoveryWindowSeconds")
         return self
+
+    @property
+    def recovery_window(self) -> timedelta:
+        return timedelta(seconds=self.recovery_window_seconds or 86_400)
 
     @property
     def is_understood(self) -> bool:

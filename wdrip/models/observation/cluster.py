@@ -85,6 +85,16 @@ class MachineState(WorkflowState):
     """Its tag `names.TAG_SPEC`, which `DesiredSpecs` interprets; empty if it has none."""
     lost_spec: bool = Field(False, exclude_if=lambda lost: not lost)
     """True if that tag is missing, and `spec` comes from the memory."""
+    data_disks: int = Field(default=0, exclude_if=lambda count: not count)
+    """The number of data disks with which it was launched."""
+    spot: bool = Field(False, exclude_if=lambda spot: not spot)
+    subscribed_until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
+    """When its subscription expires; None if it has none, or that has expired."""
+
+    @property
+    def is_reclaimed(self) -> bool:
+        """True for a pool's spot instance that ECS is about to release."""
+        return self.lock == names.LOCK_RECLAIMED and bool(self.node_pool)
 
     @property
     def is_confirmed(self) -> bool:
@@ -100,7 +110,11 @@ class MachineState(WorkflowState):
     def record(self) -> MachineRecord:
         """The fields that are stored in the cluster's record in the bucket."""
         return MachineRecord(
-            instance_id=self.instance_id, private_ip=self.private_ip, zone_id=self.zone_id, role=self.role
+            instance_id=self.instance_id,
+            private_ip=self.private_ip,
+            zone_id=self.zone_id,
+            role=self.role,
+            data_disks=self.data_disks,
         )
 
 
@@ -154,7 +168,7 @@ class NodeState(WorkflowState):
 
 
 class RetiredMachine(WorkflowState):
-    """A machine that is out of service: a recovery has replaced it, or it is held for its local volumes."""
+    """A machine that is out of service: a recovery has replaced it, or it is a held former master."""
 
     instance_id: str
     node_name: str = ""
@@ -163,6 +177,7 @@ class RetiredMachine(WorkflowState):
     """Its tag `names.TAG_HELD`; empty unless it is held."""
     node: NodeState | None = None
     data: NodeData = NodeData(unknown="its volumes have not been read")
+    subscribed_until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
 
     @property
     def has_node(self) -> bool:

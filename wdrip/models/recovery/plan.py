@@ -7,6 +7,7 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.index import BackupEntry, Date
 from wdrip.models.backup.shared_resources import SharedResources
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.text import Text
 from wdrip.models.change.change import ChangeStage
 from wdrip.models.change.template import Template
@@ -14,6 +15,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.config.cluster import Kubernetes
 from wdrip.models.config.manifests import Addons
+from wdrip.models.config.node_setup import NodeSetup
 
 ENCRYPT_SECRETS = "kubernetes.encryptSecrets"
 """A value of `Difference.setting`."""
@@ -113,11 +115,15 @@ class RecoveredSettings(_Model):
     """The stages of a change that must run after the recovery, because the backup predates them."""
     written: Template | None = Field(None, exclude_if=lambda template: template is None)
     """The `origin` of the follow-up change, if the restored ConfigMaps were written for other settings."""
+    node_setup: NodeSetup | None = Field(None, exclude_if=lambda setup: setup is None)
+    """The set-ups, if another cluster's backup adds to the target's own."""
 
     def applied_to(self, record: ClusterRecord) -> ClusterRecord:
         """Return the record with these settings."""
         record = record.with_template(self.template)
         config = record.config.model_copy(update={"kubernetes": self.kubernetes, "addons": self.addons})
+        if self.node_setup is not None:
+            config = config.model_copy(update={"node_setup": self.node_setup})
         return record.model_copy(update={"config": config, "addon_packages": list(self.addon_packages)})
 
 
@@ -149,11 +155,33 @@ class RecoveryPlan(_Model):
     settings: RecoveredSettings | None = Field(None, exclude_if=lambda settings: settings is None)
     """The recovered cluster's settings; None if its record stays unchanged."""
     differences: tuple[Difference, ...] = Field((), exclude_if=lambda differences: not differences)
+    has_setup: bool = Field(False, exclude_if=lambda has_setup: not has_setup)
+    """True if the new master gets `nodeSetup.all`."""
     source_answers: bool = Field(False, exclude_if=lambda answers: not answers)
     """True if the backup is another cluster's, whose API server responded when this was planned."""
     local_volumes: tuple[Text, ...] = Field((), exclude_if=lambda volumes: not volumes)
     """Describes the local volumes that an approval deletes with the old machines. If they could not be read,
     `loss` says so."""
+    at: AwareDatetime | None = Field(default=None, exclude_if=lambda at: at is None)
+    """The time that the user asked for, if any."""
+
+    @property
+    def point(self) -> PointInTime | None:
+        """The state up to which the deltas are replayed onto `backup`; None for the snapshot alone."""
+        point = (self.backup.model_extra or {}).get("point")
+        return None if point is None else PointInTime.model_validate(point)
+
+    def with_point(self, point: PointInTime) -> "RecoveryPlan":
+        """Return the plan with this point, which is stored in its copy of the backup's entry.
+
+        Earlier versions must read the offer after a lost quorum, and accept an unknown field only there.
+        """
+        backup = self.backup.model_copy(update={"point": point.model_dump(mode="json")})
+        return self.model_copy(update={"backup": backup})
+
+    def describe_replay(self) -> str:
+        """Return the words that follow the backup's name in a message; empty for the snapshot alone."""
+        return f", with the changes until {self.point.time:%Y-%m-%d %H:%M:%S} UTC" if self.point else ""
 
     @property
     def shared_resources(self) -> SharedResources:
@@ -188,7 +216,8 @@ class RecoveryPlan(_Model):
 
         def summarize(plan: "RecoveryPlan") -> tuple[object, ...]:
             sizes = plan.sizes and (plan.sizes.choice, plan.sizes.masters, plan.sizes.pools)
-            origin = plan.source, plan.earlier, plan.source_answers, plan.backup.date
+            revision = (plan.point or plan.backup).revision
+            origin = plan.source, plan.earlier, plan.source_answers, plan.backup.date, revision
             return origin, plan.wanted_masters, sizes, plan.settings, plan.steps, plan.local_volumes
 
         return summarize(self) == summarize(other)
@@ -204,7 +233,10 @@ class RecoverRequest(_Model, ClusterRef):
     """The cluster whose backup is restored; empty for a recovery in place. The cluster's own name, together
     with `date`, selects a backup of an earlier cluster that had this name."""
     date: Date | None = None
-    """The backup's date; None for the newest good backup, or a surviving etcd member's data if newer."""
+    """The backup's date; None for the newest state: a surviving etcd member's data, or else the newest good
+    backup with its deltas."""
+    at: AwareDatetime | None = Field(default=None, exclude_if=lambda at: at is None)
+    """The time whose state is recovered. It excludes `date`."""
     sizes: SizesChoice = SizesChoice.NOW
     consented: bool = False
     """Approved in advance (`--yes`): start at once, with the first good backup that can be restored."""

@@ -31,11 +31,13 @@ EFFECTS: Mapping[str, Effect] = MappingProxyType(
         **{ClusterConfig.model_fields[name].alias or name: Effect.SETTING for name in SETTING_FIELDS},
         "iaas.zones": Effect.STACK,
         "iaas.vpc": Effect.STACK,
+        "iaas.tags": Effect.STACK,
         "apiEndpoint.allowedSources": Effect.STACK,
         "runtime.registries": Effect.IN_PLACE,
         "addons.metricsServer": Effect.ADDONS,
         "addons.networkPolicy": Effect.ADDONS,
         "iaas.instance": Effect.MASTERS,
+        "iaas.etcdDisk": Effect.MASTERS,
         "sans": Effect.MASTERS,
         "kubernetes.apiServer": Effect.MASTERS,
         "kubernetes.controllerManager": Effect.MASTERS,
@@ -45,8 +47,13 @@ EFFECTS: Mapping[str, Effect] = MappingProxyType(
         "kubernetes.encryptSecrets": Effect.MASTERS,
         "iaas.image": Effect.MACHINES,
         "iaas.disk": Effect.MACHINES,
+        "iaas.keyPairName": Effect.MACHINES,
+        "iaas.securityGroupIds": Effect.MACHINES,
         "iaas.metadataTokens": Effect.MACHINES,
         "kubernetes.kubelet": Effect.MACHINES,
+        "nodeSetup.all": Effect.MACHINES,
+        "nodeSetup.named": Effect.POOLS,
+        "nodeSetup.timeoutSeconds": Effect.NOTHING,
     }
 )
 """The effect of changing each field, by its path in the file. A path includes all fields below it."""
@@ -67,6 +74,7 @@ FIXED: Mapping[str, str] = MappingProxyType(
         "iaas.zoneid": "the load balancer is in that zone",
         "iaas.vpccidr": "the machines have their addresses from that range",
         "iaas.deploymentSet": "the deployment set is created and deleted with the cluster",
+        "iaas.resourceGroupId": "wdrip does not move existing resources to another group",
         "registry": "it is part of the image names in the add-ons and on every machine",
         "network.mode": "kube-proxy would leave the rules of the old mode on every machine",
         "network.plugin": "pods on two networks could not reach each other",
@@ -85,9 +93,11 @@ def complete_config(present: ClusterConfig, written: ClusterConfig) -> ClusterCo
     # A zone's position decides its address range, so new zones come last wherever they were written.
     zones = sorted(written.iaas.all_zones[1:], key=[*present.iaas.all_zones, *written.iaas.zones].index)
     desired = with_value(written, "iaas.zones", zones)
-    # Commands also set these two fields. Applying an older file that omits them must not reset them.
+    # Commands also set these three fields. Applying an older file that omits them must not reset them.
     if "deletion_protection" not in written.model_fields_set:
         desired = with_value(desired, "deletionProtection", present.deletion_protection)
+    if written.backup.continuous is None:
+        desired = with_value(desired, "backup.continuous", present.backup.continuous)
     times = filter(None, (present.certificates_after, written.certificates_after))
     return with_value(desired, "certificatesAfter", max(times, default=None))
 
@@ -139,6 +149,7 @@ def with_value(model: _Model, path: str, value: object) -> _Model:
 
 
 def _attribute(model: BaseModel, key: str) -> str:
+    """Return the Python name of the field that a file spells as `key`."""
     return next(name for name, field in type(model).model_fields.items() if (field.alias or name) == key)
 
 
@@ -151,12 +162,15 @@ def _list_values(config: ClusterConfig) -> dict[str, object]:
     """Return the configuration's normalized values by dotted path, for comparison."""
     config = with_usual_spellings(config)
     document, kubernetes = config.model_dump(mode="json", by_alias=True), config.kubernetes
-    document["iaas"]["disk"]["size"] = f"{config.iaas.disk.gigabytes}G"
+    for field, disk in config.iaas.disks_by_field.items():
+        document["iaas"][field.removeprefix("iaas.")]["size"] = f"{disk.gigabytes}G"
     # `model_dump` omits these fields at their defaults, but the plan should show their values.
     document["iaas"] |= {
         "deploymentSet": config.iaas.deployment_set,
         "metadataTokens": config.iaas.metadata_tokens,
     }
+    document["backup"]["continuous"] = bool(config.backup.continuous)
+    document["nodeSetup"] = config.node_setup.model_dump(mode="json")
     document["apiEndpoint"] = {"public": config.api_endpoint.public, **document.get("apiEndpoint", {})}
     document["kubernetes"] |= {
         "encryptSecrets": kubernetes.encrypt_secrets,
@@ -205,7 +219,7 @@ def _require_same_network(present: ClusterConfig, desired: ClusterConfig) -> Non
         raise _fixed_error("iaas.vpc", "to another VPC", "machines cannot leave their VPC", present)
     for zone, vswitch in old.vpc.vswitches.items() if old.vpc else ():
         if new.vpc and new.vpc.vswitches[zone] != vswitch:
-            field, reason = f"iaas.vpc.vswitches.{zone}", "machines have their addresses from it"
+            field, reason = f"iaas.vpc.vswitches.{zone}", "machines have addresses in that vSwitch"
             raise _fixed_error(field, f"from {vswitch}", reason, present)
 
 

@@ -71,7 +71,8 @@ def require_zones(config: ClusterConfig, zones: Sequence[ZoneOffer]) -> None:
             remedy = f"choose one of {suggest_alternatives(zone, offers)}"
             raise InvalidInput(field, f"region {iaas.region} has no zone {zone}", remedy)
         _require_sold("iaas.instance", "instance type", iaas.instance, zone, offers[zone].instance_types)
-        _require_sold("iaas.disk.type", "disk type", iaas.disk.type, zone, offers[zone].disk_types)
+        for path, disk in iaas.disks_by_field.items():
+            _require_sold(f"{path}.type", "disk type", disk.type, zone, offers[zone].disk_types)
 
 
 def require_image(config: ClusterConfig, image: ImageOffer | None) -> None:
@@ -98,6 +99,7 @@ def require_instance_type(config: ClusterConfig, found: object | None, zones: Se
 
 
 def _require_sold(field: str, what: str, wanted: str, zone: str, sold: frozenset[str]) -> None:
+    """Refuse `wanted` if the zone does not sell it. An empty `sold` skips the check."""
     if sold and wanted not in sold:
         raise InvalidInput(
             field,

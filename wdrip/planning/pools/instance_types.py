@@ -7,6 +7,7 @@ is busy). Other architectures than the software package's are never chosen. Type
 disks or bare metal cost many times more, and are used only when named.
 """
 
+import dataclasses
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -75,6 +76,8 @@ class TypeChoice:
     zones: tuple[str, ...]
     """In the order of the pool's zones."""
     gpus: int = 0
+    grade: tuple[float, ...] = dataclasses.field(default=(), compare=False)
+    """Equal for types with the same size and the same kind of vCPUs, dedicated or shared."""
 
 
 def choose_types(
@@ -111,7 +114,7 @@ def choose_types(
     fitting = [offer for offer in eligible if _has_requested_size(offer, infra)]
     fitting.sort(key=lambda offer: (offer.cpu, offer.memory, _rank(offer.type_id)))
     choices = [
-        TypeChoice(offer.type_id, selling)
+        TypeChoice(offer.type_id, selling, grade=_grade(offer))
         for offer in fitting
         if (selling := _zones_selling(offer.type_id, zones, sold))
     ]
@@ -131,6 +134,11 @@ def _is_eligible(offer: TypeOffer) -> bool:
     )
 
 
+def _grade(offer: TypeOffer) -> tuple[float, ...]:
+    """Return the type's size, and whether its vCPUs are dedicated."""
+    return offer.cpu, offer.memory, bool(_DEDICATED.fullmatch(_family(offer.type_id)))
+
+
 def _rank(type_id: str) -> tuple[int, int, int, str]:
     """Return the key that sorts types by family, then by name, so that the cloud's order never matters."""
     family = _family(type_id)
@@ -146,6 +154,7 @@ def _family(type_id: str) -> str:
 
 
 def _zones_selling(type_id: str, zones: Sequence[str], sold: _Stock) -> tuple[str, ...]:
+    """Return the zones that sell the type. A zone that lists no types is assumed to sell all."""
     return tuple(zone for zone in zones if not sold[zone] or type_id in sold[zone])
 
 
@@ -172,7 +181,7 @@ def _check_named_type(
         raise InvalidInput(
             field,
             f"{type_id} has an {offer.architecture} processor; the cluster's software is for {ARCHITECTURE}",
-            "choose a type of that architecture",
+            f"choose an instance type for {ARCHITECTURE}",
         )
     where = _zones_selling(type_id, zones, sold)
     if not where:

@@ -1,13 +1,17 @@
 """Checks of a pool's spec that its schema cannot express."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
-from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.api.node_pool import MAX_TAGS_BESIDE_SPEC, NodePoolSpec
 from wdrip.models.base import patterns
+from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
 from wdrip.models.change.findings import Finding
 from wdrip.models.config.kubelet_arguments import SINCE, find_disallowed_flags
+from wdrip.models.config.node_setup import NodeSetup
+from wdrip.models.config.tags import find_tag_problem
+from wdrip.planning.pools.disks import find_disk_problems
 
 MAX_BYTES = 6000
 """The size limit of all labels, taints and kubelet flags. They are sent to the machine in one command, which
@@ -20,14 +24,8 @@ _MAX_QUOTED_LENGTH = 40
 
 _SET_ELSEWHERE = {"node-labels": "use spec.labels", "register-with-taints": "use spec.taints"}
 
-_WDRIP_PREFIX = "wdrip/"
-
 _KUBELET_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
 """Kubernetes' label domains in which a kubelet may set labels itself (NodeRestriction)."""
-
-_MAX_TAG_KEY_LENGTH = 128
-_RESERVED_TAG_PREFIXES = ("aliyun", "acs:")
-"""Tag keys must not begin with these, nor contain a URL (ECS, TagResources)."""
 
 
 def zones_for(spec: NodePoolSpec, cluster_zones: Sequence[str]) -> tuple[str, ...]:
@@ -42,12 +40,14 @@ def find_spec_problems(
     return (
         *_check_zones(spec, cluster_zones),
         *_check_tags(spec),
+        *find_disk_problems(spec.infra),
         *_check_labels(spec),
         *_check_taints(spec),
         *_check_arguments(spec, kubernetes),
         *_check_size(spec),
         *_check_bounds(spec),
         *_check_strategy(spec),
+        *_check_price_limit(spec),
     )
 
 
@@ -55,8 +55,27 @@ def find_name_problems(name: str) -> tuple[Finding, ...]:
     """Check the name's length: Kubernetes accepts 253 characters, which is too long for a label."""
     if len(name) <= _MAX_NAME_LENGTH:
         return ()
-    problem = f"has {len(name)} characters; the label of its Nodes allows {_MAX_NAME_LENGTH}"
+    problem = f"has {len(name)} characters; it becomes a Node label value, limited to {_MAX_NAME_LENGTH}"
     return (Finding(problem, "create the pool under a shorter name", field="metadata.name"),)
+
+
+def find_tag_count_problems(spec: NodePoolSpec, cluster_tags: Collection[str]) -> tuple[Finding, ...]:
+    """Check that a machine has room for the tags of its pool, of the cluster and of wdrip."""
+    # A machine with data disks also has the tag that counts them.
+    count, room = len({*spec.infra.tags, *cluster_tags}), MAX_TAGS_BESIDE_SPEC - bool(spec.infra.data_disks)
+    if count <= room or not (cluster_tags or spec.infra.data_disks):
+        return ()
+    problem = f"the pool and iaas.tags have {count} tags together, and a machine has room for {room}"
+    return (Finding(problem, f"remove {count - room}", field="spec.infra.tags"),)
+
+
+def find_setup_problems(spec: NodePoolSpec, setups: NodeSetup) -> tuple[Finding, ...]:
+    """Check that the cluster has the set-up that the pool names."""
+    if spec.setup is None or spec.setup in setups.named:
+        return ()
+    choice = f"choose from {abbreviate_list(sorted(setups.named))}, or " if setups.named else ""
+    remedy = f"{choice}add it to nodeSetup.named with `wdrip apply`"
+    return (Finding(f"the cluster has no set-up {spec.setup}", remedy, field="spec.setup"),)
 
 
 def _check_zones(spec: NodePoolSpec, cluster_zones: tuple[str, ...]) -> list[Finding]:
@@ -69,20 +88,8 @@ def _check_zones(spec: NodePoolSpec, cluster_zones: tuple[str, ...]) -> list[Fin
 
 
 def _check_tags(spec: NodePoolSpec) -> list[Finding]:
-    problems = []
-    for key, value in spec.infra.tags.items():
-        if key.startswith(_WDRIP_PREFIX):
-            problem = f"{key} is reserved for wdrip"
-        elif not key or len(key) > _MAX_TAG_KEY_LENGTH:
-            problem = f"a key has {len(key)} characters; 1 to {_MAX_TAG_KEY_LENGTH} are allowed"
-        elif key.lower().startswith(_RESERVED_TAG_PREFIXES):
-            problem = f"{key} begins with a word that Alibaba Cloud reserves"
-        elif any(scheme in text for text in (key, value) for scheme in ("http://", "https://")):
-            problem = f"{key} contains a URL, which Alibaba Cloud rejects"
-        else:
-            continue
-        problems.append(Finding(problem, "choose another key or value", field="spec.infra.tags"))
-    return problems
+    problems = filter(None, (find_tag_problem(key, value) for key, value in spec.infra.tags.items()))
+    return [Finding(problem, "choose another key or value", field="spec.infra.tags") for problem in problems]
 
 
 def _check_labels(spec: NodePoolSpec) -> list[Finding]:
@@ -90,14 +97,14 @@ def _check_labels(spec: NodePoolSpec) -> list[Finding]:
     for key in spec.labels:
         domain = key.partition("/")[0] if "/" in key else ""
         if not re.fullmatch(patterns.LABEL_KEY, key):
-            problem = f"{key!r} is not a label"
+            problem = f"{key!r} is not a label key"
         elif domain == "wdrip":
             problem = f"{key} is reserved for wdrip"
         elif _is_restricted(domain):
             problem = f"a kubelet may not set the label {key} on its Node"
         else:
             continue
-        problems.append(Finding(problem, "choose one such as example.com/tier", field="spec.labels"))
+        problems.append(Finding(problem, "choose a key such as example.com/tier", field="spec.labels"))
     return problems
 
 
@@ -121,7 +128,7 @@ def _check_arguments(spec: NodePoolSpec, kubernetes: str) -> list[Finding]:
     disallowed = [
         Finding(
             f"{name[:_MAX_QUOTED_LENGTH]!r} is not a flag that a pool may set",
-            _SET_ELSEWHERE.get(name, "use one that docs/operations/node-pools.md lists, such as max-pods"),
+            _SET_ELSEWHERE.get(name, "use a flag from docs/operations/node-pools.md, such as max-pods"),
             field=field,
         )
         for name in find_disallowed_flags(spec.kubelet_arguments)
@@ -149,6 +156,14 @@ def _check_strategy(spec: NodePoolSpec) -> list[Finding]:
     if strategy is None or not {strategy.max_surge, strategy.max_unavailable} <= {0, "0%"}:
         return []
     return [Finding("maxSurge and maxUnavailable are both 0", "raise one of them", field="spec.strategy")]
+
+
+def _check_price_limit(spec: NodePoolSpec) -> list[Finding]:
+    limit = spec.infra.spot.price_limit if spec.infra.spot else None
+    if limit is None or limit == round(limit, 3):
+        return []
+    problem = f"{limit} has more than three decimals, which ECS rejects"
+    return [Finding(problem, f"write {limit:.3f}", field="spec.infra.spot.priceLimit")]
 
 
 def _check_bounds(spec: NodePoolSpec) -> list[Finding]:

@@ -81,15 +81,37 @@ def _any_pool(has: Callable[[Mapping[str, object]], bool]) -> Callable[[StoredCl
     return is_used
 
 
+def _has_setup(cluster: StoredCluster) -> bool | None:
+    return bool(cluster.record.config.node_setup.by_field) or _any_pool(lambda spec: "setup" in spec)(cluster)
+
+
 def _has_no_size(spec: Mapping[str, object]) -> bool:
     infra = spec.get("infra")
     return not isinstance(infra, dict) or infra.get("desiredCapacity") is None
+
+
+def _has_spot(spec: Mapping[str, object]) -> bool:
+    infra = spec.get("infra")
+    return isinstance(infra, dict) and "spot" in infra
 
 
 def _has_workload_settings(spec: Mapping[str, object]) -> bool:
     drain = spec.get("drain")
     fields = {"deleteLocalVolumes", "workloadTimeoutSeconds", "ignoreBudgets"}
     return isinstance(drain, dict) and not fields.isdisjoint(drain)
+
+
+def _has_disk_or_account_settings(cluster: StoredCluster) -> bool:
+    iaas = cluster.record.config.iaas
+    disks = iaas.etcd_disk or iaas.disk.performance_level or iaas.disk.encrypted
+    return bool(disks or iaas.key_pair_name or iaas.security_group_ids or iaas.resource_group_id or iaas.tags)
+
+
+def _has_disk_settings(spec: Mapping[str, object]) -> bool:
+    infra = spec.get("infra")
+    return isinstance(infra, dict) and (
+        "dataDisks" in infra or bool(set(infra.get("disk") or ()) - {"size", "type"})
+    )
 
 
 FEATURES: Mapping[str, Feature] = {
@@ -103,6 +125,7 @@ FEATURES: Mapping[str, Feature] = {
     "pool-strategy": Feature(
         "a NodePool with the field strategy", _any_pool(lambda spec: "strategy" in spec)
     ),
+    "pool-spot": Feature("a NodePool with the field infra.spot", _any_pool(_has_spot)),
     "pool-workload-settings": Feature(
         "a NodePool with drain.deleteLocalVolumes, drain.workloadTimeoutSeconds or drain.ignoreBudgets",
         _any_pool(_has_workload_settings),
@@ -111,6 +134,16 @@ FEATURES: Mapping[str, Feature] = {
         "iaas.vpc, iaas.deploymentSet, iaas.metadataTokens, apiEndpoint or runtime.registries",
         _has_network_settings,
     ),
+    "disk-and-account-settings": Feature(
+        "iaas.etcdDisk, iaas.disk.performanceLevel, iaas.disk.encrypted, iaas.keyPairName, "
+        "iaas.securityGroupIds, iaas.resourceGroupId or iaas.tags",
+        _has_disk_or_account_settings,
+    ),
+    "pool-disks": Feature(
+        "a NodePool with dataDisks, or with a disk's performance level or encryption",
+        _any_pool(_has_disk_settings),
+    ),
+    "node-setup": Feature("nodeSetup, or a NodePool with the field setup", _has_setup),
     "wildcard-san": Feature(
         "a name with `*` in sans", lambda cluster: any("*" in name for name in cluster.record.config.sans)
     ),

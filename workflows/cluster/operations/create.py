@@ -176,9 +176,15 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         cluster.show()
 
     async def _issue_secrets(self) -> None:
-        task = SecretsTask(record=self.cluster.record, token_reference=self._request.token_reference)
+        task = SecretsTask(
+            record=self.cluster.record,
+            token_reference=self._request.token_reference,
+            setup_reference=self._request.setup_reference,
+        )
         summary = "Issue CAs and keys, and store them encrypted in the bucket"
         await self.tracker.run(steps.SECRETS, Secrets.issue_secrets, task, summary)
+        if task.setup_reference:
+            await _delete_temporary_object(self._request, task.setup_reference)
 
     async def _create_infrastructure(self) -> None:
         record = self.cluster.record
@@ -264,7 +270,7 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         """Remove what was created, unless the user asked to preserve it. Return a message on what remains."""
         delete = f"`wdrip delete -n {self.cluster.name}`"
         if self._request.keep_on_failure:
-            outcome = f"what was created is preserved, as requested; {delete} removes it"
+            outcome = f"the partial cluster is preserved, as requested; {delete} removes it"
         elif problems := await teardown.tear_down(self.tracker, self.cluster.record, self._rollback):
             outcome = f"not everything could be removed: {'; '.join(problems)}; {delete} tries again"
         else:
@@ -276,8 +282,8 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
 
 
 async def delete_temporary_objects(request: CreateRequest) -> None:
-    """Delete the encrypted token and manifests that were uploaded for this request."""
-    for key in filter(None, (request.token_reference, request.manifests_reference)):
+    """Delete the encrypted token, manifests and set-ups that were uploaded for this request."""
+    for key in filter(None, (request.token_reference, request.manifests_reference, request.setup_reference)):
         await _delete_temporary_object(request, key)
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from wdrip.models.api.node_pool import NodePoolSpec, Strategy
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change.findings import Finding, Status, failed_if
+from wdrip.models.observation.cluster import MachineState
 from wdrip.models.observation.workload import (
     HOSTNAME,
     SAFE_TO_EVICT,
@@ -16,6 +17,7 @@ from wdrip.models.observation.workload import (
     VolumeState,
     Workload,
 )
+from wdrip.planning.facts import subscriptions
 from wdrip.planning.pools.drain import find_blocked_pods
 from wdrip.planning.workloads.removal import RemovalCost, assess_removal
 from wdrip.planning.workloads.scheduling import (
@@ -113,7 +115,9 @@ def check_budgets(
         stops = not all(spec and spec.drain.on_timeout == "Delete" for spec in specs)
         if name not in single:
             text = f"PodDisruptionBudgets {name} overlap, so pod {names} can never be evicted"
-            yield Finding(text, "change their selectors so that one covers each pod", failed_if(stops))
+            yield Finding(
+                text, "change their selectors so that each pod has only one budget", failed_if(stops)
+            )
         elif name in healthy:
             text = (
                 f"PodDisruptionBudget {name} allows no eviction of {names}, though all its pods are healthy"
@@ -213,6 +217,13 @@ def check_volumes(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Fin
             yield Finding(f"{text}, and would be deleted with its machine", remedy)
 
 
+def check_subscriptions(machines: Iterable[MachineState], replaced: Collection[str]) -> Iterator[Finding]:
+    """Warn about machines that the change cannot replace yet. replaced: the names of the Nodes to replace."""
+    if ids := [one.instance_id for one in machines if one.subscribed_until and one.node_name in replaced]:
+        text = f"the change will wait at {abbreviate_list(ids)}, because ECS does not delete a subscription"
+        yield Finding(text, subscriptions.REMEDY, Status.WARNING)
+
+
 def check_unlocated_volumes(volumes: Sequence[VolumeState], pods: Sequence[PodState]) -> Iterator[Finding]:
     """Warn about `hostPath` volumes on an unknown machine, which wdrip cannot protect from deletion."""
     mounted = {f"{pod.namespace}/{claim}" for pod in pods if pod.node for claim in pod.claims}
@@ -224,9 +235,9 @@ def check_unlocated_volumes(volumes: Sequence[VolumeState], pods: Sequence[PodSt
     if unlocated:
         text = (
             f"PersistentVolume {abbreviate_list(unlocated)} is a hostPath that no pod mounts, so wdrip "
-            "cannot tell which machine has its data, and may delete it"
+            "cannot tell which machine has its data, and may delete that machine"
         )
-        yield Finding(text, "give it a node affinity, or copy the data first", Status.WARNING)
+        yield Finding(text, "give the volume a node affinity, or copy the data first", Status.WARNING)
 
 
 def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Finding]:
@@ -245,7 +256,7 @@ def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterat
         yield _report_lost_selector(f"pod {abbreviate_list(names)}", lost)
     for reason, names in sorted(unfit.items()):
         text = f"pod {abbreviate_list(names)} may fit on no Node after the change: {reason}"
-        yield Finding(text, "change the pod or the NodePool, or add a Node that suits it", Status.WARNING)
+        yield Finding(text, "change the pod or the NodePool, or add a Node that fits the pod", Status.WARNING)
 
 
 def check_evicted_pods(cost: RemovalCost) -> Iterator[Finding]:

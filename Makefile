@@ -36,9 +36,9 @@ bench: setup ## the figures as a table; some of them: make bench PARTS="create b
 	@hack/bench.sh $(PARTS)
 
 docs: setup ## regenerate the references of configuration, commands and conditions
-	@$(BIN)/python hack/configuration_reference.py docs/configuration.md
-	@$(BIN)/python -m hack.command_reference docs/commands.md
-	@$(BIN)/python hack/conditions_reference.py docs/conditions.md
+	@$(BIN)/python hack/configuration_reference.py docs/reference/configuration.md
+	@$(BIN)/python -m hack.command_reference docs/reference/commands.md
+	@$(BIN)/python hack/conditions_reference.py docs/reference/conditions.md
 
 lock: setup ## pin the dependencies again from requirements/*.in
 	@hack/lock.sh

@@ -404,7 +404,7 @@ def program(name: str = "wdrip-worker") -> None:
     argparse.ArgumentParser(
         prog=name,
         description="Run wdrip's workflows and activities until SIGTERM. It takes no arguments, and "
-        "reads ~/.wdrip/config and the environment variables in docs/configuration.md.",
+        "reads ~/.wdrip/config and the environment variables in docs/reference/configuration.md.",
     ).parse_args()
     exit_process(main())
 

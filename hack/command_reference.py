@@ -1,4 +1,4 @@
-"""Writes docs/commands.md from the click commands (`make docs`)."""
+"""Writes docs/reference/commands.md from the click commands (`make docs`)."""
 
 import inspect
 import sys

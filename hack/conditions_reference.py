@@ -1,4 +1,4 @@
-"""Writes docs/conditions.md from wdrip/models/api/conditions.py (`make docs`)."""
+"""Writes docs/reference/conditions.md from wdrip/models/api/conditions.py (`make docs`)."""
 
 import ast
 import inspect
@@ -44,8 +44,8 @@ _NEEDS_USER = """\
 While wdrip waits for one of these reasons, even if it works on something else meanwhile:
 
 * `wdrip status` shows the message, reports `Unhealthy` and exits with 1.
-* An `Unhealthy` [notification](operations/notifications.md) is sent after five minutes. `ApprovalNeeded` and
-  `MachineHeld` are announced at once.
+* An `Unhealthy` [notification](troubleshooting/notifications.md) is sent after five minutes.
+  `ApprovalNeeded` and `MachineHeld` are announced at once.
 * The [metric](metrics.md) `wdrip_cluster_action_needed` is 1 (for an approval,
   `wdrip_cluster_approval_needed`).
 * The cluster's page in the Web UI has a warning.

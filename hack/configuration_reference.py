@@ -1,4 +1,4 @@
-"""Writes docs/configuration.md from the JSON Schemas of the configuration models (`make docs`)."""
+"""Writes docs/reference/configuration.md from the JSON Schemas of the configuration models (`make docs`)."""
 
 import sys
 from collections.abc import Iterator

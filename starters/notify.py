@@ -42,7 +42,7 @@ def test(receiver: str | None, output: str) -> int:
     settings = read_settings(config)
     known = [entry.name for entry in settings.section.receivers]
     if not known and not settings.section.heartbeat:
-        remedy = "add `notifications.receivers` as in docs/operations/notifications.md"
+        remedy = "add `notifications.receivers` as in docs/reference/troubleshooting/notifications.md"
         raise InvalidInput(str(config.path), "has no receivers", remedy)
     if receiver is not None and receiver not in known:
         raise InvalidInput(

@@ -100,7 +100,7 @@ PARTS = {
         ("tests/localcloud/machines/test_data_disks.py", *_e2e("disks")),
         _BOTH,
     ),
-    "tutorial": Part("the commands of docs/tutorial.md", 15, _e2e("tutorial"), (NEWEST_VERSION,)),
+    "tutorial": Part("the commands of docs/get-started/tutorial.md", 15, _e2e("tutorial"), (NEWEST_VERSION,)),
     "examples": Part(
         "the programs in examples/, the dashboard", 15, (*_e2e("examples"), "tests/examples"), _BOTH
     ),

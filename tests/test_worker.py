@@ -128,7 +128,7 @@ async def test_real_activities_create_and_delete_with_the_documented_metrics_and
 
 
 async def assert_documented_metrics_are_served(address: str) -> None:
-    page = Path(__file__).parents[1] / "docs" / "metrics.md"
+    page = Path(__file__).parents[1] / "docs/reference/metrics.md"
     named = set(re.findall(r"`((?:temporal|wdrip)_\w+)`", page.read_text(encoding="utf-8")))
     # A refused call and a backup are counted in tests/activities.
     named -= {METRIC_THROTTLED_CALLS, METRIC_LAST_GOOD_BACKUP, METRIC_BACKUP_ALARMS}

@@ -110,7 +110,7 @@ class ObservationSummary(_Task):
 
 
 Looked = ObservationSummary
-"""The name in 0.3.0: see docs/compatibility.md."""
+"""The name in 0.3.0: see docs/reference/compatibility.md."""
 
 
 class Pass(_Task):

@@ -1,4 +1,4 @@
-# Prometheus rules for wdrip: see docs/metrics.md. The names of the scrape jobs must begin with `wdrip`.
+# Prometheus rules for wdrip: see docs/reference/metrics.md. The names of the scrape jobs must begin with `wdrip`.
 groups:
   - name: wdrip
     rules:

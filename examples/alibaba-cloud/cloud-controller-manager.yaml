@@ -1,5 +1,5 @@
 # Alibaba Cloud's controller manager for a wdrip cluster: load balancers for Services.
-# Replace CLUSTER_NAME. See docs/operations/cloud-controllers.md.
+# Replace CLUSTER_NAME. See docs/tasks/cloud-controllers.md.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: cloud-controller-manager, namespace: kube-system}

@@ -1,5 +1,5 @@
 # Values for the Helm chart alibaba-cloud-csi-driver 1.36.2: disks only, on a wdrip cluster.
-# See docs/operations/cloud-controllers.md.
+# See docs/tasks/cloud-controllers.md.
 deploy:
   ack: false
   regionID: cn-hangzhou

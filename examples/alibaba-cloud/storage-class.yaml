@@ -1,5 +1,5 @@
 # ESSD disks for volume claims, by Alibaba Cloud's CSI driver.
-# Replace CLUSTER_NAME. See docs/operations/cloud-controllers.md.
+# Replace CLUSTER_NAME. See docs/tasks/cloud-controllers.md.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:

@@ -113,7 +113,7 @@ def list_defined_names(module):
 def describe_imports(rows):
     """Yield the lines of those names in the rows of `imports.txt` that the wdrip on `sys.path` has."""
     # Before wdrip said what is internal, all of `wdrip.models` and `wdrip.names` could be imported.
-    is_all_public = not Path("docs/compatibility.md").exists()
+    is_all_public = not any(Path("docs").rglob("compatibility.md"))
     for path, *listed in map(str.split, rows):
         try:
             module = importlib.import_module(path)

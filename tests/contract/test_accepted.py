@@ -19,7 +19,10 @@ CORRECTED = {
     ("0.3.0", "manifest: 08"): {"value": 8},
     ("0.3.0", "manifest: 1e3"): {"value": 1000},
 }
-"""Today's values where a release misread the file. docs/compatibility.md lists each, and `BASE_60`."""
+"""Today's values where a release misread the file.
+
+docs/reference/compatibility.md lists each, and `BASE_60`.
+"""
 BASE_60 = ("0.3.0", "cluster: base 60")
 
 

@@ -1,4 +1,4 @@
-"""The public surface may only grow: see docs/compatibility.md."""
+"""The public surface may only grow: see docs/reference/compatibility.md."""
 
 import asyncio
 import io

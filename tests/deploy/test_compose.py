@@ -117,7 +117,7 @@ def test_dockerfile_installs_by_hash_and_runs_unprivileged() -> None:
 def test_default_key_file_is_in_the_mount_for_any_uid_and_is_never_generated(tmp_path: Path) -> None:
     """Without $HOME, Docker takes the home folder from the image's /etc/passwd, by uid."""
     (tmp_path / ".wdrip").mkdir()
-    page = (_ROOT / "docs/install.md").read_text(encoding="utf-8")
+    page = (_ROOT / "docs/get-started/install.md").read_text(encoding="utf-8")
     access = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)[0].replace("replace-with-", "")
     (tmp_path / ".wdrip" / "config").write_text(access, encoding="utf-8")
     provider = WdripConfig.load(worker_environment(tmp_path)).provider()

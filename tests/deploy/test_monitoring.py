@@ -50,7 +50,7 @@ def test_rules_use_only_metrics_that_exist():
 
 
 def test_every_metric_is_documented():
-    page = (ROOT / "docs/metrics.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/metrics.md").read_text(encoding="utf-8")
     assert set(re.findall(r"`(wdrip_\w+)`", page)) == METRICS
 
 

@@ -63,7 +63,7 @@ def test_pages_that_the_source_names_exist() -> None:
     assert [page for page in pages if not (_ROOT / page).exists()] == []
 
 
-@pytest.mark.parametrize("page", ["architecture.md", "extending.md"])
+@pytest.mark.parametrize("page", ["concepts/architecture.md", "development/extending.md"])
 def test_python_names_in_pages_exist(page: str) -> None:
     names = set(re.findall(r"`([A-Za-z_]\w*)`", (_ROOT / "docs" / page).read_text(encoding="utf-8")))
     assert names
@@ -78,7 +78,7 @@ def _source():
 
 
 def test_the_map_of_the_code_has_every_subject() -> None:
-    text = (_ROOT / "docs/architecture.md").read_text(encoding="utf-8")
+    text = (_ROOT / "docs/concepts/architecture.md").read_text(encoding="utf-8")
     tables = text.partition("## Where to find the code")[2].partition("\n## ")[0]
     layers = [_ROOT / layer for layer in ("activities", "workflows", "wdrip/planning")]
     folders = [path for layer in layers for path in layer.iterdir() if (path / "__init__.py").exists()]
@@ -94,18 +94,18 @@ def test_each_module_at_the_top_of_starters_is_a_command() -> None:
 
 
 def test_configuration_reference_is_up_to_date() -> None:
-    committed = (_ROOT / "docs" / "configuration.md").read_text(encoding="utf-8")
+    committed = (_ROOT / "docs/reference/configuration.md").read_text(encoding="utf-8")
     assert committed == reference(), "run `make docs`"
 
 
 def test_every_kubelet_flag_that_a_pool_may_set_is_listed() -> None:
-    text = (_ROOT / "docs" / "operations" / "node-pools.md").read_text(encoding="utf-8")
+    text = (_ROOT / "docs/reference/pools/node-pools.md").read_text(encoding="utf-8")
     section = text.partition("### Kubelet flags")[2].partition("\n\n")[0]
     assert set(re.findall(r"`([a-z-]+)`", section)) == POOL_ARGUMENTS
 
 
 def test_create_lists_every_step_with_its_deadline() -> None:
-    text = (_ROOT / "docs" / "operations" / "create.md").read_text(encoding="utf-8")
+    text = (_ROOT / "docs/reference/clusters/create.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| ([^|]+) \| [^|]+ \| (\d+) min \|$", text, re.MULTILINE)
     assert rows == [(step.title, f"{step.deadline.total_seconds() / 60:.0f}") for step in CREATE_STEPS]
 
@@ -117,27 +117,27 @@ def test_both_readmes_have_the_same_commands_and_figures() -> None:
     assert commands.findall(english) == commands.findall(chinese)
     figures = re.compile(r"^\| .* \| ([\d.]+) \w+ \| ([\d.]+) \|$", re.MULTILINE)
     assert figures.findall(english) == figures.findall(chinese) != []
-    benchmarks = (_ROOT / "docs/benchmarks.md").read_text(encoding="utf-8")
+    benchmarks = (_ROOT / "docs/development/benchmarks.md").read_text(encoding="utf-8")
     for seconds, ratio in figures.findall(english):
         assert re.search(rf"\| {seconds} s \|.*\| {ratio} \|", benchmarks), (seconds, ratio)
 
 
 def test_the_installation_pages_files_are_valid() -> None:
-    text = (_ROOT / "docs/install.md").read_text(encoding="utf-8")
+    text = (_ROOT / "docs/get-started/install.md").read_text(encoding="utf-8")
     access, cluster = re.findall(r"```yaml\n(.*?)```", text, re.DOTALL)
     assert ConfigFile.model_validate(yaml.safe_load(access.replace("replace-with-", ""))).contexts
     assert ClusterConfig.from_yaml(cluster).kubernetes.version == NEWEST_VERSION
 
 
 def test_the_tutorials_file_is_valid() -> None:
-    text = (_ROOT / "docs/tutorial.md").read_text(encoding="utf-8")
+    text = (_ROOT / "docs/get-started/tutorial.md").read_text(encoding="utf-8")
     cluster = text.partition("cat > demo.yaml <<EOT\n")[2].partition("EOT")[0]
     assert ClusterConfig.from_yaml(cluster).kubernetes.version == NEWEST_VERSION
     assert f"hack/prepare-machines.sh {NEWEST_VERSION}" in text
 
 
 def test_the_installation_page_and_the_compose_file_show_the_same_command() -> None:
-    for page in ("docs/install.md", "docker-compose.yml"):
+    for page in ("docs/get-started/install.md", "docker-compose.yml"):
         assert "docker compose up --detach --build --wait" in (_ROOT / page).read_text(encoding="utf-8"), page
 
 

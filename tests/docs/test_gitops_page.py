@@ -14,7 +14,7 @@ from wdrip.package import NEWEST_VERSION
 from wdrip.planning.pools.scale import wait_if_protected
 from wdrip.planning.pools.spec import find_spec_problems
 
-PAGE = (Path(__file__).parents[2] / "docs/operations/gitops.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/tasks/gitops.md").read_text(encoding="utf-8")
 
 
 def manifests():

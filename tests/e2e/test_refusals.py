@@ -317,7 +317,7 @@ def _instances(stage: InProcessStack, cluster: str) -> list[Instance]:
 
 
 def test_other_systems_read_the_uid_and_send_it(stage: InProcessStack, name: str) -> None:
-    """By Temporal's own command, as docs/operations/other-systems.md shows it."""
+    """By Temporal's own command, as docs/reference/deployment/other-systems.md shows it."""
     stage.runtime.endless.add("install-package")
     assert create.main(["--config", stage.cluster_file(name)]) == 0
 

@@ -1,4 +1,4 @@
-"""The commands of docs/tutorial.md, run in one shell as they are written there."""
+"""The commands of docs/get-started/tutorial.md, run in one shell as they are written there."""
 
 import re
 import subprocess
@@ -11,7 +11,7 @@ from tests.e2e.stack import BIN, Stack
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(2400)]
 
-PAGE = (Path(__file__).parents[2] / "docs/tutorial.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/get-started/tutorial.md").read_text(encoding="utf-8")
 
 
 def test_the_tutorial_works_to_its_end(tmp_path):

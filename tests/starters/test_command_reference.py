@@ -1,4 +1,4 @@
-"""docs/commands.md is generated from the commands, and its examples are valid."""
+"""docs/reference/commands.md is generated from the commands, and its examples are valid."""
 
 import re
 import shlex
@@ -11,7 +11,7 @@ from hack.command_reference import EXAMPLES, GROUPS, command_contexts, reference
 from starters import cli
 from starters.runtime.commands import COMMANDS
 
-_PAGE = Path(__file__).parents[2] / "docs" / "commands.md"
+_PAGE = Path(__file__).parents[2] / "docs/reference/commands.md"
 
 
 def test_page_is_up_to_date():

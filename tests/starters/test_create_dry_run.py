@@ -144,7 +144,7 @@ def test_file_of_100_mb_is_rejected_with_the_limit(dry_run, tmp_path, capsys, te
     with (tmp_path / "big").open("wb") as file:
         file.truncate(100_000_000)
     assert (dry_run(text) if text else create.main(["--config", "big"])) == 2
-    assert_invalid(error_line(capsys), "big", "larger than the limit", "docs/files.md")
+    assert_invalid(error_line(capsys), "big", "larger than the limit", "docs/reference/files.md")
 
 
 def test_collector_runs_again_after_manifests_are_rejected(dry_run):

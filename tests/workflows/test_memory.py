@@ -45,7 +45,7 @@ def test_a_step_on_many_machines_names_a_few_of_them() -> None:
 
 
 async def test_the_record_query_answers_what_the_index_holds_without_the_workers(stage: Stage) -> None:
-    """docs/operations/other-systems.md promises this."""
+    """docs/reference/deployment/other-systems.md promises this."""
     await stage.start_running()
     index, query = stage.world.index, stage.handle.query
     assert await query("record", result_type=ClusterRecord) == index[stage.name].without_workers

@@ -16,7 +16,7 @@ from wdrip.models.base.refusal import Refusal, find_refusal
 THROTTLE_SECONDS = 15.0
 """Delay after throttling if the server requests none. Limits are per minute, so four attempts cover one."""
 
-POLICY_REMEDY = "grant the policy in docs/operations/credentials.md"
+POLICY_REMEDY = "grant the policy in docs/reference/deployment/credentials.md"
 
 SUBSCRIPTION_REMEDY = "change its billing method to pay-as-you-go in the ECS console"
 

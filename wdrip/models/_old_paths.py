@@ -1,4 +1,4 @@
-"""Keeps the import paths and names of 0.3.0 working. See docs/compatibility.md.
+"""Keeps the import paths and names of 0.3.0 working. See docs/reference/compatibility.md.
 
 Each module in the table is created when a program imports it. Those that need code are files in `_moved`.
 """

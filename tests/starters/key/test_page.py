@@ -1,4 +1,4 @@
-"""The commands of docs/operations/encryption-key.md, run as they are written there.
+"""The commands of docs/reference/backup/encryption-key.md, run as they are written there.
 
 OSS, Temporal, the commands and the start of the worker are real. Machines and activities are simulated, and a
 process with the image's environment stands in for `docker compose up`.
@@ -26,7 +26,7 @@ from wdrip.store.keys.index import key_reminders
 
 pytestmark = pytest.mark.slow
 
-PAGE = (ROOT / "docs/operations/encryption-key.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs/reference/backup/encryption-key.md").read_text(encoding="utf-8")
 
 
 def commands(heading):

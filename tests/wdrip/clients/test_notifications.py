@@ -72,7 +72,9 @@ async def test_a_webhook_gets_the_documented_body_and_a_signature() -> None:
     assert request.headers["X-Wdrip-Signature"] == f"sha256={hmac.new(b'abc', signed, 'sha256').hexdigest()}"
     (item,) = request.json["events"]
     assert (item["cluster"], item["kind"], item["detail"]) == ("prod", "OperationFailed", HOSTILE)
-    page = (Path(__file__).parents[3] / "docs/operations/notifications.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[3] / "docs/reference/troubleshooting/notifications.md").read_text(
+        encoding="utf-8"
+    )
     assert [key for key in (*request.json, *item) if f'"{key}":' not in page] == []
 
 

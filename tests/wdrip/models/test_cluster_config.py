@@ -83,8 +83,8 @@ def test_dump_is_read_back_as_the_same_configuration() -> None:
 @pytest.mark.parametrize(
     ("path", "value", "line"),
     [
-        ("clusterid", MISSING, "clusterid: is missing; add it as in docs/install.md"),
-        ("iaas.disk.size", MISSING, "iaas.disk.size: is missing; add it as in docs/install.md"),
+        ("clusterid", MISSING, "clusterid: is missing; add it as in docs/get-started/install.md"),
+        ("iaas.disk.size", MISSING, "iaas.disk.size: is missing; add it as in docs/get-started/install.md"),
         ("network.podCidr", "10.0.0.0/16", "network.podCidr: is unknown; did you mean `podcidr`?"),
         (
             "kubernetes.version",
@@ -249,8 +249,11 @@ def test_names_that_every_service_accepts_are_accepted(name: str) -> None:
 @pytest.mark.parametrize(
     ("text", "line"),
     [
-        ("", "configuration file: has no keys; write `key: value` lines as in docs/install.md"),
-        ("- a", "configuration file: has no keys; write `key: value` lines as in docs/install.md"),
+        ("", "configuration file: has no keys; write `key: value` lines as in docs/get-started/install.md"),
+        (
+            "- a",
+            "configuration file: has no keys; write `key: value` lines as in docs/get-started/install.md",
+        ),
     ],
 )
 def test_file_that_is_not_a_mapping_is_rejected(text: str, line: str) -> None:

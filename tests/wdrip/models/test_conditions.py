@@ -97,7 +97,9 @@ def test_wait_is_serialized_with_the_field_names_of_recorded_histories():
 
 
 def test_conditions_page_is_up_to_date():
-    assert (ROOT / "docs" / "conditions.md").read_text(encoding="utf-8") == reference(), "run `make docs`"
+    assert (ROOT / "docs/reference/conditions.md").read_text(encoding="utf-8") == reference(), (
+        "run `make docs`"
+    )
 
 
 def test_docs_wait_only_for_condition_types():

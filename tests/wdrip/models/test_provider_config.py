@@ -173,7 +173,7 @@ def test_unknown_context_in_the_environment_names_the_variable(tmp_path: Path) -
 def test_missing_file_error_has_a_remedy(tmp_path: Path) -> None:
     message = refusal(tmp_path, None)
     assert message.startswith(f"{tmp_path}/.wdrip/config: ")
-    assert "docs/install.md" in message
+    assert "docs/get-started/install.md" in message
     assert "`wdrip up`" in message
 
 

@@ -33,6 +33,6 @@ def test_a_script_gets_the_codes_that_it_uses_and_no_others() -> None:
 
 
 def test_the_docs_list_every_code_once() -> None:
-    text = (ROOT / "docs/nodes.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs/concepts/nodes.md").read_text(encoding="utf-8")
     listed = re.findall(r"(?m)^\| (\d+) \| `(\w+)` \|", text)
     assert listed == [(str(code.value), code.name) for code in ExitCode]

@@ -85,7 +85,7 @@ class Session:
             raise CredentialsError(
                 source.field,
                 f"the key or token {problem} ({error.code})",
-                f"{remedy}: see docs/operations/credentials.md",
+                f"{remedy}: see docs/reference/deployment/credentials.md",
             ) from None
 
     def _is_due(self) -> bool:

@@ -41,9 +41,9 @@ _MAX_PROBLEMS = 20
 
 _BOOLEAN = ("must be true or false", "write the value without quotes")
 _NUMBER = ("must be a whole number", "write digits only, without quotes")
-_KEYS = ("must have keys below it", "indent its keys as in docs/install.md")
+_KEYS = ("must have keys below it", "indent its keys as in docs/get-started/install.md")
 _MESSAGES = {
-    "missing": ("is missing", "add it as in docs/install.md"),
+    "missing": ("is missing", "add it as in docs/get-started/install.md"),
     "string_type": ("must be text", "write a string, in quotes if it looks like a number"),
     "bool_type": _BOOLEAN,
     "bool_parsing": _BOOLEAN,
@@ -166,7 +166,7 @@ def read_with_warnings(
     is_public = find_public_keys(model)
     root, reader = parse_document(source, is_public), TypedReader(variables, source.text)
     if root is None or root.kind is not MAPPING:
-        remedy = "write `key: value` lines as in docs/install.md"
+        remedy = "write `key: value` lines as in docs/get-started/install.md"
         if root is not None and (cause := find_lookalike(root.text)):
             raise NodeError(root.line, *cause).in_file(Lines.of(source, is_public))
         raise InvalidInput(source.name, "has no keys", remedy)

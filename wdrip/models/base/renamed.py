@@ -1,4 +1,4 @@
-"""Keeps the released names of renamed parameters and members working. See docs/compatibility.md."""
+"""Keeps the released names of renamed parameters and members working. See docs/reference/compatibility.md."""
 
 import dataclasses
 import inspect

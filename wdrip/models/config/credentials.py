@@ -146,6 +146,6 @@ class Credentials(Document):
                 try:
                     return self.model_validate({**dict(self), key: value})
                 except ValueError:
-                    remedy = "see the examples in docs/operations/credentials.md"
+                    remedy = "see the examples in docs/reference/deployment/credentials.md"
                     raise InvalidInput(variables, "has a malformed value", remedy) from None
         return self

@@ -107,7 +107,7 @@ class ProviderValue(Document):
         description=f"STS token of a temporary access key; ${ENV_TOKEN} for the key in ${ENV_KEY_ID}.",
     )
     credentials: Credentials = Field(
-        default_factory=Credentials, description="A [source of credentials](operations/credentials.md)."
+        default_factory=Credentials, description="A [source of credentials](deployment/credentials.md)."
     )
     bucket_name: Annotated[str, BeforeValidator(spellings.validate_bucket), _OWN_BUCKET] = Field(
         alias="bucketName",
@@ -136,7 +136,7 @@ class ProviderValue(Document):
     require_signed_packages: bool = Field(
         default=False,
         alias="requireSignedPackages",
-        description="Accept only [signed packages](packages.md#signatures).",
+        description="Accept only [signed packages](deployment/packages.md#signatures).",
     )
 
 
@@ -294,7 +294,7 @@ class WdripConfig:
             source = Source.read(path)
             mode = stat.S_IMODE(path.stat().st_mode)
         except FileNotFoundError:
-            remedy = "write it as in docs/install.md, or start the local cloud with `wdrip up`"
+            remedy = "write it as in docs/get-started/install.md, or start the local cloud with `wdrip up`"
             raise InvalidInput(str(path), "there is no configuration file", remedy) from None
         except OSError as error:
             raise InvalidInput(str(path), f"cannot be read ({error.strerror})", "fix the file") from None

@@ -1,6 +1,6 @@
 """What a reconcile pass observes of a cluster."""
 
-# This was one module in 0.3.0: see docs/compatibility.md.
+# This was one module in 0.3.0: see docs/reference/compatibility.md.
 from wdrip.models.base.renamed import alias_members
 from wdrip.models.observation.cluster import *
 

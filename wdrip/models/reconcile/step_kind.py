@@ -55,7 +55,7 @@ _WRITES_RECORD = StepTraits(needs_bucket=True)
 class StepKind(StrEnum):
     """One change to a cluster. Each is idempotent, and ends by itself: with an outcome, or at its deadline.
 
-    The pages under docs/operations/ describe them.
+    The pages under docs/reference/ describe them.
     """
 
     _value_: str

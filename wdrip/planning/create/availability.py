@@ -17,7 +17,7 @@ from wdrip.models.config.cluster import ClusterConfig
 _MAX_LISTED = 8
 
 IDLE_COMMANDS_A_DAY = 31
-"""Cloud Assistant commands of an idle cluster, without its backups (docs/sizing.md)."""
+"""Cloud Assistant commands of an idle cluster, without its backups (docs/reference/deployment/sizing.md)."""
 
 _IDLE_SHARE = 2 / 3
 """The share of the quota that idle clusters may use. The rest is for creates, steps and healing."""

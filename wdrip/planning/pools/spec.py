@@ -128,7 +128,7 @@ def _check_arguments(spec: NodePoolSpec, kubernetes: str) -> list[Finding]:
     disallowed = [
         Finding(
             f"{name[:_MAX_QUOTED_LENGTH]!r} is not a flag that a pool may set",
-            _SET_ELSEWHERE.get(name, "use a flag from docs/operations/node-pools.md, such as max-pods"),
+            _SET_ELSEWHERE.get(name, "use a flag from docs/reference/pools/node-pools.md, such as max-pods"),
             field=field,
         )
         for name in find_disallowed_flags(spec.kubelet_arguments)

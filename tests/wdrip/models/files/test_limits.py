@@ -74,7 +74,7 @@ def test_only_the_first_of_many_problems_are_reported():
 
 
 def test_limits_are_documented():
-    page = (Path(__file__).parents[4] / "docs" / "files.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[4] / "docs/reference/files.md").read_text(encoding="utf-8")
     for row in (
         f"| {SETTINGS.size // 10**6} MB | {MANIFESTS.size // 10**6} MB",
         f"| {SETTINGS.depth} | {MANIFESTS.depth} |",

@@ -214,6 +214,8 @@ def test_a_setting_of_a_newer_wdrip_is_not_dropped() -> None:
 
 
 def test_the_manual_names_every_field_that_can_change() -> None:
-    page = (Path(__file__).parents[4] / "docs/operations/changing-a-cluster.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[4] / "docs/reference/changes/changing-a-cluster.md").read_text(
+        encoding="utf-8"
+    )
     table = page.partition("## What a field takes")[2].partition("\n## ")[0]
     assert [path for path in EFFECTS if f"`{path}`" not in table] == []

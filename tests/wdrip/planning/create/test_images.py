@@ -54,8 +54,8 @@ def test_a_pool_with_an_old_image_does_not_grow():
 
 
 def test_the_demo_and_the_docs_pair_the_newest_version_with_an_image_that_runs_it():
-    for name in ("hack/demo.sh", "docs/install.md", "docs/tutorial.md"):
+    for name in ("hack/demo.sh", "docs/get-started/install.md", "docs/get-started/tutorial.md"):
         (image,) = re.findall(r"(?:IMAGE_ID=|  image: )([\w:]\S+)", (ROOT / name).read_text())[:1]
         assert "has kernel" in require_image_runs(config(image)), name
-    page = (ROOT / "docs/operations/images.md").read_text()
+    page = (ROOT / "docs/reference/machines/images.md").read_text()
     assert [known.name for known in KNOWN_IMAGES if known.name not in page] == []

@@ -1,1 +1,1 @@
-"""Reads the files that users write, and changes them without losing comments. See docs/files.md."""
+"""Reads the files that users write, and changes them without losing comments. See docs/reference/files.md."""

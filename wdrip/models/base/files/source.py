@@ -47,7 +47,7 @@ MANIFESTS = Limits(size=50_000_000, depth=200, values=2_000_000)
 
 
 def limit_error(name: str, problem: str, remedy: str) -> InvalidInput:
-    return InvalidInput(name, problem, f"{remedy}, see the limits in docs/files.md")
+    return InvalidInput(name, problem, f"{remedy}, see the limits in docs/reference/files.md")
 
 
 def size_error(name: str, limits: Limits) -> InvalidInput:

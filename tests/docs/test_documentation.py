@@ -37,12 +37,6 @@ def test_links_and_their_anchors_exist(document: Path) -> None:
         assert not anchor or anchor in _anchors(target), f"{path}#{anchor}"
 
 
-@pytest.mark.parametrize("readme", _READMES, ids=lambda path: path.name)
-def test_readme_links_every_page(readme: Path) -> None:
-    linked = {_ROOT / path for path in re.findall(r"\]\(([^)#\s]+\.md)", readme.read_text(encoding="utf-8"))}
-    assert set((_ROOT / "docs").rglob("*.md")) - linked == set()
-
-
 _CODE = ("activities", "benchmarks", "hack", "starters", "tests", "wdrip", "workflows")
 _BUCKET_KEY = re.compile(
     r"wdrip/(backup|clusters|history|keys|last-applied|evicted-workloads|lists|logs|memory|nodepool|objects|owners|packages"

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -65,7 +66,9 @@ class Stack:
 
     def wdrip(self, *arguments: str, fails: int = 0, seconds: float = _COMMAND_SECONDS) -> Output:
         """Run `wdrip …`. Asserts the exit code `fails`."""
-        return self._run([str(BIN / "wdrip"), *arguments], fails, seconds)
+        output = self._run([str(BIN / "wdrip"), *arguments], fails, seconds)
+        _transcribe(arguments, output, fails)
+        return output
 
     def build(self, version: str = OLDEST_VERSION) -> None:
         """Put the package of that Kubernetes version into the bucket, and take its kubectl."""
@@ -159,6 +162,17 @@ class Stack:
             f"{command}: exit code {done.returncode}\n{done.stdout}\n{done.stderr}"
         )
         return Output(done.stdout, done.stderr)
+
+
+def _transcribe(arguments: tuple[str, ...], output: Output, code: int) -> None:
+    """Append the command and its output to the file WDRIP_TRANSCRIPT, from which the manual quotes."""
+    if not (path := os.environ.get("WDRIP_TRANSCRIPT")):
+        return
+    entry = f"=== {os.environ.get('PYTEST_CURRENT_TEST', '')}, exit code {code}\n"
+    entry += f"$ wdrip {shlex.join(arguments)}\n--- stderr\n{output.err}--- stdout\n{output.out}\n"
+    # One unbuffered write keeps the entries of parallel tests apart.
+    with Path(path).open("ab", buffering=0) as file:
+        file.write(entry.encode())
 
 
 def _true(holds: Callable[[], bool]) -> bool:

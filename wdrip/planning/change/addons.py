@@ -41,12 +41,12 @@ def list_trailing_packages(record: ClusterRecord) -> list[PackageEntry]:
 
 def list_switched_addons(record: ClusterRecord) -> tuple[list[OptionalAddon], list[OptionalAddon]]:
     """Return the optional add-ons that the record's change enables, and those that it disables."""
-    now = enabled_addons(record.config.addons)
+    enabled = enabled_addons(record.config.addons)
     former = [enabled_addons(state.config.addons) for state in list_former_records(record)]
-    switched = [
-        addon for addon in OPTIONAL_ADDONS if any((addon in then) != (addon in now) for then in former)
-    ]
-    return [addon for addon in switched if addon in now], [addon for addon in switched if addon not in now]
+    disabled = [addon for addon in OPTIONAL_ADDONS if addon not in enabled]
+    newly_enabled = [addon for addon in enabled if any(addon not in addons for addons in former)]
+    newly_disabled = [addon for addon in disabled if any(addon in addons for addons in former)]
+    return newly_enabled, newly_disabled
 
 
 def list_changed_images(record: ClusterRecord) -> list[str]:
@@ -68,12 +68,13 @@ def with_images_of(
     custom image or tag.
     """
     tag = addon_tags(package).get(name)
-    own = {f"{repository}/{name}:{addon_tags(other).get(name)}" for other in (package, *known)}
-    if tag is None or not any(container.get("image") in own for container in containers):
+    packaged_images = {f"{repository}/{name}:{addon_tags(other).get(name)}" for other in (package, *known)}
+    if tag is None or not any(container.get("image") in packaged_images for container in containers):
         return None
     image = {"image": f"{repository}/{name}:{tag}"}
     return [
-        {**container, **image} if container.get("image") in own else container for container in containers
+        {**container, **image} if container.get("image") in packaged_images else container
+        for container in containers
     ]
 
 
@@ -105,12 +106,12 @@ def plan_rollout_without(
     wdrip evicts the other pods one at a time. generation: see TEMPLATE_GENERATION.
     """
     (daemon_set,), pods = exclude_nodes([daemon_set], pods, held)
-    own = [pod for pod in pods if selects(daemon_set.selector, pod.labels) and not pod.deleting]
-    old = sorted(pod.name for pod in own if pod.labels.get(_POD_GENERATION) != generation)
-    updated, wanted = len(own) - len(old), daemon_set.wanted
-    all_ready = sum(pod.ready for pod in own) >= wanted
-    missing = f"{updated} of {wanted} pods are updated" if updated < wanted else ""
-    return updated, missing, old[0] if old and all_ready else ""
+    live_pods = [pod for pod in pods if selects(daemon_set.selector, pod.labels) and not pod.deleting]
+    outdated = sorted(pod.name for pod in live_pods if pod.labels.get(_POD_GENERATION) != generation)
+    updated = len(live_pods) - len(outdated)
+    all_ready = sum(pod.ready for pod in live_pods) >= daemon_set.wanted
+    progress = f"{updated} of {daemon_set.wanted} pods are updated" if updated < daemon_set.wanted else ""
+    return updated, progress, outdated[0] if outdated and all_ready else ""
 
 
 def addon_tags(package: PackageEntry) -> dict[str, str]:
@@ -123,11 +124,11 @@ def addon_tags(package: PackageEntry) -> dict[str, str]:
 
 def list_other_image_sources(record: ClusterRecord) -> list[PackageEntry]:
     """Return the packages, other than the masters', whose add-on images a new machine also needs."""
-    others = list_trailing_packages(record)
-    if not others and record.change is not None and record.change.is_active:
+    packages = list_trailing_packages(record)
+    if not packages and record.change is not None and record.change.is_active:
         # The other machines already have the next version's images, although no master runs it yet.
         begun = record.change.stages[: record.change.index + 1]
         loaded = [stage.package for stage in begun if stage.kind is StageKind.LOAD_IMAGES and stage.package]
-        others = loaded[-1:]
-    own = record.software and addon_tags(record.software)
-    return list({other.key: other for other in others if addon_tags(other) != own}.values())
+        packages = loaded[-1:]
+    master_tags = record.software and addon_tags(record.software)
+    return list({package.key: package for package in packages if addon_tags(package) != master_tags}.values())

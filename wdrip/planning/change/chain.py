@@ -49,24 +49,25 @@ def plan_chain(
     etcd and the runtime follow the package, unless the user has changed their fields.
     Raises InvalidInput for a downgrade, and if a version is unknown or a package is missing.
     """
-    asked, running = Versions.of_config(record.config), record.actual or record.asked
+    configured = Versions.of_config(record.config)
+    running = record.actual or record.asked
     written = Versions.of_config(desired)
     changed = {
         name: value
         for name, value in written
-        if _bare(value) not in (_bare(getattr(asked, name)), _bare(getattr(running, name)))
+        if _bare(value) not in (_bare(getattr(configured, name)), _bare(getattr(running, name)))
     }
     if not changed:
         return []
     if "runtime" in changed and desired.runtime.name != "containerd":
         raise InvalidInput("runtime.name", f"no package has {desired.runtime.name}", "write containerd")
     _require_upgrade(record, running, changed)
-    wanted = changed.pop("kubernetes", running.kubernetes).removeprefix("v")
+    target_version = changed.pop("kubernetes", running.kubernetes).removeprefix("v")
     usable = _usable(packages)
-    targets = _choose_targets(running, wanted, usable)
-    is_new = parse_version(wanted) != parse_version(running.kubernetes)
-    _require_bundled_versions(targets[-1], changed, exact=policy == "exact" or not is_new)
-    if not is_new and not changed:
+    targets = _choose_targets(running, target_version, usable)
+    changes_kubernetes = parse_version(target_version) != parse_version(running.kubernetes)
+    _require_bundled_versions(targets[-1], changed, exact=policy == "exact" or not changes_kubernetes)
+    if not changes_kubernetes and not changed:
         return []
     chain = list[PackageEntry]()
     for target in targets:
@@ -123,22 +124,23 @@ def _suggest_migration(name: str) -> str:
 
 def _choose_targets(running: Versions, wanted: str, packages: Sequence[PackageEntry]) -> list[PackageEntry]:
     """Return the newest package of each intermediate minor version, followed by the package of `wanted`."""
-    (major, first), last = minor(running.kubernetes), minor(wanted)[1]
-    needed = [*(f"{major}.{number}" for number in range(first + 1, last)), wanted]
-    found = {
+    major, running_minor = minor(running.kubernetes)
+    target_minor = minor(wanted)[1]
+    needed = [*(f"{major}.{number}" for number in range(running_minor + 1, target_minor)), wanted]
+    by_version = {
         version: next((package for package in packages if _provides(package, version)), None)
         for version in needed
     }
-    if missing := [version for version, package in found.items() if package is None]:
+    if missing := [version for version, package in by_version.items() if package is None]:
         problem = f"the bucket has no package of Kubernetes {' and '.join(missing)}"
         if missing != [wanted]:
             problem += f", and the upgrade to {wanted} cannot skip a minor version"
-        elif others := [p.versions.kubernetes for p in packages if _provides(p, f"{major}.{last}")]:
+        elif others := [p.versions.kubernetes for p in packages if _provides(p, f"{major}.{target_minor}")]:
             problem += f", only of {', '.join(others)}"
-        known = dict(zip(BUILT_MINORS, KNOWN_RELEASES, strict=True))
-        releases = (known.get(version, version) for version in missing)
+        release_by_minor = dict(zip(BUILT_MINORS, KNOWN_RELEASES, strict=True))
+        releases = (release_by_minor.get(version, version) for version in missing)
         raise InvalidInput(_FIELD, problem, f"run {' and '.join(map(_build_command, releases))}")
-    return list(filter(None, found.values()))
+    return list(filter(None, by_version.values()))
 
 
 def _provides(package: PackageEntry, version: str) -> bool:
@@ -157,10 +159,14 @@ def _require_bundled_versions(package: PackageEntry, changed: dict[str, str], *,
     Unless `exact`, only etcd's minor version must match, as in a create.
     """
     for name, version in changed.items():
-        wanted, has = _bare(version), _bare(getattr(Versions.of_package(package), name))
-        if wanted != has and (exact or (name == "etcd" and minor(wanted) != minor(has))):
-            problem = f"{wanted} was requested, and the package of {package.versions.kubernetes} has {has}"
-            raise InvalidInput(f"{name}.version", problem, f"write {has}, or leave the field as it was")
+        wanted, bundled = _bare(version), _bare(getattr(Versions.of_package(package), name))
+        if wanted == bundled:
+            continue
+        if exact or (name == "etcd" and minor(wanted) != minor(bundled)):
+            problem = (
+                f"{wanted} was requested, and the package of {package.versions.kubernetes} has {bundled}"
+            )
+            raise InvalidInput(f"{name}.version", problem, f"write {bundled}, or leave the field as it was")
 
 
 def _bridge_etcd(
@@ -172,22 +178,24 @@ def _bridge_etcd(
         problem = f"package {target.name} has etcd {goal}, which cannot read data from {_bare(running.etcd)}"
         raise InvalidInput("etcd.version", problem, "upload a package with a newer etcd")
     while not _may_join(running.etcd, goal):
-        candidates = [
-            package
-            for package in packages
-            if minor(has := package.versions.kubernetes) == minor(running.kubernetes)
-            and parse_version(running.kubernetes)
-            <= parse_version(has)
-            <= parse_version(target.versions.kubernetes)
-            and parse_version(running.etcd) < parse_version(package.versions.etcd) < parse_version(goal)
-            and _may_join(running.etcd, package.versions.etcd)
-        ]
+        candidates = [package for package in packages if _is_etcd_bridge(package, running, target)]
         if not candidates:
             raise _missing_etcd_error(cluster, running, goal)
         # Prefer the newest etcd, and then the oldest Kubernetes patch.
         bridge = max(reversed(candidates), key=lambda package: parse_version(package.versions.etcd))
         yield bridge
         running = Versions.of_package(bridge)
+
+
+def _is_etcd_bridge(package: PackageEntry, running: Versions, target: PackageEntry) -> bool:
+    """True if the package keeps the running Kubernetes minor version, and moves etcd toward the target's."""
+    kubernetes, etcd = parse_version(package.versions.kubernetes), parse_version(package.versions.etcd)
+    return (
+        minor(package.versions.kubernetes) == minor(running.kubernetes)
+        and parse_version(running.kubernetes) <= kubernetes <= parse_version(target.versions.kubernetes)
+        and parse_version(running.etcd) < etcd < parse_version(target.versions.etcd)
+        and _may_join(running.etcd, package.versions.etcd)
+    )
 
 
 def _may_join(members: str, newcomer: str) -> bool:
@@ -199,13 +207,13 @@ def _may_join(members: str, newcomer: str) -> bool:
 
 def _missing_etcd_error(cluster: str, running: Versions, goal: str) -> InvalidInput:
     major, number = minor(running.etcd)
-    following = _ETCD_BEFORE_NEXT_MINOR.get((major, number + 1), f"{major}.{number + 1}.0")
-    needed = following if _may_join(running.etcd, following) else _ETCD_BEFORE_NEXT_MINOR[major, number]
+    next_minor = _ETCD_BEFORE_NEXT_MINOR.get((major, number + 1), f"{major}.{number + 1}.0")
+    needed = next_minor if _may_join(running.etcd, next_minor) else _ETCD_BEFORE_NEXT_MINOR[major, number]
     kubernetes = _bare(running.kubernetes)
-    is_built = minor(needed) >= _OLDEST_BUILT_ETCD and minor(kubernetes) in map(minor, BUILT_MINORS)
+    can_be_built = minor(needed) >= _OLDEST_BUILT_ETCD and minor(kubernetes) in map(minor, BUILT_MINORS)
     return InvalidInput(
         "etcd.version",
         f"etcd {_bare(running.etcd)} must be upgraded to {needed} or a later patch before {goal}, and no "
         f"package of Kubernetes {kubernetes} has such an etcd",
-        f"run {_build_command(kubernetes)}" if is_built else _suggest_migration(cluster),
+        f"run {_build_command(kubernetes)}" if can_be_built else _suggest_migration(cluster),
     )

@@ -91,7 +91,8 @@ FIXED: Mapping[str, str] = MappingProxyType(
 def complete_config(present: ClusterConfig, written: ClusterConfig) -> ClusterConfig:
     """Return the desired configuration: the user's file, completed with values that the cluster must keep."""
     # A zone's position decides its address range, so new zones come last wherever they were written.
-    zones = sorted(written.iaas.all_zones[1:], key=[*present.iaas.all_zones, *written.iaas.zones].index)
+    zone_order = [*present.iaas.all_zones, *written.iaas.zones]
+    zones = sorted(written.iaas.all_zones[1:], key=zone_order.index)
     desired = with_value(written, "iaas.zones", zones)
     # Commands also set these three fields. Applying an older file that omits them must not reset them.
     if "deletion_protection" not in written.model_fields_set:
@@ -114,7 +115,7 @@ def list_differences(present: ClusterConfig, desired: ClusterConfig) -> list[Dif
             continue
         before, after = _format_value(old.get(field)), _format_value(new.get(field))
         if field in FIXED:
-            raise _fixed_error(field, f"from {before} to {after}", FIXED[field], present)
+            raise _immutable_field_error(field, f"from {before} to {after}", FIXED[field], present)
         if (path := _find_path(field)) is None:
             problem = "is set in the cluster, and this version of wdrip does not know it"
             raise InvalidInput(field, problem, "use the version of wdrip that set it")
@@ -161,7 +162,8 @@ def _find_path(field: str) -> str | None:
 def _list_values(config: ClusterConfig) -> dict[str, object]:
     """Return the configuration's normalized values by dotted path, for comparison."""
     config = with_usual_spellings(config)
-    document, kubernetes = config.model_dump(mode="json", by_alias=True), config.kubernetes
+    document = config.model_dump(mode="json", by_alias=True)
+    kubernetes = config.kubernetes
     for field, disk in config.iaas.disks_by_field.items():
         document["iaas"][field.removeprefix("iaas.")]["size"] = f"{disk.gigabytes}G"
     # `model_dump` omits these fields at their defaults, but the plan should show their values.
@@ -216,14 +218,14 @@ def _require_same_network(present: ClusterConfig, desired: ClusterConfig) -> Non
         problem = f"has {len(new.all_zones)} zones, and the VPC has room for {MAX_ZONES}"
         raise InvalidInput("iaas.zones", problem, "add fewer zones")
     if (old.vpc and old.vpc.id) != (new.vpc and new.vpc.id):
-        raise _fixed_error("iaas.vpc", "to another VPC", "machines cannot leave their VPC", present)
+        raise _immutable_field_error("iaas.vpc", "to another VPC", "machines cannot leave their VPC", present)
     for zone, vswitch in old.vpc.vswitches.items() if old.vpc else ():
         if new.vpc and new.vpc.vswitches[zone] != vswitch:
             field, reason = f"iaas.vpc.vswitches.{zone}", "machines have addresses in that vSwitch"
-            raise _fixed_error(field, f"from {vswitch}", reason, present)
+            raise _immutable_field_error(field, f"from {vswitch}", reason, present)
 
 
-def _fixed_error(field: str, change: str, reason: str, present: ClusterConfig) -> InvalidInput:
+def _immutable_field_error(field: str, change: str, reason: str, present: ClusterConfig) -> InvalidInput:
     name = present.clusterid
     return InvalidInput(
         field,

@@ -35,11 +35,13 @@ def merge_fields(live: Document, desired: Document, former: Sequence[Document]) 
     """Merge three ways: update `live` with each field in which `desired` differs from a `former` document."""
     merged = dict(live)
     for key in dict.fromkeys(key for document in (desired, *former) for key in document):
-        value, others = desired.get(key), [document.get(key) for document in former]
-        if all(other == value for other in others):
+        value = desired.get(key)
+        former_values = [document.get(key) for document in former]
+        if all(old == value for old in former_values):
             continue
-        if all(isinstance(item, dict | None) for item in (live.get(key), value, *others)):
-            value = merge_fields(live.get(key) or {}, value or {}, [other or {} for other in others]) or None
+        if all(isinstance(item, dict | None) for item in (live.get(key), value, *former_values)):
+            former_parts = [old or {} for old in former_values]
+            value = merge_fields(live.get(key) or {}, value or {}, former_parts) or None
         if value is None:
             merged.pop(key, None)
         else:
@@ -52,10 +54,16 @@ def merge_cluster_configuration(live: Document, desired: Document, former: Seque
 
     `apiVersion` and `kubernetesVersion` always come from `desired`, because kubeadm accepts no others.
     """
-    merged = merge_fields(_index(live), _index(desired), [_index(document) for document in former])
+    merged = merge_fields(
+        _index_components(live),
+        _index_components(desired),
+        [_index_components(document) for document in former],
+    )
     merged |= {key: desired[key] for key in ("apiVersion", "kubernetesVersion")}
     is_v1beta4 = desired["apiVersion"] == _V1BETA4
-    return merged | {name: _flatten(merged[name], is_v1beta4) for name in _COMPONENTS if name in merged}
+    return merged | {
+        name: _unindex_component(merged[name], is_v1beta4) for name in _COMPONENTS if name in merged
+    }
 
 
 def with_dns_tag(document: Document, tag: str, own_tags: Collection[str]) -> Document:
@@ -66,7 +74,7 @@ def with_dns_tag(document: Document, tag: str, own_tags: Collection[str]) -> Doc
     return document | {"dns": dns | {"imageTag": tag}}
 
 
-def _index(document: Document) -> Document:
+def _index_components(document: Document) -> Document:
     return document | {
         name: _index_component(document[name] or {}) for name in _COMPONENTS if name in document
     }
@@ -87,7 +95,7 @@ def _index_component(component: Document) -> Document:
     }
 
 
-def _flatten(component: Document, is_v1beta4: bool) -> Document:
+def _unindex_component(component: Document, is_v1beta4: bool) -> Document:
     """Convert a component's mappings back to kubeadm's format. This undoes `_index_component`."""
     result = dict(component)
     for key in ("extraArgs", "extraVolumes", "certSANs"):

@@ -56,9 +56,9 @@ class PlannedRollouts:
                 stage.kind is StageKind.ROLL_MASTERS and specs.is_master_outdated(machine.spec)
                 for stage, specs in self.stages
             )
-        known = (memory.pools or {}).get(machine.node_pool, PoolMemory())
+        pool_memory = (memory.pools or {}).get(machine.node_pool, PoolMemory())
         return pool is not None and any(
-            select_replaced([machine], pool, known, specs, stage) for stage, specs in self.stages
+            select_replaced([machine], pool, pool_memory, specs, stage) for stage, specs in self.stages
         )
 
 
@@ -88,25 +88,22 @@ def with_machines(
         (machine for machine in machines if rollouts.replaces(machine, None, memory)),
         key=lambda machine: (machine.node_name in leaders, machine.created, machine.instance_id),
     )
-    specs, pools, unchanged = DesiredSpecs.of(rollouts.final), [], []
+    specs = DesiredSpecs.of(rollouts.final)
+    pools, unchanged = [], []
     for name, spec in _list_pools(objects) if rollouts.includes(StageKind.ROLL_POOLS) else ():
-        own = [machine for machine in machines if machine.node_pool == name]
-        if replaced := sum(rollouts.replaces(machine, spec, memory) for machine in own):
+        pool_machines = [machine for machine in machines if machine.node_pool == name]
+        if replaced := sum(rollouts.replaces(machine, spec, memory) for machine in pool_machines):
             strategy = spec.strategy or Strategy()
             surge, unavailable = str(strategy.max_surge), str(strategy.max_unavailable)
             pools.append(
                 PlannedPool(name=name, machines=replaced, max_surge=surge, max_unavailable=unavailable)
             )
-        elif any(specs.is_behind_cluster(machine.spec, spec) for machine in own):
+        elif any(specs.is_behind_cluster(machine.spec, spec) for machine in pool_machines):
             unchanged.append(name)
     note = f"node pools without a strategy get the change only on new machines: {abbreviate_list(unchanged)}"
-    return plan.model_copy(
-        update={
-            "masters": [machine.instance_id for machine in masters],
-            "pools": pools,
-            "notes": [*plan.notes, *[note] * bool(unchanged)],
-        }
-    )
+    notes = [*plan.notes, note] if unchanged else list(plan.notes)
+    master_ids = [machine.instance_id for machine in masters]
+    return plan.model_copy(update={"masters": master_ids, "pools": pools, "notes": notes})
 
 
 def require_room_for_tags(tags: Collection[str], objects: StoredObjects | None) -> None:

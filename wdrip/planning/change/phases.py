@@ -24,34 +24,42 @@ def plan_phases(
 
     Empty if no phases are needed. Raises InvalidInput if old and new masters would be incompatible.
     """
-    present, transition = record.config, record.transition or Transition()
-    old, new = token_issuer(present), token_issuer(desired)
-    encrypts = desired.kubernetes.encrypt_secrets and not present.kubernetes.encrypt_secrets
+    present = record.config
+    transition = record.transition or Transition()
+    old_issuer, new_issuer = token_issuer(present), token_issuer(desired)
+    enables_encryption = desired.kubernetes.encrypt_secrets and not present.kubernetes.encrypt_secrets
     if present.kubernetes.encrypt_secrets and not desired.kubernetes.encrypt_secrets:
         raise InvalidInput(
             _ENCRYPTION, "cannot be turned off: the stored Secrets are encrypted", "write true"
         )
-    _require_audience(present, desired, [old, new, *transition.accepted_issuers])
-    if not encrypts and old == new:
+    _require_audience(present, desired, [old_issuer, new_issuer, *transition.accepted_issuers])
+    if not enables_encryption and old_issuer == new_issuer:
         return []
     if upgrades:
         # After a rollback, the old masters could not read what the new ones wrote.
-        field = _ENCRYPTION if encrypts else f"{_ARGUMENTS}.{_ISSUER}"
+        field = _ENCRYPTION if enables_encryption else f"{_ARGUMENTS}.{_ISSUER}"
         raise InvalidInput(field, "cannot change together with a version", "apply the two changes separately")
-    if old != new:
+    first_config = with_fields(desired, present, _ENCRYPTION)
+    if old_issuer != new_issuer:
         _require_ordered_issuers(record.kubernetes_version)
-    accepting = with_fields(desired, present, _ENCRYPTION)
-    if old != new:
         arguments = {name: value for name, value in _arguments(desired).items() if name != _ISSUER}
         arguments |= {name: value for name, value in _arguments(present).items() if name == _ISSUER}
-        accepting = with_value(accepting, _ARGUMENTS, arguments)
-    issuers = list(dict.fromkeys((new, old, *transition.accepted_issuers)))[: MAX_FORMER_ISSUERS + 1]
-    reads = encrypts or transition.reads_encrypted
-    first = Transition(reads_encrypted=reads, accepted_issuers=[name for name in issuers if name != old])
-    second = Transition(reads_encrypted=reads and not encrypts, accepted_issuers=issuers[1:])
-    accept = ["can read encrypted Secrets"] * encrypts + ["accept the new token issuer"] * (old != new)
-    use = ["encrypt Secrets"] * encrypts + ["sign tokens as the new issuer"] * (old != new)
-    return [(" and ".join(accept), accepting, first), (" and ".join(use), desired, second)]
+        first_config = with_value(first_config, _ARGUMENTS, arguments)
+    issuers = list(dict.fromkeys((new_issuer, old_issuer, *transition.accepted_issuers)))[
+        : MAX_FORMER_ISSUERS + 1
+    ]
+    reads_encrypted = enables_encryption or transition.reads_encrypted
+    first = Transition(
+        reads_encrypted=reads_encrypted, accepted_issuers=[name for name in issuers if name != old_issuer]
+    )
+    second = Transition(
+        reads_encrypted=reads_encrypted and not enables_encryption, accepted_issuers=issuers[1:]
+    )
+    purposes = [("can read encrypted Secrets", "encrypt Secrets")] if enables_encryption else []
+    if old_issuer != new_issuer:
+        purposes.append(("accept the new token issuer", "sign tokens as the new issuer"))
+    to_accept, to_use = zip(*purposes, strict=True)
+    return [(" and ".join(to_accept), first_config, first), (" and ".join(to_use), desired, second)]
 
 
 def token_issuer(config: ClusterConfig) -> str:
@@ -77,6 +85,7 @@ def _require_audience(present: ClusterConfig, desired: ClusterConfig, issuers: l
     """Raise InvalidInput if the audience of existing tokens, by default their issuer, would be rejected."""
     old, new = (_arguments(config).get(_AUDIENCES) for config in (present, desired))
     issued = old.split(",") if old else [token_issuer(present)]
-    if not set(issued) & set(new.split(",") if new else issuers):
+    accepted = new.split(",") if new else issuers
+    if set(issued).isdisjoint(accepted):
         problem = "would make the tokens of all running pods invalid"
         raise InvalidInput(f"{_ARGUMENTS}.{_AUDIENCES}", problem, f"leave {issued[0]} in the list")

@@ -47,20 +47,20 @@ def plan_request(
     """
     present = record.config
     if request.config is not None:
-        desired, basis = complete_config(present, request.config), record
+        desired, baseline = complete_config(present, request.config), record
     else:
         desired = with_value(
             present, "kubernetes.version", resolve_version(request.kubernetes, record, packages)
         )
         # Compare with the running version, which may differ from the version in the cluster's file.
-        basis = with_value(record, "config.kubernetes.version", record.kubernetes_version)
+        baseline = with_value(record, "config.kubernetes.version", record.kubernetes_version)
     differences = list_differences(present, desired) if request.config else []
-    chain = plan_chain(basis, desired, packages, policy)
+    chain = plan_chain(baseline, desired, packages, policy)
     config = with_differences(present, desired, differences, Effect.NOTHING, Effect.SETTING)
     software = record.software or (find_software() if chain and find_software else None)
-    is_behind = has_outdated_workers or record.worker_software is not None
+    are_workers_behind = has_outdated_workers or record.worker_software is not None
     # The version in a file is the masters', so `apply` must not upgrade worker nodes that were rolled back.
-    upgrades_workers = is_behind if request.kubernetes else has_pending_worker_upgrade(record)
+    upgrades_workers = are_workers_behind if request.kubernetes else has_pending_worker_upgrade(record)
     stages = list_stages(
         record.model_copy(update={"config": config, "software": software}),
         desired,
@@ -75,7 +75,7 @@ def plan_request(
     notes = [*_list_notes(desired, differences), *_list_upgrade_notes(record, chain)]
     if chain or upgrades_workers:
         differences = [*_list_upgrades(record, chain), *differences]
-    elif is_behind:
+    elif are_workers_behind:
         command = f"wdrip upgrade {record.name} --kubernetes {record.kubernetes_version.removeprefix('v')}"
         notes.append(
             f"some worker nodes run a different version than the masters; to upgrade them, run `{command}`"
@@ -130,9 +130,9 @@ def with_plan_digest(plan: ChangePlan, record: ClusterRecord) -> ChangePlan:
 
 def _with_old_package(stages: list[ChangeStage], software: PackageEntry | None) -> list[ChangeStage]:
     """Make the first backup stage store the old package in the record, so that a rollback can use it."""
-    first = next(index for index, stage in enumerate(stages) if stage.kind is StageKind.BACK_UP)
-    naming = stages[first].model_copy(update={"template": Template(software=software)})
-    return [*stages[:first], naming, *stages[first + 1 :]]
+    position = next(index for index, stage in enumerate(stages) if stage.kind is StageKind.BACK_UP)
+    backup_stage = stages[position].model_copy(update={"template": Template(software=software)})
+    return [*stages[:position], backup_stage, *stages[position + 1 :]]
 
 
 def _list_upgrades(record: ClusterRecord, chain: Sequence[PackageEntry]) -> list[Difference]:
@@ -163,7 +163,8 @@ def _summarize(differences: Sequence[Difference], stages: Sequence[ChangeStage])
 
 
 def _list_notes(desired: ClusterConfig, differences: Sequence[Difference]) -> list[str]:
-    fields, notes = [difference.field for difference in differences], []
+    fields = [difference.field for difference in differences]
+    notes = []
     if "addons.manifests" in fields:
         notes.append("only a create applies addons.manifests; apply those files with kubectl")
     if "iaas.workerCount" in fields:

@@ -59,37 +59,38 @@ def require_next_version(current: Versions, wanted: PackageVersions) -> None:
 
 def judge_rehearsal(old: ApiInventory, new: ApiInventory, date: str, now: datetime) -> RehearsalReport:
     """Return the report that compares both versions' API inventories of the backup of `date`."""
-    found = _Findings()
-    _compare_components(old, new, found)
+    findings = _Findings()
+    _compare_components(old, new, findings)
     if new.served:
-        _compare_keys(old, new, found)
-        _compare_lists(old, new, found)
-        _compare_api_versions(old, new, found)
-        _list_unreachable(new, found)
-    read = {_find_prefix(name, new) for name in new.served if name not in new.unreadable}
+        _compare_keys(old, new, findings)
+        _compare_lists(old, new, findings)
+        _compare_api_versions(old, new, findings)
+        _report_unreachable(new, findings)
+    readable_prefixes = {_find_prefix(name, new) for name in new.served if name not in new.unreadable}
     return RehearsalReport(
         date=date,
         old_version=old.version,
         new_version=new.version,
         finished_at=now,
         started=tuple(_describe_component(name) for name, error in new.components.items() if not error),
-        objects=sum(count for prefix, count in new.keys.items() if prefix in read),
-        failures=tuple(found.failures),
-        warnings=tuple(found.warnings),
-        not_rehearsed=tuple(found.not_rehearsed),
+        objects=sum(count for prefix, count in new.keys.items() if prefix in readable_prefixes),
+        failures=tuple(findings.failures),
+        warnings=tuple(findings.warnings),
+        not_rehearsed=tuple(findings.not_rehearsed),
     )
 
 
-def _compare_components(old: ApiInventory, new: ApiInventory, found: _Findings) -> None:
+def _compare_components(old: ApiInventory, new: ApiInventory, findings: _Findings) -> None:
     for name, error in new.components.items():
         # An error in the settings that all kubelets share is reported once.
         if not error or (name.startswith("kubelet/") and error == new.components.get("kubelet")):
             continue
         subject = _describe_component(name)
-        if old.components.get(name) and name not in _ESSENTIAL and not _UNKNOWN_SETTING.search(error):
-            found.not_rehearsed.append(f"{subject}, which fails in a sandbox with both versions: {error}")
+        may_be_sandbox_error = name not in _ESSENTIAL and not _UNKNOWN_SETTING.search(error)
+        if old.components.get(name) and may_be_sandbox_error:
+            findings.not_rehearsed.append(f"{subject}, which fails in a sandbox with both versions: {error}")
         else:
-            found.failures.append(f"{subject} does not start: {error}")
+            findings.failures.append(f"{subject} does not start: {error}")
 
 
 def _describe_component(name: str) -> str:
@@ -102,48 +103,51 @@ def _find_prefix(resource: str, inventory: ApiInventory) -> str:
     return f"{group}/{plural}" if resource in inventory.conversions else _PREFIXES.get(resource, plural)
 
 
-def _compare_keys(old: ApiInventory, new: ApiInventory, found: _Findings) -> None:
+def _compare_keys(old: ApiInventory, new: ApiInventory, findings: _Findings) -> None:
     """Report objects that are in etcd, but that the new version does not serve."""
-    known = {*_INTERNAL_PREFIXES, *(_find_prefix(name, new) for name in (*new.served, *new.unreadable))}
-    before = {_find_prefix(name, old): name for name in old.served}
+    served_prefixes = {
+        *_INTERNAL_PREFIXES,
+        *(_find_prefix(name, new) for name in (*new.served, *new.unreadable)),
+    }
+    old_resources = {_find_prefix(name, old): name for name in old.served}
     for prefix, count in sorted(new.keys.items()):
-        if prefix in known:
+        if prefix in served_prefixes:
             continue
-        if prefix in before:
-            found.failures.append(
-                f"{before[prefix]} is no longer served, but has objects ({count}); delete them first, "
+        if prefix in old_resources:
+            findings.failures.append(
+                f"{old_resources[prefix]} is no longer served, but has objects ({count}); delete them first, "
                 "because after the upgrade they can be deleted only in etcd"
             )
         else:
-            found.warnings.append(f"etcd has keys below /registry/{prefix} ({count}) that no API serves")
+            findings.warnings.append(f"etcd has keys below /registry/{prefix} ({count}) that no API serves")
 
 
-def _compare_lists(old: ApiInventory, new: ApiInventory, found: _Findings) -> None:
+def _compare_lists(old: ApiInventory, new: ApiInventory, findings: _Findings) -> None:
     for name, error in sorted(new.unreadable.items()):
         if new.conversions.get(name) == "Webhook" and "conversion webhook" in error:
             continue
         if name in old.unreadable:
-            found.warnings.append(f"{name} cannot be listed with either version: {error}")
+            findings.warnings.append(f"{name} cannot be listed with either version: {error}")
         else:
-            found.failures.append(f"{name} can no longer be listed: {error}")
+            findings.failures.append(f"{name} can no longer be listed: {error}")
 
 
-def _compare_api_versions(old: ApiInventory, new: ApiInventory, found: _Findings) -> None:
+def _compare_api_versions(old: ApiInventory, new: ApiInventory, findings: _Findings) -> None:
     if not old.served:
-        found.not_rehearsed.append(
+        findings.not_rehearsed.append(
             f"the check for removed APIs: the API server of {old.version} did not start"
         )
     removed = defaultdict(list)
     for name, versions in sorted(old.served.items()):
         for version in versions - new.served.get(name, set()):
             removed[version].append(name.partition(".")[0])
-    found.warnings += [
+    findings.warnings += [
         f"{version} no longer serves {abbreviate_list(plurals)}; update the clients and manifests that use it"
         for version, plurals in sorted(removed.items())
     ]
 
 
-def _list_unreachable(new: ApiInventory, found: _Findings) -> None:
+def _report_unreachable(new: ApiInventory, findings: _Findings) -> None:
     """Report webhooks and aggregated APIs as not rehearsed, because their pods do not run in a sandbox."""
     converted = [name for name, strategy in new.conversions.items() if strategy == "Webhook"]
     subjects = {
@@ -152,6 +156,6 @@ def _list_unreachable(new: ApiInventory, found: _Findings) -> None:
         "admission webhooks": new.admission,
         "aggregated APIs": new.aggregated,
     }
-    found.not_rehearsed += [
+    findings.not_rehearsed += [
         f"{subject}: {abbreviate_list(sorted(set(names)))}" for subject, names in subjects.items() if names
     ]

@@ -57,16 +57,18 @@ def plan_rollback(
 ) -> ChangePlan:
     """Plan the rollback to the package before the last upgrade. Raises InvalidInput if it is impossible."""
     rollback, name = require_rollback(record), record.name
-    old = [machine for machine in machines if runs(record, machine, rollback.old)]
+    old_machines = [machine for machine in machines if runs(record, machine, rollback.old)]
     is_changing = record.change is not None and record.change.is_active
-    has_new_master = any(machine.role == names.ROLE_MASTER and machine not in old for machine in machines)
+    has_new_master = any(
+        machine.role == names.ROLE_MASTER and machine not in old_machines for machine in machines
+    )
     is_done = record.software == rollback.old.software and are_workers_old(record, rollback, machines)
     if is_done and not has_new_master and not is_changing:
         problem = f"{name} has nothing to roll back: it already runs {_describe(rollback, rollback.old)}"
         raise InvalidInput("--back", problem, f"see `wdrip status {name}`")
     target = _describe(rollback, rollback.old)
     plan = ChangePlan(cluster=name, summary=f"Roll back from {_describe(rollback, rollback.new)} to {target}")
-    has_old_voter = any(runs_on(member, machine) for member in voters(members) for machine in old)
+    has_old_voter = any(runs_on(member, machine) for member in voters(members) for machine in old_machines)
     if not has_old_voter and not rollback.is_open(now):
         problem = f"the rollback window for {target} ended on {rollback.until:%Y-%m-%d %H:%M} UTC"
         remedy = f"create a cluster of that version, and run `wdrip restore NEW -f {name} --all-namespaces`"
@@ -119,8 +121,10 @@ def plan_roll_forward(plane: ControlPlane) -> Act | None:
         return None
     if record.software != rollback.old.software or not changes_format(rollback):
         return None
-    voting = [master.machine for master in plane.masters if master.is_voter]
-    if not voting or plane.orphaned_members or not all(runs(record, one, rollback.new) for one in voting):
+    voter_machines = [master.machine for master in plane.masters if master.is_voter]
+    if not voter_machines or plane.orphaned_members:
+        return None
+    if not all(runs(record, machine, rollback.new) for machine in voter_machines):
         return None
     workers = record.worker_software or record.software
     template = template_of(record, rollback, rollback.new).model_copy(update={"worker_software": workers})
@@ -139,15 +143,14 @@ def _belongs_to_upgrade(record: ClusterRecord, change: Change) -> bool:
     if rollback is not None and change.origin.software != record.software:
         return True
     templates = [stage.template for stage in change.remaining if stage.template]
-    is_retry = rollback is not None and any(one.software == rollback.new.software for one in templates)
+    master_packages = [template.software for template in templates]
+    is_retry = rollback is not None and rollback.new.software in master_packages
     # A retry of the upgrade counts, except during WriteConfig: a rollback would interrupt that stage,
     # and only the running change can undo a partly written configuration.
     if is_retry and record.stage_kind is not StageKind.WRITE_CONFIG:
         return True
     # The remaining stages switch only the worker nodes' package.
-    return any(template.worker_software for template in templates) and not any(
-        template.software for template in templates
-    )
+    return any(template.worker_software for template in templates) and not any(master_packages)
 
 
 def _replace_masters(record: ClusterRecord, rollback: WayBack, *, has_old_voter: bool) -> dict[str, object]:
@@ -185,7 +188,8 @@ def _roll_back_pools(record: ClusterRecord, rollback: WayBack) -> ChangeStage:
 
 def _describe(rollback: WayBack, release: Release) -> str:
     """Describe a release by the version that the upgrade changes, e.g. `Kubernetes 1.36.8`."""
-    old, new, own = rollback.old.software.versions, rollback.new.software.versions, release.software.versions
+    old, new = rollback.old.software.versions, rollback.new.software.versions
+    versions = release.software.versions
     if old.kubernetes != new.kubernetes:
-        return f"Kubernetes {own.kubernetes}"
-    return f"etcd {own.etcd}" if old.etcd != new.etcd else f"containerd {own.containerd}"
+        return f"Kubernetes {versions.kubernetes}"
+    return f"etcd {versions.etcd}" if old.etcd != new.etcd else f"containerd {versions.containerd}"

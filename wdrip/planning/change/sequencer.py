@@ -47,8 +47,10 @@ def precedes_healing(plane: ControlPlane, decision: Decision) -> bool:
     """True if the step must run before healing, because it is quick and changes how machines are launched."""
     if not isinstance(decision, Act) or decision.step is StepKind.BACK_UP:
         return False
+    if decision.step is not StepKind.RUN_STAGE:
+        return True
     change = plane.record.change if plane.record else None
-    return decision.step is not StepKind.RUN_STAGE or (change is not None and _may_break_joins(plane, change))
+    return change is not None and _may_break_joins(plane, change)
 
 
 def _may_break_joins(plane: ControlPlane, change: Change) -> bool:
@@ -57,13 +59,13 @@ def _may_break_joins(plane: ControlPlane, change: Change) -> bool:
     if stage is None or stage.kind is not StageKind.WRITE_CONFIG:
         return False
     # An attempt is not recorded if the workflow was lost during it. A failed join is then the only sign.
-    tried = any(
+    has_failed = any(
         attempt.outcome is Outcome.FAILED
         and (attempt.subject == change.position or attempt.step is StepKind.JOIN_CONTROL_PLANE)
         and attempt.finished >= change.stage_started
         for attempt in plane.memory.attempts
     )
-    return tried or stage.template is None
+    return has_failed or stage.template is None
 
 
 @dataclass(frozen=True)
@@ -100,9 +102,9 @@ class _Stage:
         return self._wait("no machine is outdated, but not all are ready")
 
     def _back_up(self) -> Act | Wait:
-        failed = self.plane.memory.tried("", (StepKind.BACK_UP,), self.change.started)[-MAX_TRIES:]
-        if len(failed) == MAX_TRIES and all(attempt.outcome is Outcome.FAILED for attempt in failed):
-            return self._stop(f"{self.stage.title}: {failed[-1].detail}")
+        attempts = self.plane.memory.tried("", (StepKind.BACK_UP,), self.change.started)[-MAX_TRIES:]
+        if len(attempts) == MAX_TRIES and all(attempt.outcome is Outcome.FAILED for attempt in attempts):
+            return self._stop(f"{self.stage.title}: {attempts[-1].detail}")
         if not self.plane.nodes_readable:
             return self._wait("the API server is not responding")
         return backup_first(self.plane, "", "the change") or self._act(StepKind.FINISH_STAGE)

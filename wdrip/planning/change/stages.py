@@ -42,8 +42,10 @@ def list_stages(
     record: already includes the differences that need no stage. For an upgrade, it must name its package.
     upgrades_workers: upgrade the worker nodes to the masters' package, even if `chain` is empty.
     """
-    effects, pending = {difference.effect for difference in differences}, _find_pending_kinds(record)
-    config, stages = record.config, list[ChangeStage]()
+    effects = {difference.effect for difference in differences}
+    pending = _find_pending_kinds(record)
+    config = record.config
+    stages: list[ChangeStage] = []
     for effect, kind, title in (
         (Effect.STACK, StageKind.UPDATE_STACK, "Update the stack"),
         (Effect.IN_PLACE, StageKind.CONFIGURE_MACHINES, "Write the registries' settings on every machine"),
@@ -55,11 +57,13 @@ def list_stages(
     phases = plan_phases(record, config, upgrades=bool(chain))
     if chain:
         config = with_fields(config, desired, *VERSIONS)
-        upgrade = [FINISH_CONTROL_PLANE] * (StageKind.FINISH_CONTROL_PLANE in pending)
+        upgrade = [FINISH_CONTROL_PLANE] if StageKind.FINISH_CONTROL_PLANE in pending else []
         upgrade += _list_upgrade(record, config, chain, rehearse)
         # Move the first rehearsal to the front, so that nothing changes before it has passed.
-        first = next((stage for stage in upgrade[:2] if stage.kind is StageKind.REHEARSE), None)
-        stages = [*filter(None, [first]), *stages, *(stage for stage in upgrade if stage is not first)]
+        rehearsal = next((stage for stage in upgrade[:2] if stage.kind is StageKind.REHEARSE), None)
+        stages += [stage for stage in upgrade if stage is not rehearsal]
+        if rehearsal:
+            stages.insert(0, rehearsal)
     elif effects & {Effect.MASTERS, Effect.MACHINES} or has_outdated_masters:
         stages.append(_BACK_UP)
         for purpose, phase, transition in phases or [("", config, None)]:
@@ -87,10 +91,10 @@ def list_stages(
 def list_pending_stages(record: ClusterRecord) -> list[ChangeStage]:
     """Return the last change's unfinished stages that are needed with any version."""
     remaining = record.change.remaining if record.change else []
-    due = [_STRATEGY_POOLS, *[REWRITE_SECRETS] * record.config.kubernetes.encrypt_secrets]
-    return [
-        stage for stage in due if any((left.kind, left.template) == (stage.kind, None) for left in remaining)
-    ]
+    remaining_kinds = {stage.kind for stage in remaining if stage.template is None}
+    encrypts = record.config.kubernetes.encrypt_secrets
+    candidates = [_STRATEGY_POOLS, REWRITE_SECRETS] if encrypts else [_STRATEGY_POOLS]
+    return [stage for stage in candidates if stage.kind in remaining_kinds]
 
 
 def has_pending_worker_upgrade(record: ClusterRecord) -> bool:
@@ -118,22 +122,22 @@ def _list_upgrade(
     record: ClusterRecord, config: ClusterConfig, chain: Sequence[PackageEntry], rehearse: bool
 ) -> Iterator[ChangeStage]:
     """Yield the stages that upgrade the cluster to each package of `chain` in turn."""
-    if (masters := record.software) is None:
+    if (master_package := record.software) is None:
         raise ValueError("the record names no package")
-    workers = record.worker_software or masters
-    for package, following in zip(chain, (*chain[1:], None), strict=True):
-        old, new = masters.versions, package.versions
-        step = with_value(config, "kubernetes.version", new.kubernetes) if following else config
-        is_minor = minor(old.kubernetes) != minor(new.kubernetes)
-        rehearses = rehearse and (is_minor or minor(old.etcd) != minor(new.etcd))
-        yield from _upgrade_masters(step, workers, package, rehearses)
-        if is_minor or following is None:
+    worker_package = record.worker_software or master_package
+    for package, next_package in zip(chain, (*chain[1:], None), strict=True):
+        old, new = master_package.versions, package.versions
+        step_config = with_value(config, "kubernetes.version", new.kubernetes) if next_package else config
+        changes_minor = minor(old.kubernetes) != minor(new.kubernetes)
+        rehearses = rehearse and (changes_minor or minor(old.etcd) != minor(new.etcd))
+        yield from _upgrade_masters(step_config, worker_package, package, rehearses)
+        if changes_minor or next_package is None:
             yield from (FINISH_CONTROL_PLANE, UPDATE_ADDONS, _upgrade_pools(package))
-            workers = package
+            worker_package = package
         else:
             # This step only upgrades etcd, so the worker nodes are not replaced yet.
             yield UPDATE_ADDONS
-        masters = package
+        master_package = package
 
 
 def _upgrade_masters(
@@ -175,23 +179,25 @@ def _list_after_masters(
     """Return the stages that follow the masters' rollout. package: the worker nodes' new package, if any."""
     if package:
         return [FINISH_CONTROL_PLANE, UPDATE_ADDONS, _upgrade_pools(package)]
-    rest = [stage for stage in (FINISH_CONTROL_PLANE, UPDATE_ADDONS) if stage.kind in pending]
-    return rest + [_STRATEGY_POOLS] * (replaces_workers or _STRATEGY_POOLS.kind in pending)
+    stages = [stage for stage in (FINISH_CONTROL_PLANE, UPDATE_ADDONS) if stage.kind in pending]
+    if replaces_workers or _STRATEGY_POOLS.kind in pending:
+        stages.append(_STRATEGY_POOLS)
+    return stages
 
 
 def _switch_addons(record: ClusterRecord, config: ClusterConfig) -> list[ChangeStage]:
     """Return the stages that install and remove add-ons. An add-on that stays enabled keeps its version."""
     before, after = enabled_addons(record.config.addons), enabled_addons(config.addons)
-    removed = tuple(f"{addon.name}-v" for addon in OPTIONAL_ADDONS if addon not in after)
+    disabled_prefixes = tuple(f"{addon.name}-v" for addon in OPTIONAL_ADDONS if addon not in after)
     added = [addon for addon in after if addon not in before]
-    packages = [name for name in record.addon_packages if not name.startswith(removed)]
+    packages = [name for name in record.addon_packages if not name.startswith(disabled_prefixes)]
     packages = list(dict.fromkeys((*packages, *(addon.package for addon in added))))
-    verbs = [f"install {addon.name}" for addon in added]
-    verbs += [f"remove {addon.name}" for addon in before if addon not in after]
+    actions = [f"install {addon.name}" for addon in added]
+    actions += [f"remove {addon.name}" for addon in before if addon not in after]
     title = f"Give every machine the image of {' and '.join(addon.name for addon in added)}"
     load = ChangeStage(kind=StageKind.LOAD_IMAGES, title=title, template=Template(addon_packages=packages))
     template = Template(config=config, addon_packages=packages)
     update = ChangeStage(
-        kind=StageKind.UPDATE_ADDONS, title=" and ".join(verbs).capitalize(), template=template
+        kind=StageKind.UPDATE_ADDONS, title=" and ".join(actions).capitalize(), template=template
     )
     return [load, update] if added else [update]

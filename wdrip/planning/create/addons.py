@@ -67,17 +67,17 @@ def find_problems(
 ) -> tuple[AddonProblem, ...]:
     """Return the unhealthy add-ons. required: maps the name of each mandatory add-on to its kind."""
     existing = list(addons)
-    wanted = required or {}
+    required_kinds = required or {}
     missing = [
         AddonProblem(f"{kind} {name}", "does not exist")
-        for name, kind in wanted.items()
+        for name, kind in required_kinds.items()
         if not any((addon.kind, addon.name) == (kind, name) for addon in existing)
     ]
-    found = (
-        _find_problem(addon, pods, ready_nodes, int(wanted.get(addon.name) == addon.kind))
+    problems = (
+        _find_problem(addon, pods, ready_nodes, min_pods=int(required_kinds.get(addon.name) == addon.kind))
         for addon in existing
     )
-    return (*missing, *(problem for problem in found if problem is not None))
+    return (*missing, *(problem for problem in problems if problem is not None))
 
 
 def exclude_nodes(
@@ -155,8 +155,8 @@ def _join_within(messages: Sequence[str], limit: int) -> str:
 
 def describe_proxy_fallback(requested: str, config: str) -> list[str]:
     """Return a note if kube-proxy's configuration has another mode than requested (default: iptables)."""
-    found = _MODE.search(config)
-    actual = found[1] if found else "iptables"
+    match = _MODE.search(config)
+    actual = match[1] if match else "iptables"
     if actual == requested:
         return []
     return [

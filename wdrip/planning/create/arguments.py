@@ -174,9 +174,9 @@ def require_kubelet_fields(config: ClusterConfig, version: str) -> None:
 
 def _require_values(field: str, kind: str, value: Mapping[str, object]) -> None:
     """Raise InvalidInput for a value of the wrong type, such as `cpu: 1`, which kubeadm would reject."""
-    wanted, expected, remedy = _VALUES.get(kind, (object, "", ""))
+    value_type, expected, remedy = _VALUES.get(kind, (object, "", ""))
     for name, item in value.items():
-        if not isinstance(item, wanted):
+        if not isinstance(item, value_type):
             raise InvalidInput(f"{field}.{name}", f"must be {expected}", remedy)
 
 

@@ -177,10 +177,12 @@ def count_daily_commands(policy: BackupPolicy, now: datetime) -> int:
     day = timedelta(days=1)
     if policy.cron is None:
         return IDLE_COMMANDS_A_DAY + round(day / policy.interval)
-    cron, backups = Cron(policy.cron), 0
+    cron = Cron(policy.cron)
+    backups = 0
     first = moment = cron.first_after(now)
     while moment - first < day:
-        backups, moment = backups + 1, cron.first_after(moment)
+        backups += 1
+        moment = cron.first_after(moment)
     return IDLE_COMMANDS_A_DAY + backups
 
 

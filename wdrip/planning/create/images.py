@@ -79,11 +79,11 @@ def _require_kernel(field: str, known: KnownImage | None, version: str) -> None:
 
 def _uses_nftables(config: ClusterConfig) -> bool:
     """True if nftables was requested, and the Kubernetes version and the masters' kernel support it."""
-    first = find_known(config.iaas.image)
-    can_run = first is not None and first.kernel >= _NFTABLES_KERNEL
+    master_image = find_known(config.iaas.image)
+    has_kernel_support = master_image is not None and master_image.kernel >= _NFTABLES_KERNEL
     return (
         config.network.mode == "nftables"
-        and can_run
+        and has_kernel_support
         and minor(config.kubernetes.version) >= _NFTABLES_KUBERNETES
     )
 

@@ -50,17 +50,17 @@ def list_problems(
         problem = f"the account has no VPC {vpc.id} in {config.iaas.region}"
         return [InvalidInput("iaas.vpc.id", problem, "choose one that `aliyun vpc DescribeVpcs` lists")]
     problems = list(_list_overlaps(config, vpc, ranges))
-    own = config.iaas.vpccidr
-    is_inside = any(own.subnet_of(block) for block in ranges)
+    cidr = config.iaas.vpccidr
+    is_inside = any(cidr.subnet_of(block) for block in ranges)
     if not is_inside:
-        problem = f"{own} is not a range of {vpc.id}, nor inside one"
+        problem = f"{cidr} is not a range of {vpc.id}, nor inside one"
         problems.append(InvalidInput("iaas.vpccidr", problem, f"write {' or '.join(map(str, ranges))}"))
     for zone, vswitch_id in vpc.vswitches.items():
         vswitch = vswitches[vswitch_id]
         if error := _find_vswitch_problem(config, vpc, zone, vswitch):
             problems.append(error)
-        elif vswitch and is_inside and not vswitch.range.subnet_of(own):
-            problem = f"{own} does not contain {vswitch.range} of {vswitch_id}"
+        elif vswitch and is_inside and not vswitch.range.subnet_of(cidr):
+            problem = f"{cidr} does not contain {vswitch.range} of {vswitch_id}"
             problems.append(
                 InvalidInput("iaas.vpccidr", problem, "write a range that contains every vSwitch")
             )

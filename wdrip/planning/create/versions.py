@@ -63,24 +63,24 @@ def choose_package(config: ClusterConfig, packages: Sequence[PackageEntry], poli
 
 def _filter_exact(config: ClusterConfig, packages: Sequence[PackageEntry]) -> list[PackageEntry]:
     wanted = config.kubernetes.version
-    found = [package for package in packages if _is_same_version(wanted, package.versions.kubernetes)]
-    if not found:
+    matching = [package for package in packages if _is_same_version(wanted, package.versions.kubernetes)]
+    if not matching:
         raise _no_package_error("kubernetes.version", f"no package has Kubernetes {wanted}", packages)
     wanted = config.etcd.version
-    found = [package for package in found if _is_same_version(wanted, package.versions.etcd)]
-    if not found:
+    matching = [package for package in matching if _is_same_version(wanted, package.versions.etcd)]
+    if not matching:
         raise _no_package_error(
             "etcd.version", f"no package of this Kubernetes version has etcd {wanted}", packages
         )
     if config.runtime.name != _RUNTIME:
         raise _no_package_error("runtime.name", f"no package has {config.runtime.name}", packages)
     wanted = config.runtime.version
-    found = [package for package in found if _is_same_version(wanted, package.versions.containerd)]
-    if not found:
+    matching = [package for package in matching if _is_same_version(wanted, package.versions.containerd)]
+    if not matching:
         raise _no_package_error(
             "runtime.version", f"no package of this Kubernetes version has {_RUNTIME} {wanted}", packages
         )
-    return found
+    return matching
 
 
 def _filter_nearest(config: ClusterConfig, packages: Sequence[PackageEntry]) -> list[PackageEntry]:
@@ -159,23 +159,23 @@ def choose_build(config: ClusterConfig, packages: Sequence[PackageEntry], policy
     """
     written = config.kubernetes.version.removeprefix("v")
     asked = parse_version(written)
-    number = ".".join(map(str, asked))
-    present = [package.versions.kubernetes for package in packages if package.architecture == ARCHITECTURE]
+    release = ".".join(map(str, asked))
+    in_bucket = [package.versions.kubernetes for package in packages if package.architecture == ARCHITECTURE]
     # Only one patch release of the oldest minor version builds everywhere, so accept any existing patch.
     is_oldest = policy == "nearest" and asked[:2] == minor(OLDEST_BUILT)
-    if number in present or (is_oldest and asked[:2] in map(minor, present)):
+    if release in in_bucket or (is_oldest and asked[:2] in map(minor, in_bucket)):
         return None
-    if number.rpartition(".")[0] not in BUILT_MINORS:
+    if release.rpartition(".")[0] not in BUILT_MINORS:
         problem = f"wdrip has no package of Kubernetes {written}"
         raise InvalidInput("kubernetes.version", problem, f"choose a release of {', '.join(BUILT_MINORS)}")
     for field, requested, built in (
-        ("kubernetes.version", written, number),
+        ("kubernetes.version", written, release),
         ("runtime.name", config.runtime.name, "containerd"),
     ):
         if policy == "exact" and requested != built:
             remedy = f"write {built}, or set `versionPolicy: nearest`"
             raise InvalidInput(field, f"no package can have {requested}", remedy)
-    return OLDEST_BUILT if is_oldest else number
+    return OLDEST_BUILT if is_oldest else release
 
 
 def list_addon_builds(config: ClusterConfig, packages: Collection[str]) -> list[OptionalAddon]:

@@ -28,9 +28,9 @@ def needs_comparison(memory: Memory, members: Sequence[EtcdMember], at: datetime
     Other problems of the cluster do not delay it, since they may last for weeks.
     """
     all_healthy = all(member.health is Health.HEALTHY and not member.learner for member in members)
-    last, interval = memory.data_compared, RETRY_AFTER if memory.comparison_failed else COMPARE_EVERY
-    due = last is None or not timedelta() <= at - last < interval
-    return due and len(members) > 1 and all_healthy
+    interval = RETRY_AFTER if memory.comparison_failed else COMPARE_EVERY
+    is_recent = memory.data_compared is not None and timedelta() <= at - memory.data_compared < interval
+    return not is_recent and len(members) > 1 and all_healthy
 
 
 def last_comparison(memory: Memory, members: Sequence[EtcdMember]) -> tuple[tuple[str, ...], datetime | None]:
@@ -42,24 +42,26 @@ def last_comparison(memory: Memory, members: Sequence[EtcdMember]) -> tuple[tupl
         # If two members differed from each other and one was removed, do not blame the remaining member.
         return (), None
     # A member that was down may return with different data.
-    down = any(member.health is Health.UNHEALTHY and not member.learner for member in members)
-    return memory.different_members, None if down else memory.data_compared
+    has_unhealthy_voter = any(member.health is Health.UNHEALTHY and not member.learner for member in members)
+    return memory.different_members, None if has_unhealthy_voter else memory.data_compared
 
 
 def update_comparisons(memory: Memory, observation: ClusterObservation) -> tuple[Comparison, ...]:
     """Return the stored results, plus the result of this observation if it has one."""
-    before, different, problem = memory.comparisons, observation.different_members, ""
+    history = memory.comparisons
+    differing_ids = observation.different_members
+    problem = ""
     if observation.comparison_failed:
         problem = "the masters gave no result"
-    elif different is None:
-        return before
-    elif different:
-        found = sorted(member.name for member in observation.members or () if member.id in different)
-        problem = f"the data of {' and '.join(found)} differs"
-    new = Comparison(first=observation.at, last=observation.at, problem=problem)
-    if before and before[-1].problem == new.problem:
-        return (*before[:-1], new.model_copy(update={"first": before[-1].first}))
-    return (*before, new)[-MAX_COMPARISONS:]
+    elif differing_ids is None:
+        return history
+    elif differing_ids:
+        names = sorted(member.name for member in observation.members or () if member.id in differing_ids)
+        problem = f"the data of {' and '.join(names)} differs"
+    result = Comparison(first=observation.at, last=observation.at, problem=problem)
+    if history and history[-1].problem == result.problem:
+        return (*history[:-1], result.model_copy(update={"first": history[-1].first}))
+    return (*history, result)[-MAX_COMPARISONS:]
 
 
 def find_differing_members(hashes: Mapping[str, DataHash]) -> frozenset[str]:
@@ -69,28 +71,30 @@ def find_differing_members(hashes: Mapping[str, DataHash]) -> frozenset[str]:
     """
     if not hashes:
         return frozenset()
-    compacted = Counter(data.compacted for data in hashes.values()).most_common(1)
-    comparable = {key: data.hash for key, data in hashes.items() if data.compacted == compacted[0][0]}
+    [(common_compaction, _)] = Counter(data.compacted for data in hashes.values()).most_common(1)
+    comparable = {member: data.hash for member, data in hashes.items() if data.compacted == common_compaction}
     [(common_hash, count), *others] = Counter(comparable.values()).most_common()
     if not others:
         return frozenset()
-    majority = 2 * count > len(comparable)
-    return frozenset(key for key, found in comparable.items() if not majority or found != common_hash)
+    has_majority = 2 * count > len(comparable)
+    if not has_majority:
+        return frozenset(comparable)
+    return frozenset(member for member, data_hash in comparable.items() if data_hash != common_hash)
 
 
 def describe_data_difference(members: Sequence[EtcdMember], different: Collection[str]) -> str:
     """Say which members have different data, and what to do; empty if none does. different: their ids."""
-    found = sorted(member.name for member in members if member.id in different)
-    if not found:
+    names = sorted(member.name for member in members if member.id in different)
+    if not names:
         return ""
-    if len(found) > 1:
+    if len(names) > 1:
         return (
-            f"the data of {' and '.join(found)} differs, and there is no majority; compare them with "
+            f"the data of {' and '.join(names)} differs, and there is no majority; compare them with "
             "`etcdctl get --consistency=s`, then replace the wrong master: `kubectl delete node NAME`"
         )
     return (
-        f"the data of {found[0]} differs from that of the other members; replace this master: "
-        f"`kubectl delete node {found[0]}`"
+        f"the data of {names[0]} differs from that of the other members; replace this master: "
+        f"`kubectl delete node {names[0]}`"
     )
 
 

@@ -78,8 +78,8 @@ def describe_split(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:
     reports: by instance id.
     """
     with_quorum = {master: members for master, members in reports.items() if members and has_quorum(members)}
-    for (first, one), (second, other) in combinations(with_quorum.items(), 2):
-        if _has_quorum_without(one, other) or _has_quorum_without(other, one):
+    for (first, first_view), (second, second_view) in combinations(with_quorum.items(), 2):
+        if _has_quorum_without(first_view, second_view) or _has_quorum_without(second_view, first_view):
             return f"{first} and {second}"
     return ""
 
@@ -99,17 +99,17 @@ def describe_disagreement(reports: Mapping[str, Sequence[EtcdMember] | None]) ->
     """
     listed = {master: tuple(report) for master, report in reports.items() if report}
     chosen = choose_report(list(listed.values())) or ()
-    found = []
+    conflicts = []
     for master, members in listed.items():
         if {member.id for member in members} != {member.id for member in chosen}:
-            found.append(f"{master} lists different members")
+            conflicts.append(f"{master} lists different members")
         elif has_quorum(members) != has_quorum(chosen):
-            found.append(f"{master} reports {describe_quorum(members)}")
-    if not found:
+            conflicts.append(f"{master} reports {describe_quorum(members)}")
+    if not conflicts:
         return ""
     source = next(master for master, members in listed.items() if members == chosen)
     return (
-        f"{'; '.join(found)}; wdrip trusts {source}: {describe_quorum(chosen)}; "
+        f"{'; '.join(conflicts)}; wdrip trusts {source}: {describe_quorum(chosen)}; "
         "check ports 2379 and 2380 between the masters"
     )
 
@@ -153,11 +153,11 @@ def _project_interruption(members: Sequence[EtcdMember], subject: EtcdMember | N
 
 
 def _project_new_learner(members: Sequence[EtcdMember]) -> Projection:
-    waiting = [member for member in members if member.learner]
-    if waiting:
+    learners = [member for member in members if member.learner]
+    if learners:
         # etcd takes one learner at a time (--max-learners is 1 unless set).
         return Projection(
-            False, f"etcd allows one learner at a time, and already has {_describe_member(waiting[0])}"
+            False, f"etcd allows one learner at a time, and already has {_describe_member(learners[0])}"
         )
     return Projection(True, f"a learner has no vote: {describe_quorum(members)}")
 

@@ -46,27 +46,28 @@ class PlannedMessage:
 
 
 def retry_delay(failures: int) -> timedelta:
-    return min(_FIRST_RETRY * (1 << min(failures - 1, 10)), _MAX_RETRY)
+    doublings = min(failures - 1, 10)
+    return min(_FIRST_RETRY * (1 << doublings), _MAX_RETRY)
 
 
 def plan_message(receiver: Receiver, task: PublishTask, now: datetime) -> PlannedMessage:
     """Choose the unsent events that the receiver subscribes to, and decide whether to send them now."""
-    before = task.deliveries.get(receiver.name, Delivery())
-    last = task.unsent[-1].number if task.unsent else 0
-    wanted = [
+    delivery = task.deliveries.get(receiver.name, Delivery())
+    newest_number = task.unsent[-1].number if task.unsent else 0
+    notices = [
         notice
         for notice in task.unsent
-        if notice.number > before.sent
+        if notice.number > delivery.sent
         and _is_subscribed(notice.event.kind, receiver)
         and notice.event.at > now - GIVE_UP_AFTER
         and not _is_superseded(notice, task)
     ]
-    if not wanted or not receiver.covers(task.cluster.name):
-        return PlannedMessage((), before, last)
-    due = _find_due_time(wanted, before, last=task.last)
+    if not notices or not receiver.covers(task.cluster.name):
+        return PlannedMessage((), delivery, newest_number)
+    due = _find_due_time(notices, delivery, is_final=task.last)
     if due is not None and due > now:
-        return PlannedMessage((), before, last, due)
-    return PlannedMessage(tuple(notice.event for notice in wanted), before, last)
+        return PlannedMessage((), delivery, newest_number, due)
+    return PlannedMessage(tuple(notice.event for notice in notices), delivery, newest_number)
 
 
 def _is_subscribed(kind: EventKind, receiver: Receiver) -> bool:
@@ -85,13 +86,12 @@ def _is_superseded(notice: Notice, task: PublishTask) -> bool:
     )
 
 
-def _find_due_time(wanted: list[Notice], before: Delivery, *, last: bool) -> datetime | None:
+def _find_due_time(notices: list[Notice], delivery: Delivery, *, is_final: bool) -> datetime | None:
     """Return when the notices may be sent, after a failure or many recent messages; None means now."""
-    if before.retry_at is not None:
-        new = (notice.event for notice in wanted if notice.number > before.tried)
-        is_urgent = any(event.kind is EventKind.APPROVAL_NEEDED or last for event in new)
-        return None if is_urgent else before.retry_at
-    is_storm = len(before.recent) >= STORM_MESSAGES and all(
-        notice.event.kind.is_operation for notice in wanted
-    )
-    return before.recent[0] + STORM_WINDOW if is_storm and not last else None
+    if delivery.retry_at is not None:
+        untried = (notice.event for notice in notices if notice.number > delivery.tried)
+        is_urgent = any(event.kind is EventKind.APPROVAL_NEEDED or is_final for event in untried)
+        return None if is_urgent else delivery.retry_at
+    only_operations = all(notice.event.kind.is_operation for notice in notices)
+    is_storm = len(delivery.recent) >= STORM_MESSAGES and only_operations
+    return delivery.recent[0] + STORM_WINDOW if is_storm and not is_final else None

@@ -51,11 +51,12 @@ def describe_event(
     wording = _choose_wording(event)
     values = {name: _one_line(getattr(event, name), _MAX_NAME_BYTES) for name in ("reason", "subject", "by")}
     values |= {"cluster": cluster, "until": _format_time(event.until) if event.until else "?"}
-    title, following = wording.title[language].format(**values), wording.next[language].format(**values)
+    title = wording.title[language].format(**values)
+    next_action = wording.next[language].format(**values)
     if event.reminder:
         title = LABELS["reminder"][language] + title
     if paused_until and not event.resolved and event.kind not in _UNAFFECTED_BY_PAUSE:
-        following = LABELS["paused"][language].format(until=_format_time(paused_until))
+        next_action = LABELS["paused"][language].format(until=_format_time(paused_until))
     what = (
         event.summary if event.kind.is_operation else "; ".join(filter(None, (event.message, event.detail)))
     )
@@ -64,7 +65,7 @@ def describe_event(
         event=event,
         title=f"{cluster}: {title}" if cluster else title,
         what=_one_line(what, _MAX_DETAIL_BYTES),
-        next=following,
+        next=next_action,
         command=wording.command.format(**values),
         link=link,
     )
@@ -89,8 +90,10 @@ def compose(items: Sequence[Item], language: Language) -> Message:
         listed, omitted = _list_briefly(others, room)
         lines += listed
         if omitted:
-            is_one = all(item.cluster == first.cluster for item in others)
-            command = f"wdrip get operations {first.cluster} --since 1d" if is_one else "wdrip status"
+            is_single_cluster = all(item.cluster == first.cluster for item in others)
+            command = (
+                f"wdrip get operations {first.cluster} --since 1d" if is_single_cluster else "wdrip status"
+            )
             lines.append(labels["rest"].format(count=omitted, command=command))
     return Message(title, "\n".join(lines), tuple(ordered))
 

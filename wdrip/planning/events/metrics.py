@@ -67,7 +67,8 @@ def measure_observation(cluster: str, plane: ControlPlane, stored_masters: int |
     yield Sample(names.METRIC_PAUSED, plane.memory.pause is not None, labels)
     if observation.api is not Health.UNKNOWN:
         yield Sample(names.METRIC_API_SERVER_UP, observation.api is Health.HEALTHY, labels)
-    if (desired := stored_masters if plane.desired_masters is None else plane.desired_masters) is not None:
+    desired = stored_masters if plane.desired_masters is None else plane.desired_masters
+    if desired is not None:
         yield Sample(names.METRIC_MASTERS_DESIRED, desired, labels)
     if (ready := _count_ready_masters(plane)) is not None:
         yield Sample(names.METRIC_MASTERS_READY, ready, labels)

@@ -38,13 +38,13 @@ _MASTER_SYMPTOMS = {
 
 def list_actions_needed(plane: ControlPlane, plan: Plan) -> tuple[ActionNeeded, ...]:
     """Return every wait that needs a user's action, not only the one that the pass has chosen."""
-    found = {
+    actions = {
         ActionNeeded(reason=wait.reason_code, message=wait.message, subject=wait.subject)
         for wait in (plan.chosen, plan.masters, *plan.waits)
         if isinstance(wait, Wait) and wait.reason_code in NEEDS_USER
     }
-    held = {action for action in found if action.reason == Reason.MACHINE_HELD}
-    others = found - held
+    held = {action for action in actions if action.reason == Reason.MACHINE_HELD}
+    others = actions - held
     if not held and not plan.complete:
         # This pass could not check for held machines. Report the last known ones, which are still billed.
         held = {action for action in plane.memory.actions_needed if action.reason == Reason.MACHINE_HELD}
@@ -59,7 +59,7 @@ def list_problems(plane: ControlPlane, plan: Plan, backups: BackupHealth | None)
     """Return the cluster's current problems, except a pending approval, which the workflow adds."""
     decisions = (plan.chosen, plan.masters, *plan.waits)
     actions = list_actions_needed(plane, plan)
-    found = (
+    problems = (
         _find_lost_quorum(plan.chosen) or find_unhealthy(plane) or _find_blocked(actions),
         _find_failing_backups(backups),
         _find_circuit_breaker(decisions),
@@ -67,18 +67,20 @@ def list_problems(plane: ControlPlane, plan: Plan, backups: BackupHealth | None)
         *_find_held(actions),
         *_find_maintenance(plane),
     )
-    return tuple(filter(None, found))
+    return tuple(filter(None, problems))
 
 
 def list_unknown(plane: ControlPlane, plan: Plan, backups: BackupHealth | None) -> tuple[EventKind, ...]:
     """Return the kinds of problems that this pass cannot declare resolved."""
     # The planners reach a circuit breaker only when they have nothing else to do for its subject.
-    complete = plane.nodes_readable and not isinstance(plan.chosen, Act) and plane.memory.pause is None
+    checked_breakers = (
+        plane.nodes_readable and not isinstance(plan.chosen, Act) and plane.memory.pause is None
+    )
     unknown = {
         # While a lost master is being replaced, the cluster works but is not healthy yet.
         EventKind.UNHEALTHY: not (plane.nodes_readable and plan.masters_settled),
         EventKind.BACKUPS_FAILING: backups is None,
-        EventKind.CIRCUIT_BREAKER: not complete,
+        EventKind.CIRCUIT_BREAKER: not checked_breakers,
         EventKind.CERTIFICATES_EXPIRING: not plane.memory.certificates,
         EventKind.MAINTENANCE_PLANNED: plane.memory.system_events is None,
     }
@@ -87,11 +89,12 @@ def list_unknown(plane: ControlPlane, plan: Plan, backups: BackupHealth | None) 
 
 def find_unhealthy(plane: ControlPlane) -> Problem | None:
     """Return what is wrong with the control plane, the worst first; None if nothing is."""
-    found = sorted(_check_control_plane(plane), key=lambda each: -rate_severity(each[0]))
-    if not found:
+    findings = sorted(_check_control_plane(plane), key=lambda finding: -rate_severity(finding[0]))
+    if not findings:
         return None
-    message = "; ".join(dict.fromkeys(message for _, message in found))
-    return Problem(kind=EventKind.UNHEALTHY, reason=found[0][0], message=message)
+    message = "; ".join(dict.fromkeys(message for _, message in findings))
+    worst_reason, _ = findings[0]
+    return Problem(kind=EventKind.UNHEALTHY, reason=worst_reason, message=message)
 
 
 def _check_control_plane(plane: ControlPlane) -> Iterator[tuple[str, str]]:
@@ -173,7 +176,7 @@ def _find_failing_backups(backups: BackupHealth | None) -> Problem | None:
 
 def _find_maintenance(plane: ControlPlane) -> list[Problem]:
     """Return a problem for the earliest maintenance event of each machine, or else for its expiry."""
-    found: dict[str, Problem] = {}
+    by_instance: dict[str, Problem] = {}
     for event in list_events(plane.memory, {machine.instance_id for machine in plane.observation.machines}):
         problem = Problem(
             kind=EventKind.MAINTENANCE_PLANNED,
@@ -183,10 +186,10 @@ def _find_maintenance(plane: ControlPlane) -> list[Problem]:
             until=event.not_before,
             urgent=True,
         )
-        found.setdefault(event.instance_id, problem)
+        by_instance.setdefault(event.instance_id, problem)
     for problem in find_expiring(plane.observation):
-        found.setdefault(problem.subject, problem)
-    return list(found.values())[:MAX_ALERTS]
+        by_instance.setdefault(problem.subject, problem)
+    return list(by_instance.values())[:MAX_ALERTS]
 
 
 def _find_expiring_certificates(plane: ControlPlane) -> Problem | None:

@@ -41,13 +41,15 @@ class FailedWrite(NamedTuple):
 
 def find_problems(observation: ClusterObservation, memory: Memory) -> tuple[Obstacle, ...]:
     """Return a blocker each for stalled controllers, damaged join configuration and a rejected join."""
-    found = {
+    messages = {
         Reason.CONTROLLERS_STALLED: describe_controllers(observation, memory),
         Reason.JOINS_BROKEN: describe_damage(observation, memory),
         Reason.JOIN_REFUSED: _describe_refused_join(observation, memory),
     }
     return tuple(
-        Obstacle(reason=reason, message=message, serious=True) for reason, message in found.items() if message
+        Obstacle(reason=reason, message=message, serious=True)
+        for reason, message in messages.items()
+        if message
     )
 
 
@@ -101,13 +103,13 @@ def recovery_blockers(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
 
 def write_blockers(failures: Iterable[FailedWrite]) -> tuple[Obstacle, ...]:
     """Return one blocker per refusing webhook or policy, and per other error. Only refusals are serious."""
-    found: dict[str, Obstacle] = {}
+    by_cause: dict[str, Obstacle] = {}
     for message, refusal in failures:
         reason = Reason.WRITE_REFUSED if refusal else Reason.WRITE_FAILED
         denied = refusal is not None and not refusal.unreachable
         blocker = Obstacle(reason=reason, message=message, serious=refusal is not None, denied=denied)
-        found.setdefault(refusal.refuser if refusal else message, blocker)
-    return tuple(found.values())[:MAX_PER_KIND]
+        by_cause.setdefault(refusal.refuser if refusal else message, blocker)
+    return tuple(by_cause.values())[:MAX_PER_KIND]
 
 
 def select_write_blockers(blockers: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
@@ -118,12 +120,12 @@ def select_write_blockers(blockers: Iterable[Obstacle]) -> tuple[Obstacle, ...]:
 
 def blocker_conditions(blockers: Iterable[Obstacle]) -> list[Condition]:
     """Return the MasterSet's conditions for the blockers, each with its first message. All are False."""
-    found: dict[str, Condition] = {}
+    by_type: dict[str, Condition] = {}
     for blocker in blockers:
         if kind := _CONDITION_TYPES.get(blocker.reason):
             condition = Condition(type=kind, status="False", reason=blocker.reason, message=blocker.message)
-            found.setdefault(kind, condition)
-    return list(found.values())
+            by_type.setdefault(kind, condition)
+    return list(by_type.values())
 
 
 def _finalizer_blocker(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstacle:

@@ -45,18 +45,18 @@ def find_affected(
 
     Counting the restarted ones keeps the circuit breaker tripped while some of many are being healed.
     """
-    began = {
-        instance: min(since)
-        for instance in instance_ids
-        if (since := [seen for kind in kinds if (seen := symptoms.since(memory, kind, instance)) is not None])
-    }
-    first = min(began.values(), default=None)
-    if first is None:
+    began: dict[str, datetime] = {}
+    for instance in instance_ids:
+        onsets = (symptoms.since(memory, kind, instance) for kind in kinds)
+        if earliest := min(filter(None, onsets), default=None):
+            began[instance] = earliest
+    if not began:
         return ()
+    restarts_since = max(min(began.values()), at - RECENT)
     return tuple(
         instance
         for instance in instance_ids
-        if instance in began or memory.tried(instance, (StepKind.RESTART_SERVICES,), max(first, at - RECENT))
+        if instance in began or memory.tried(instance, (StepKind.RESTART_SERVICES,), restarts_since)
     )
 
 
@@ -84,7 +84,9 @@ def find_gone(observation: ClusterObservation, memory: Memory) -> dict[str, Gone
     for node in nodes_without_machine(observation):
         # If the machine disappeared before the memory was created, only its Node shows that it existed.
         instance = instance_of(node.name)
-        if memory.machines[instance].spot if instance in memory.machines else node.node_pool in spot_pools:
+        remembered = memory.machines.get(instance)
+        is_spot = remembered.spot if remembered else node.node_pool in spot_pools
+        if is_spot:
             continue
         since = symptoms.since(memory, symptoms.NODE_WITHOUT_MACHINE, node.name)
         if since is not None and instance not in gone and not symptoms.was_removed_by_wdrip(memory, instance):
@@ -137,33 +139,33 @@ def circuit_breaker_for_gone(
     The wait delays removing their etcd members, deleting their Nodes and launching replacements. disrupted:
     see `disrupted_zones`. pool: empty for the masters.
     """
-    own = [machine for machine in gone.values() if machine.pool == pool]
-    if not own:
+    gone_in_pool = [machine for machine in gone.values() if machine.pool == pool]
+    if not gone_in_pool:
         return None
-    for machine in own:
+    for machine in gone_in_pool:
         if pool and machine.zone in disrupted:
             return _tripped_wait(disrupted[machine.zone], "Nodes", machine.since)
     scopes: list[tuple[str, Callable[[str], bool]]] = [
         (f"pool {pool}" if pool else "the masters", lambda group: group == pool)
     ]
     if pool:
-        scopes.append(("all pools", bool))
+        scopes.append(("all pools", lambda group: group != ""))
     for scope, in_scope in scopes:
-        since = [machine.since for machine in gone.values() if in_scope(machine.pool)]
-        first = min(since)
+        loss_times = [machine.since for machine in gone.values() if in_scope(machine.pool)]
+        first_loss = min(loss_times)
         # Do not count replacements: they would lower the share of missing machines.
         existing = [
             machine
             for machine in observation.machines
-            if in_scope(machine.node_pool) and machine.created < first
+            if in_scope(machine.node_pool) and machine.created < first_loss
         ]
-        size = len(existing) + len(since)
-        if is_tripped(len(since), size):
+        size = len(existing) + len(loss_times)
+        if is_tripped(len(loss_times), size):
             why = (
-                f"{len(since)} of {size} machines of {scope} disappeared at once, more than "
+                f"{len(loss_times)} of {size} machines of {scope} disappeared at once, more than "
                 f"{TRIP_THRESHOLD:.0%}"
             )
-            return _tripped_wait(why, "Nodes" if pool else "members and Nodes", first)
+            return _tripped_wait(why, "Nodes" if pool else "members and Nodes", first_loss)
     return None
 
 
@@ -196,12 +198,12 @@ def throttled_until(
 
     besides: machines whose steps do not count, such as the one to replace.
     """
-    newest: dict[str, datetime] = {}
+    replaced_at: dict[str, datetime] = {}
     for attempt in memory.attempts:
         is_replacement = attempt.group == group and attempt.step.traits.replaces and attempt.subject
         if is_replacement and attempt.finished > at - RECENT and attempt.subject not in besides:
-            newest[attempt.subject] = attempt.finished
+            replaced_at[attempt.subject] = attempt.finished
     allowed = max(REPLACEMENTS_PER_HOUR, size // 10)
-    if len(newest) < allowed:
+    if len(replaced_at) < allowed:
         return None
-    return sorted(newest.values())[-allowed] + RECENT
+    return sorted(replaced_at.values())[-allowed] + RECENT

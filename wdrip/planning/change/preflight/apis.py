@@ -38,10 +38,10 @@ class ServerMetrics:
         """Parse Prometheus' text format. Raises KeyError if the start time is missing."""
         deprecated, values = set(), {}
         for name, labels, value in _SAMPLE.findall(text):
-            found = dict(_LABEL.findall(labels))
-            if found.get("removed_release"):
-                api = f"{found['group']}/{found['version']}".removeprefix("/")
-                deprecated.add((f"{found['resource']} in {api}", found["removed_release"]))
+            label_values = dict(_LABEL.findall(labels))
+            if label_values.get("removed_release"):
+                api = f"{label_values['group']}/{label_values['version']}".removeprefix("/")
+                deprecated.add((f"{label_values['resource']} in {api}", label_values["removed_release"]))
             elif name.startswith(("apiserver_", "process_")):
                 values[name] = float(value)
         started = datetime.fromtimestamp(values["process_start_time_seconds"], UTC)
@@ -70,14 +70,14 @@ def check_requests(servers: Sequence[ServerMetrics], version: str, now: datetime
 
 def check_alpha_objects(objects: Mapping[ApiResource, Sequence[str]], version: str) -> Iterator[Finding]:
     """Report objects stored in an alpha API. objects: their names, by alpha-only built-in resource."""
-    for resource, found in objects.items():
-        if not found:
+    for resource, object_names in objects.items():
+        if not object_names:
             continue
-        subject = f"{resource.kind} {abbreviate_list(found)} is stored as {resource.api_version}"
+        subject = f"{resource.kind} {abbreviate_list(object_names)} is stored as {resource.api_version}"
         command = f"`kubectl delete {resource.plural}.{resource.version}.{resource.group} --all -A`"
-        removed = REMOVED_APIS.get(resource.api_version)
-        if removed is not None and removed <= minor(version)[1]:
-            text = f"{subject}, which Kubernetes 1.{removed} can neither read nor delete"
+        removed_in = REMOVED_APIS.get(resource.api_version)
+        if removed_in is not None and removed_in <= minor(version)[1]:
+            text = f"{subject}, which Kubernetes 1.{removed_in} can neither read nor delete"
             yield Finding(text, f"save what you need, then run {command}")
         else:
             text = f"{subject}, an alpha API that the new minor version may be unable to read"

@@ -152,26 +152,26 @@ def check_static_pods(
     configured: the arguments in kubeadm-config, and in the configuration before and after the change.
     """
     settings = {argument.setting for argument in configured}
-    edited, others = dict[tuple[str, str], list[str]](), dict[str, list[str]]()
+    edited_flags, custom_pods = dict[tuple[str, str], list[str]](), dict[str, list[str]]()
     unseen = {(master, component) for master in masters for component in _KUBEADM_ARGUMENTS}
     for pod in pods:
         unseen.discard((pod.node, pod.name))
         if pod.node not in masters or pod.name not in _KUBEADM_ARGUMENTS:
-            others.setdefault(pod.name, []).append(pod.node)
+            custom_pods.setdefault(pod.name, []).append(pod.node)
             continue
         defaults = _KUBEADM_ARGUMENTS[pod.name].split()
         for word in pod.command:
             name, _, value = word.removeprefix("--").partition("=")
             is_default = name in defaults or f"{name}={value}" in defaults
             if word.startswith("--") and not is_default and (pod.name, name, value) not in settings:
-                edited.setdefault((pod.name, name), []).append(pod.node)
-    for (component, name), nodes in sorted(edited.items()):
+                edited_flags.setdefault((pod.name, name), []).append(pod.node)
+    for (component, name), nodes in sorted(edited_flags.items()):
         yield Finding(
             f"--{name} of {component} was set by hand on {abbreviate_list(nodes, 1)}, and a new master would "
             + ("not decrypt the Secrets" if name == "encryption-provider-config" else "not have it"),
             "put it into the cluster's configuration or the ConfigMap kube-system/kubeadm-config",
         )
-    for name, nodes in sorted(others.items()):
+    for name, nodes in sorted(custom_pods.items()):
         text = f"the static pod {name} on {abbreviate_list(nodes, 1)} is not copied to a new machine"
         yield Finding(text, "run it from a DaemonSet, unless the image has it", Status.WARNING)
     if unseen:

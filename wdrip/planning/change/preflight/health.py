@@ -57,29 +57,28 @@ def check_members(
 
 def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
     """Check the version skew throughout an upgrade. A master's API server has its kubelet's version."""
-    present, last = minor(scope.record.kubernetes_version)[1], minor(scope.version)[1]
+    present, final_minor = minor(scope.record.kubernetes_version)[1], minor(scope.version)[1]
     # The first package may upgrade only etcd, so it does not show the next minor version.
-    first = min(present + 1, last)
-    behind: dict[tuple[str, str, str], list[str]] = {}
+    next_minor = min(present + 1, final_minor)
+    outdated: dict[tuple[str, str, str], list[str]] = {}
     for node in (node for node in nodes if not node.held):
         # A virtual kubelet may report a version that cannot be parsed.
         with suppress(ValueError):
-            own = minor(node.kubelet)[1]
-            if node.role == names.ROLE_MASTER and first - own > 1:
-                rule = (
-                    "API servers can be at most one minor version apart",
-                    "finish the earlier upgrade first",
-                )
-                behind.setdefault((node.kubelet, *rule), []).append(node.name)
-            elif (first if node.replaced else last) - own > MAX_KUBELET_SKEW:
-                rule = (
-                    f"a kubelet can be at most {MAX_KUBELET_SKEW} minor versions behind",
-                    "replace the Node first",
-                )
-                behind.setdefault((node.kubelet, *rule), []).append(node.name)
-    for (version, limit, remedy), found in sorted(behind.items()):
+            node_minor = minor(node.kubelet)[1]
+            newest_api_server = next_minor if node.replaced else final_minor
+            if node.role == names.ROLE_MASTER and next_minor - node_minor > 1:
+                limit = "API servers can be at most one minor version apart"
+                remedy = "finish the earlier upgrade first"
+            elif newest_api_server - node_minor > MAX_KUBELET_SKEW:
+                limit = f"a kubelet can be at most {MAX_KUBELET_SKEW} minor versions behind"
+                remedy = "replace the Node first"
+            else:
+                continue
+            outdated.setdefault((node.kubelet, limit, remedy), []).append(node.name)
+    for (version, limit, remedy), node_names in sorted(outdated.items()):
         text = (
-            f"Node {abbreviate_list(found)} runs {version}, too old for Kubernetes {scope.version}: {limit}"
+            f"Node {abbreviate_list(node_names)} runs {version}, "
+            f"too old for Kubernetes {scope.version}: {limit}"
         )
         yield Finding(text, remedy)
     if held := [node.name for node in nodes if node.held]:

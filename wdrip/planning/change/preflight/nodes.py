@@ -67,8 +67,8 @@ class NodeFacts:
 
     @property
     def lost_labels(self) -> list[str]:
-        given = self.spec.labels if self.spec else {}
-        return sorted(self.manual_labels - set(given)) if self.may_lose_manual_edits else []
+        pool_labels = self.spec.labels if self.spec else {}
+        return sorted(self.manual_labels - set(pool_labels)) if self.may_lose_manual_edits else []
 
     @property
     def after_change(self) -> NodeCapacity:
@@ -104,25 +104,25 @@ def check_budgets(
         spec = replaced[pod.node].spec
         ignored = spec.drain.ignore_budgets if spec else []
         covering = (budget.full_name for budget in budgets if _selects_pod(budget, pod))
-        found = find_blocked_pods([pod], budgets)
+        blockers = find_blocked_pods([pod], budgets)
         # A drain deletes a pod only if every budget that covers it is ignored.
-        if found and not all(name in ignored for name in covering):
-            blocked.setdefault(found[0].budget, []).append(pod)
-    single = {budget.full_name for budget in budgets}
-    for name, held in sorted(blocked.items()):
-        names = abbreviate_list([pod.name for pod in held], 2)
-        specs = [replaced[pod.node].spec for pod in held]
-        stops = not all(spec and spec.drain.on_timeout == "Delete" for spec in specs)
-        if name not in single:
+        if blockers and not all(name in ignored for name in covering):
+            blocked.setdefault(blockers[0].budget, []).append(pod)
+    budget_names = {budget.full_name for budget in budgets}
+    for name, blocked_pods in sorted(blocked.items()):
+        names = abbreviate_list([pod.name for pod in blocked_pods], 2)
+        specs = [replaced[pod.node].spec for pod in blocked_pods]
+        stops_change = not all(spec and spec.drain.on_timeout == "Delete" for spec in specs)
+        if name not in budget_names:
             text = f"PodDisruptionBudgets {name} overlap, so pod {names} can never be evicted"
             yield Finding(
-                text, "change their selectors so that each pod has only one budget", failed_if(stops)
+                text, "change their selectors so that each pod has only one budget", failed_if(stops_change)
             )
         elif name in healthy:
             text = (
                 f"PodDisruptionBudget {name} allows no eviction of {names}, though all its pods are healthy"
             )
-            yield Finding(text, _advise_on_budget(name, in_pools=all(specs)), failed_if(stops))
+            yield Finding(text, _advise_on_budget(name, in_pools=all(specs)), failed_if(stops_change))
         else:
             text = f"PodDisruptionBudget {name} allows no eviction of {names} while it has unhealthy pods"
             yield Finding(text, "make them healthy, or the drain waits for them", Status.WARNING)
@@ -150,18 +150,19 @@ def check_daemon_sets(nodes: Sequence[NodeFacts], templates: Iterable[PodState])
     """Find DaemonSets that select a Node, but not its replacement. templates: a pod for each DaemonSet."""
     pairs = [(node, node.after_change) for node in nodes if node.replaced]
     for pod in templates:
-        left = (node for node, new in pairs if matches_node(pod, node.node) and not matches_node(pod, new))
-        if node := next(left, None):
-            yield _report_lost_selector(f"DaemonSet {pod.full_name}", _describe_loss(pod, node))
+        for node, replacement in pairs:
+            if matches_node(pod, node.node) and not matches_node(pod, replacement):
+                yield _report_lost_selector(f"DaemonSet {pod.full_name}", _describe_loss(pod, node))
+                break
 
 
 def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
     """Find manually added taints that a Node's replacement would lack."""
     lost: dict[str, list[str]] = {}
     for node in nodes:
-        given = {taint.key for taint in node.spec.taints} if node.spec else set()
+        pool_taints = {taint.key for taint in node.spec.taints} if node.spec else set()
         for taint in node.node.taints if node.may_lose_manual_edits else ():
-            if taint.key not in given and not taint.key.startswith(_SYSTEM_TAINTS):
+            if taint.key not in pool_taints and not taint.key.startswith(_SYSTEM_TAINTS):
                 lost.setdefault(taint.key, []).append(node.name)
     for key, names in sorted(lost.items()):
         text = f"Node {abbreviate_list(names, 1)} has the taint {key}, which its replacement may not get"
@@ -195,8 +196,9 @@ def assess_change(
     replacements = {}
     for node in nodes:
         if node.replaced:
-            free, more = free_resources(node.node, daemons.get(node.name, ())), growth.get(node.name, {})
-            room = {name: max(free.get(name, 0) + more.get(name, 0), 0) for name in {*free, *more}}
+            free = free_resources(node.node, daemons.get(node.name, ()))
+            gained = growth.get(node.name, {})
+            room = {name: max(free.get(name, 0) + gained.get(name, 0), 0) for name in {*free, *gained}}
             replacements[node.name] = node.after_change.model_copy(update={"allocatable": room})
     workload = Workload(nodes=tuple(node.node for node in nodes), pods=tuple(pods), volumes=tuple(volumes))
     return assess_removal(workload, replacements.keys(), list(replacements.values()))
@@ -219,7 +221,8 @@ def check_volumes(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Fin
 
 def check_subscriptions(machines: Iterable[MachineState], replaced: Collection[str]) -> Iterator[Finding]:
     """Warn about machines that the change cannot replace yet. replaced: the names of the Nodes to replace."""
-    if ids := [one.instance_id for one in machines if one.subscribed_until and one.node_name in replaced]:
+    subscribed = [machine for machine in machines if machine.subscribed_until]
+    if ids := [machine.instance_id for machine in subscribed if machine.node_name in replaced]:
         text = f"the change will wait at {abbreviate_list(ids)}, because ECS does not delete a subscription"
         yield Finding(text, subscriptions.REMEDY, Status.WARNING)
 
@@ -242,19 +245,20 @@ def check_unlocated_volumes(volumes: Sequence[VolumeState], pods: Sequence[PodSt
 
 def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Finding]:
     """Report pods that would fit on no Node. Capacity is estimated, so only a lost selector is an error."""
-    by_name, staying = {node.name: node for node in nodes}, [node.node for node in nodes if not node.replaced]
-    unselected, unfit = dict[str, list[str]](), dict[str, list[str]]()
-    for found in cost.stranded:
-        pod, node = found.pod, by_name[found.pod.node]
-        loses_its_match = found.pinned and matches_node(pod, node.node)
+    by_name = {node.name: node for node in nodes}
+    staying = [node.node for node in nodes if not node.replaced]
+    by_lost_selector, by_reason = dict[str, list[str]](), dict[str, list[str]]()
+    for stranded in cost.stranded:
+        pod, node = stranded.pod, by_name[stranded.pod.node]
+        loses_its_match = stranded.pinned and matches_node(pod, node.node)
         # A matching Node that is not Ready now may be Ready by the time of the drain.
         if pod.pinned or (loses_its_match and not any(matches_node(pod, other) for other in staying)):
-            unselected.setdefault(_describe_loss(pod, node), []).append(pod.full_name)
+            by_lost_selector.setdefault(_describe_loss(pod, node), []).append(pod.full_name)
         else:
-            unfit.setdefault(found.reason, []).append(pod.full_name)
-    for lost, names in sorted(unselected.items()):
+            by_reason.setdefault(stranded.reason, []).append(pod.full_name)
+    for lost, names in sorted(by_lost_selector.items()):
         yield _report_lost_selector(f"pod {abbreviate_list(names)}", lost)
-    for reason, names in sorted(unfit.items()):
+    for reason, names in sorted(by_reason.items()):
         text = f"pod {abbreviate_list(names)} may fit on no Node after the change: {reason}"
         yield Finding(text, "change the pod or the NodePool, or add a Node that fits the pod", Status.WARNING)
 

@@ -38,16 +38,17 @@ class FailClosedWebhook:
 
     def list_blocked(self, namespaces: Mapping[str, Mapping[str, str]]) -> list[str]:
         """List what the webhook blocks in a rollout while it is down. namespaces: their labels, by name."""
-        system, own = namespaces.get("kube-system", {}), namespaces.get(self.webhook.namespace, {})
+        system_labels = namespaces.get("kube-system", {})
+        own_labels = namespaces.get(self.webhook.namespace, {})
         needs = {
             "new Nodes": self.intercepts("", "nodes", "CREATE")
             or self.intercepts("storage.k8s.io", "csinodes", "CREATE")
             or self.intercepts("certificates.k8s.io", "certificatesigningrequests", "CREATE"),
             "changes to Nodes": self.intercepts("", "nodes", "UPDATE"),
             "the heartbeats of Nodes": self.intercepts(*_LEASES, namespaces.get("kube-node-lease", {})),
-            "leader elections": self.intercepts(*_LEASES, system),
-            "its own pods": self.intercepts(*_PODS, own),
-            "the pods of kube-system": self.intercepts(*_PODS, system),
+            "leader elections": self.intercepts(*_LEASES, system_labels),
+            "its own pods": self.intercepts(*_PODS, own_labels),
+            "the pods of kube-system": self.intercepts(*_PODS, system_labels),
         }
         return [need for need, is_blocked in needs.items() if is_blocked]
 
@@ -72,10 +73,8 @@ def check_webhook(
     if not nodes:
         state, remedy = "has no ready pod", "start its pods"
     elif len(nodes) == 1 and nodes <= set(replaced):
-        state, remedy = (
-            f"runs only on Node {min(nodes)}, which is replaced",
-            "run it on two Nodes with a PodDisruptionBudget",
-        )
+        state = f"runs only on Node {min(nodes)}, which is replaced"
+        remedy = "run it on two Nodes with a PodDisruptionBudget"
     else:
         return
     yield Finding(

@@ -58,23 +58,30 @@ def find_deadlock(api: ClusterApi) -> Deadlock | None:
         (hook.namespace, hook.service): hook for hook in webhooks if hook.fails_closed and hook.service
     }
     # Use a real Node's labels, and a provider id, which a rule may require.
-    real = next(iter(api.list_node_summaries()), {}).get("metadata", {})
+    real_metadata = next(iter(api.list_node_summaries()), {}).get("metadata", {})
     node = {
         "apiVersion": "v1",
         "kind": "Node",
-        "metadata": {"name": _PROBE, "labels": real.get("labels", {})},
+        "metadata": {"name": _PROBE, "labels": real_metadata.get("labels", {})},
         "spec": {"providerID": _PROBE},
     }
     csi_node = {**node, "apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "spec": {"drivers": []}}
     # The API server reaches no webhook until the pods of the user's own pod network are running.
-    essential = {SYSTEM} if api.manages_pod_network else {SYSTEM, *_list_host_network_namespaces(api)}
+    essential_namespaces = (
+        {SYSTEM} if api.manages_pod_network else {SYSTEM, *_list_host_network_namespaces(api)}
+    )
     probes = [
         partial(_probe, api, BlockedKind.NODE, NODES, node),
         partial(_probe, api, BlockedKind.CSI_NODE, "/apis/storage.k8s.io/v1/csinodes", csi_node),
-        *(partial(_probe_pod, api, namespace, {}) for namespace in sorted(essential)[:_MAX_SERVICES]),
+        *(
+            partial(_probe_pod, api, namespace, {})
+            for namespace in sorted(essential_namespaces)[:_MAX_SERVICES]
+        ),
         *(partial(_probe_own_pod, api, hook) for hook in list(by_service.values())[:_MAX_SERVICES]),
     ]
-    return find_worst_deadlock(webhooks, filter(None, run_parallel(probes, len(probes))), essential)
+    return find_worst_deadlock(
+        webhooks, filter(None, run_parallel(probes, len(probes))), essential_namespaces
+    )
 
 
 def would_refuse_pods(api: ClusterApi, daemon_set: str) -> bool:
@@ -96,8 +103,8 @@ def why_pods_cannot_move(api: ClusterApi, pods: Iterable[PodState]) -> str:
 
     A denial does not count: a rule may refuse the dry run's pod, and admit the real ones.
     """
-    labels = {pod.namespace: pod.labels for pod in pods}
-    probes = [partial(_probe_pod, api, *found) for found in list(labels.items())[:_MAX_SERVICES]]
+    labels_by_namespace = {pod.namespace: pod.labels for pod in pods}
+    probes = [partial(_probe_pod, api, *entry) for entry in list(labels_by_namespace.items())[:_MAX_SERVICES]]
     for refused in run_parallel(probes, _MAX_SERVICES):
         if refused and refused.refusal.unreachable:
             return refused.refusal.describe(f"its pods in {refused.namespace} could not be recreated: ")

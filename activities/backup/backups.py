@@ -111,10 +111,11 @@ class Backups(ActivityGroup):
         bucket = self._clients.bucket(record.provider)
         recorders = Recorders(self._clients, record)
         snapshots = Snapshots(self._clients.ecs(record.provider), bucket, record, recorders)
-        sent, discarded = claim.sent, False
+        sent = claim.sent
+        local_file_deleted = False
         if sent is None:
             claim, machine, snapshot = self._take_snapshot(snapshots, store, date, claim, min_revision)
-            discarded = snapshot.is_uploaded
+            local_file_deleted = snapshot.is_uploaded
             sent = UploadedSnapshot(
                 member=machine.node_name,
                 taken_at=claim.taken_at or clock.now(),
@@ -138,7 +139,7 @@ class Backups(ActivityGroup):
             # No delta follows it, and 0.4.0 does not use the second copy of an entry with an unknown field.
             entry = entry.model_copy(update={"history": ""})
         store.write_entry(entry)
-        if not discarded:
+        if not local_file_deleted:
             snapshots.discard(claim.instance_id, date)
         # A recovery must not wait for the masters that it is about to replace.
         if min_revision is None:
@@ -163,9 +164,13 @@ class Backups(ActivityGroup):
             memory = read_memory(self._clients, snapshots.record.key).memory
         if not instance_id and min_revision is None:
             with suppress(PermanentError):
-                if likely := snapshots.guess_source(memory):
-                    claim = _assign_machine(claim, likely, date, snapshots, store)
-                    return claim, likely, snapshots.take(likely, date, claim.upload_id, quorum=True)
+                if guessed_machine := snapshots.guess_source(memory):
+                    claim = _assign_machine(claim, guessed_machine, date, snapshots, store)
+                    return (
+                        claim,
+                        guessed_machine,
+                        snapshots.take(guessed_machine, date, claim.upload_id, quorum=True),
+                    )
         machine, quorum = snapshots.choose_source(instance_id, min_revision, memory.different_members)
         claim = _assign_machine(claim, machine, date, snapshots, store)
         return claim, machine, snapshots.take(machine, date, claim.upload_id, quorum=quorum)
@@ -222,19 +227,21 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
     """
     # Read the entries themselves: a backup missing from the index would be treated as garbage.
     index = store.scan_entries()
-    unread = store.unreadable_dates()
+    unreadable = store.unreadable_dates()
     policy = record.config.backup
     sizes, in_flight = store.sizes_and_busy_dates(clock.now())
     store.require_complete(sizes, index, in_flight)
     spared = in_flight | {entry.date for entry in list_held_backups(record, index, clock.now())}
-    plan = plan_retention(record.name, record.uid, index, sizes, policy, spared, unread)
-    surplus, deltas = {entry.date for entry in plan.removed}, None
-    timeline = TimelineStore(
-        store.bucket, record.name, record.uid, index.without([e.date for e in plan.lost])
-    )
+    plan = plan_retention(record.name, record.uid, index, sizes, policy, spared, unreadable)
+    surplus_dates = {entry.date for entry in plan.removed}
+    lost_dates = [entry.date for entry in plan.lost]
+    timeline = TimelineStore(store.bucket, record.name, record.uid, index.without(lost_dates))
+    delta_plan = None
     if policy.continuous is not None or timeline.index.is_continuous:
-        deltas = plan_delta_retention(timeline.load(), policy, clock.now(), in_flight)
-        plan = plan_retention(record.name, record.uid, index, sizes, policy, spared | deltas.bases, unread)
+        delta_plan = plan_delta_retention(timeline.load(), policy, clock.now(), in_flight)
+        plan = plan_retention(
+            record.name, record.uid, index, sizes, policy, spared | delta_plan.bases, unreadable
+        )
     deleted: set[str] = set()
     # Delete entries first, so that no entry is left without its snapshot. The oldest backup's protection
     # expires first; within a backup the entry's expires last, because it was written last.
@@ -244,22 +251,21 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
             deleted.add(date)
     if store.indexed and (deleted or store.index() != index):
         store.rewrite_index()
-    protected = {entry.date for entry in index.entries} - deleted
+    remaining_dates = {entry.date for entry in index.entries} - deleted
     for key in plan.keys_to_delete:
-        if names.backup_date(record.name, key) not in protected:
+        if names.backup_date(record.name, key) not in remaining_dates:
             with suppress(ImmutableError):
                 store.delete(key)
-    if deltas is not None:
+    if delta_plan is not None:
         if store.indexed:
-            mark_bases(
-                store, plan.index.of_cluster(record.uid).without([*in_flight, *unread]).entries, surplus
-            )
+            kept = plan.index.of_cluster(record.uid).without([*in_flight, *unreadable])
+            mark_bases(store, kept.entries, surplus_dates)
         # A backup that cannot be read may be the base of any delta.
-        delete_expired_deltas(timeline, deltas, only_old=bool(unread))
+        delete_expired_deltas(timeline, delta_plan, only_old=bool(unreadable))
     return RetentionResult(
         removed=tuple(entry.date for entry in plan.removed if entry.date in deleted),
         lost=tuple(entry.date for entry in plan.lost if entry.date in deleted),
-        not_understood=unread,
+        not_understood=unreadable,
     )
 
 

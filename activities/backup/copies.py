@@ -52,20 +52,20 @@ class Copies(ActivityGroup):
         second = self._clients.second_bucket(record.provider, entry.second_copy)
         second.ensure()
         copies = BackupStore(second, record.name, indexed=False)
-        copied = copies.entry(task.date)
-        if copied is None:
+        existing_copy = copies.entry(task.date)
+        if existing_copy is None:
             # Hold the backup: retention might otherwise delete it during a long copy.
             with store.use(task.date, "copy"):
                 self._copy(record, entry, first, second)
             # ImmutableError means that the entry exists: the SDK retried a write whose reply was lost.
             with suppress(ImmutableError):
                 copies.write_entry(entry.model_copy(update={"second_copy": None}))
-        elif copied.cluster_uid != entry.cluster_uid:
+        elif existing_copy.cluster_uid != entry.cluster_uid:
             raise _conflict_error(second, entry)
         # A drill may have changed the entry in the meantime.
         entry = store.entry(task.date) or entry
-        done = entry.second_copy and entry.second_copy.model_copy(update={"copied_at": clock.now()})
-        store.write_entry(entry.model_copy(update={"second_copy": done}))
+        finished_copy = entry.second_copy and entry.second_copy.model_copy(update={"copied_at": clock.now()})
+        store.write_entry(entry.model_copy(update={"second_copy": finished_copy}))
         if entry.settings_digest:
             source, target = (TimelineStore(bucket, record.name, record.uid) for bucket in (first, second))
             copy_deltas(source, target, clock.now() - record.config.backup.recovery_window, _DELTAS_SECONDS)
@@ -88,8 +88,8 @@ class Copies(ActivityGroup):
         claim = BackupStore(second, record.name, indexed=False).claim_copy(entry.date, record.uid)
         if claim.attempt_id != record.uid:
             raise _conflict_error(second, entry)
-        found = second.head(entry.path)
-        if found is None or found.size != entry.stored.size:
+        copied_snapshot = second.head(entry.path)
+        if copied_snapshot is None or copied_snapshot.size != entry.stored.size:
             self._copy_snapshot(record, entry, first, second, claim.upload_id)
         with lock_secrets(first, record.name, "copy"):
             for make_key in (names.backup_config_key, names.backup_secrets_key, names.backup_objects_key):
@@ -102,7 +102,8 @@ class Copies(ActivityGroup):
         self, record: ClusterRecord, entry: BackupEntry, first: Bucket, second: Bucket, upload_id: str
     ) -> None:
         """Have a master copy the snapshot between the buckets, in parts, through pre-signed URLs."""
-        ecs, etags = self._clients.ecs(record.provider), dict[int, str]()
+        ecs = self._clients.ecs(record.provider)
+        etags: dict[int, str] = {}
         machine = self._choose_master(record, first)
         while remaining := remaining_parts(entry.stored.size, etags):
             urls = {

@@ -21,9 +21,12 @@ _UPLOAD_DELAY = timedelta(seconds=HEARTBEAT_SECONDS + 15)
 
 def find_previous(index: BackupIndex, entry: BackupEntry) -> BackupEntry | None:
     """Return the last good snapshot before this one in the same history, if there is one."""
-    own = (other for other in index.of_cluster(entry.cluster_uid).entries if other.history == entry.history)
-    earlier = (other for other in own if other.good and other.revision < entry.revision)
-    return next(earlier, None) if entry.history else None
+    if not entry.history:
+        return None
+    for other in index.of_cluster(entry.cluster_uid).entries:
+        if other.history == entry.history and other.good and other.revision < entry.revision:
+            return other
+    return None
 
 
 def prove_deltas(
@@ -50,16 +53,16 @@ def prove_deltas(
         return result(outcome=ProofOutcome.DAMAGED, reason=str(error))
     except (WdripError, OSError) as error:
         return result(outcome=ProofOutcome.UNKNOWN, reason=str(error))
-    expected, found = find_key_digest(log), find_key_digest(replay_log)
-    if expected is None or found is None:
-        bad = f"backup {base.date} is bad: {verification.reason}"
-        return result(
-            outcome=ProofOutcome.UNKNOWN, reason="etcd did not list its keys" if verification.ok else bad
-        )
-    if found != expected:
-        reason = f"the {found.keys} replayed keys and values differ from the snapshot's {expected.keys}"
+    expected, replayed = find_key_digest(log), find_key_digest(replay_log)
+    if expected is None or replayed is None:
+        reason = "etcd did not list its keys"
+        if not verification.ok:
+            reason = f"backup {base.date} is bad: {verification.reason}"
+        return result(outcome=ProofOutcome.UNKNOWN, reason=reason)
+    if replayed != expected:
+        reason = f"the {replayed.keys} replayed keys and values differ from the snapshot's {expected.keys}"
         return result(outcome=ProofOutcome.MISMATCH, reason=reason)
-    return result(outcome=ProofOutcome.MATCH, keys=found.keys)
+    return result(outcome=ProofOutcome.MATCH, keys=replayed.keys)
 
 
 def _check_coverage(store: TimelineStore, base: BackupEntry, entry: BackupEntry) -> DeltaProof | None:

@@ -29,8 +29,9 @@ class Drills(ActivityGroup):
         """Return the date of the backup that is due for a drill, or an empty string."""
         record = read_running_cluster(self._clients, request)
         store = self._store(record)
-        index, failed = store.index().of_cluster(record.uid), store.failed_drills(record.uid)
-        due = choose_backup_to_drill(index, record.config.backup, clock.now(), failed)
+        index = store.index().of_cluster(record.uid)
+        failed_drills = store.failed_drills(record.uid)
+        due = choose_backup_to_drill(index, record.config.backup, clock.now(), failed_drills)
         return "" if due is None else due.date
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -95,15 +96,16 @@ class Drills(ActivityGroup):
 
 def check_object_size(bucket: Bucket, entry: BackupEntry) -> Verification | None:
     """Return a failed drill result if the backup's object is missing or has the wrong size."""
-    found = bucket.head(entry.path)
-    if reason := entry.describe_mismatch(None if found is None else found.size):
+    snapshot = bucket.head(entry.path)
+    if reason := entry.describe_mismatch(None if snapshot is None else snapshot.size):
         return Verification(verified_at=clock.now(), kind=VerificationKind.DRILL, ok=False, reason=reason)
     return None
 
 
 def _choose_backup(index: BackupIndex, task: VerifyTask) -> BackupEntry:
     name = task.cluster.name
-    if task.date in index.not_understood or (index.not_understood and not index.entries):
+    all_unreadable = index.not_understood and not index.entries
+    if task.date in index.not_understood or all_unreadable:
         raise InvalidInput(
             "backup",
             f"backup {task.date or index.not_understood[0]} of {name} is not understood by this version",
@@ -113,9 +115,9 @@ def _choose_backup(index: BackupIndex, task: VerifyTask) -> BackupEntry:
     candidates = index if task.date else index.of_cluster(task.cluster.uid)
     if not candidates.entries:
         raise InvalidInput("name", f"{name} has no backups", f"take one with `wdrip backup -n {name}`")
-    found = index.find_entry(task.date) if task.date else candidates.entries[0]
-    if found is None:
+    entry = index.find_entry(task.date) if task.date else candidates.entries[0]
+    if entry is None:
         raise InvalidInput(
             "backup", f"{name} has no backup {task.date}", f"choose one of `wdrip get -r backup -n {name}`"
         )
-    return found
+    return entry

@@ -118,27 +118,24 @@ async def _find_due_backup(
     """Return the reason to start a backup now, ahead of the schedule; None if no backup is due."""
     if schedule is None or schedule.schedule.state.paused:
         return None
-    now, attempted = clock.now(), None
+    now = clock.now()
+    attempted_at = None
     if attempt is not None and attempt.status is WorkflowExecutionStatus.RUNNING:
-        attempted = now
+        attempted_at = now
     # The workflow id contains only the cluster's name, so the run may be an earlier cluster's.
     elif attempt is not None and await attempt.memo_value(names.MEMO_CLUSTER_UID, record.uid) == record.uid:
-        attempted = attempt.start_time
-    written = max(schedule.info.created_at, schedule.info.last_updated_at or schedule.info.created_at)
-    return find_due_backup(index, record.config.backup, now, written, attempted)
+        attempted_at = attempt.start_time
+    scheduled_at = max(schedule.info.created_at, schedule.info.last_updated_at or schedule.info.created_at)
+    return find_due_backup(index, record.config.backup, now, scheduled_at, attempted_at)
 
 
 async def _describe_failure(
     client: Client, attempt: WorkflowExecutionDescription | None, index: BackupIndex
 ) -> str:
     """Return why the latest backup attempt failed; empty if it did not fail or a good backup followed."""
-    if attempt is None:
+    if attempt is None or attempt.status not in _UNSUCCESSFUL:
         return ""
-    if (
-        attempt.status not in _UNSUCCESSFUL
-        or attempt.close_time is None
-        or _has_backup_after(index, attempt.close_time)
-    ):
+    if attempt.close_time is None or _has_backup_after(index, attempt.close_time):
         return ""
     if attempt.status is not WorkflowExecutionStatus.FAILED:
         return f"it was {attempt.status.name.lower().replace('_', ' ')}"

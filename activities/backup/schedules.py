@@ -72,10 +72,10 @@ class BackupSchedules(ActivityGroup):
                     f"schedule {schedule_id} backs up another provider's cluster; {NAMESPACE_HINT}"
                 ) from None
 
-            def build_update(found: ScheduleUpdateInput) -> ScheduleUpdate:
-                before = found.description.schedule.state
-                if before.paused and not is_paused_by_recovery(found.description):
-                    schedule.state.paused, schedule.state.note = True, before.note
+            def build_update(existing: ScheduleUpdateInput) -> ScheduleUpdate:
+                old_state = existing.description.schedule.state
+                if old_state.paused and not is_paused_by_recovery(existing.description):
+                    schedule.state.paused, schedule.state.note = True, old_state.note
                 return ScheduleUpdate(schedule)
 
             await client.get_schedule_handle(schedule_id).update(build_update, rpc_timeout=_RPC_TIMEOUT)
@@ -102,8 +102,8 @@ class BackupSchedules(ActivityGroup):
         A stuck schedule may ignore a trigger and an update, so it is bypassed and deleted.
         """
         client = activity.client()
-        found = await find_schedule(client, cluster)
-        if found is not None and found.schedule.state.paused:
+        existing = await find_schedule(client, cluster)
+        if existing is not None and existing.schedule.state.paused:
             return
         record = await asyncio.to_thread(read_record, self._clients, cluster)
         with suppress(WorkflowAlreadyStartedError):
@@ -117,31 +117,35 @@ class BackupSchedules(ActivityGroup):
                 static_summary=f"Overdue backup of {record.name}",
                 rpc_timeout=_RPC_TIMEOUT,
             )
-        if found is not None:
+        if existing is not None:
             with _ignore_not_found():
-                await client.get_schedule_handle(found.id).delete(rpc_timeout=_RPC_TIMEOUT)
+                await client.get_schedule_handle(existing.id).delete(rpc_timeout=_RPC_TIMEOUT)
         await self.schedule_backups(cluster)
 
     @activity.defn
     async def pause_backups(self, task: RecoverTask) -> None:
         """Pause the schedule for a recovery. A schedule that is already paused keeps its note."""
-        found = await find_schedule(activity.client(), task.cluster)
-        if found is not None and not found.schedule.state.paused:
-            handle = activity.client().get_schedule_handle(found.id)
+        existing = await find_schedule(activity.client(), task.cluster)
+        if existing is not None and not existing.schedule.state.paused:
+            handle = activity.client().get_schedule_handle(existing.id)
             await handle.pause(note=_recovery_note(task), rpc_timeout=_RPC_TIMEOUT)
 
     @activity.defn
     async def resume_backups(self, task: RecoverTask) -> None:
         """Resume the schedule if this recovery paused it, or create it if it is missing."""
-        found = await find_schedule(activity.client(), task.cluster)
-        if found is None:
+        existing = await find_schedule(activity.client(), task.cluster)
+        if existing is None:
             await self.schedule_backups(task.cluster)
             return
-        state = found.schedule.state
+        state = existing.schedule.state
         if state.paused and state.note == _recovery_note(task):
             record = await asyncio.to_thread(read_record, self._clients, task.cluster)
             note = build_backup_spec(record.name, record.config.backup).note
-            await activity.client().get_schedule_handle(found.id).unpause(note=note, rpc_timeout=_RPC_TIMEOUT)
+            await (
+                activity.client()
+                .get_schedule_handle(existing.id)
+                .unpause(note=note, rpc_timeout=_RPC_TIMEOUT)
+            )
 
     @activity.defn
     async def unschedule_backups(self, record: ClusterRecord) -> None:
@@ -151,13 +155,14 @@ class BackupSchedules(ActivityGroup):
         hour, and block the backups of the next cluster with that name.
         """
         await _end_first_backup(activity.client(), record)
-        found = await find_schedule(activity.client(), record.key)
-        if found is None:
+        existing = await find_schedule(activity.client(), record.key)
+        if existing is None:
             return
+        request = await _read_request(activity.client(), existing)
         # Schedules written by earlier versions have no uid.
-        if (await _read_request(activity.client(), found)).get("uid") not in (None, "", record.uid):
+        if request.get("uid") not in (None, "", record.uid):
             return
-        handle = activity.client().get_schedule_handle(found.id)
+        handle = activity.client().get_schedule_handle(existing.id)
         with _ignore_not_found():
             await handle.delete(rpc_timeout=_RPC_TIMEOUT)
 
@@ -181,13 +186,13 @@ async def find_attempt(client: Client, cluster: str) -> WorkflowExecutionDescrip
 
 async def _end_first_backup(client: Client, record: ClusterRecord) -> None:
     """Terminate this cluster's first backup if it is still running."""
-    found = await find_attempt(client, record.name)
-    if found is None or found.status is not WorkflowExecutionStatus.RUNNING:
+    attempt = await find_attempt(client, record.name)
+    if attempt is None or attempt.status is not WorkflowExecutionStatus.RUNNING:
         return
-    memo = await found.memo()
+    memo = await attempt.memo()
     if memo.get(MEMO_FIRST_BACKUP) and memo.get(names.MEMO_CLUSTER_UID) == record.uid:
         with _ignore_not_found():
-            await client.get_workflow_handle(found.id, run_id=found.run_id).terminate(
+            await client.get_workflow_handle(attempt.id, run_id=attempt.run_id).terminate(
                 reason="the cluster's backups have ended", rpc_timeout=_RPC_TIMEOUT
             )
 
@@ -211,9 +216,9 @@ async def find_schedule(client: Client, cluster: ClusterKey) -> ScheduleDescript
     """Return the cluster's schedule; None if there is none, or if it belongs to another provider."""
     handle = client.get_schedule_handle(names.backup_schedule_id(cluster.name))
     with _ignore_not_found():
-        found = await handle.describe(rpc_timeout=_RPC_TIMEOUT)
-        provider = (await _read_request(client, found)).get("provider", cluster.provider)
-        return found if provider == cluster.provider else None
+        description = await handle.describe(rpc_timeout=_RPC_TIMEOUT)
+        provider = (await _read_request(client, description)).get("provider", cluster.provider)
+        return description if provider == cluster.provider else None
     return None
 
 

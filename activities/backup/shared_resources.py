@@ -28,11 +28,12 @@ def list_shared_resources(clients: Clients, record: ClusterRecord) -> SharedReso
                 (api.list_volumes, _is_cloud_volume),
                 (api.list_cron_jobs, _is_scheduled),
             )
-            found = run_parallel([partial(_sample, record.name, *kind) for kind in kinds], len(kinds))
+            calls = [partial(_sample, record.name, list_all, is_shared) for list_all, is_shared in kinds]
+            load_balancers, volumes, cron_jobs = run_parallel(calls, len(calls))
     except _UNREADABLE as error:
         _warn(record.name, error)
         return None
-    return SharedResources(load_balancers=found[0], volumes=found[1], cron_jobs=found[2])
+    return SharedResources(load_balancers=load_balancers, volumes=volumes, cron_jobs=cron_jobs)
 
 
 def _sample(
@@ -40,7 +41,9 @@ def _sample(
 ) -> ObjectSample | None:
     """Count and name the shared objects of one kind; None if that kind cannot be listed."""
     try:
-        return ObjectSample.of(_name(item["metadata"]) for item in list_all() if is_shared(item["spec"]))
+        return ObjectSample.of(
+            _qualified_name(item["metadata"]) for item in list_all() if is_shared(item["spec"])
+        )
     except _UNREADABLE as error:
         _warn(cluster, error)
         return None
@@ -60,7 +63,7 @@ def _is_scheduled(spec: Json) -> bool:
     return not spec.get("suspend")
 
 
-def _name(metadata: Json) -> str:
+def _qualified_name(metadata: Json) -> str:
     return "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
 
 

@@ -68,15 +68,14 @@ class Snapshots:
         """
         machines = machines_in_service(self.ecs, self.record)
         running = {machine.node_name: machine for machine in machines if machine.status == "Running"}
-        missing = {"health": Health.UNKNOWN}
         members = [
-            member if member.name in running else member.model_copy(update=missing)
+            member if member.name in running else member.model_copy(update={"health": Health.UNKNOWN})
             for member in memory.last_members
         ]
         if not has_quorum(members):
             return None
-        old = list_old_members(self.record, machines)
-        return running[choose_backup_member(members, memory.different_members, old).name]
+        old_members = list_old_members(self.record, machines)
+        return running[choose_backup_member(members, memory.different_members, old_members).name]
 
     def choose_source(
         self,
@@ -105,12 +104,13 @@ class Snapshots:
         if to_restore is not None:
             running = self._select_readers(running, to_restore)
         reachable = [member for member in members if member.name in running]
-        old = list_old_members(self.record, machines)
-        previous = [member for member in reachable if running[member.name].instance_id == preferred]
+        old_members = list_old_members(self.record, machines)
+        on_preferred = [member for member in reachable if running[member.name].instance_id == preferred]
+        candidates = on_preferred or reachable
         if min_revision is not None and not has_quorum(members):
-            survivor = choose_surviving_member(previous or reachable, min_revision, different, old)
+            survivor = choose_surviving_member(candidates, min_revision, different, old_members)
             return running[survivor.name], False
-        return running[choose_backup_member(previous or reachable, different, old).name], True
+        return running[choose_backup_member(candidates, different, old_members).name], True
 
     def begin_upload(self, date: str) -> str:
         """Begin a multipart upload and return its id."""
@@ -143,7 +143,9 @@ class Snapshots:
         self, machine: MachineState, date: str, upload_id: str, snapshot: LocalSnapshot
     ) -> dict[int, str]:
         """Upload the missing parts from the machine. Return the ETags of all parts."""
-        size, etags, encrypted = snapshot.stored.size, dict(snapshot.etags), snapshot.ciphertext is not None
+        size = snapshot.stored.size
+        encrypted = snapshot.ciphertext is not None
+        etags = dict(snapshot.etags)
         while remaining := operations.remaining_parts(size, etags):
             urls = self._urls(date, upload_id, remaining[: operations.PARTS_PER_COMMAND])
             operation = operations.upload_parts(date, upload_id, urls, size, encrypted=encrypted)
@@ -158,8 +160,8 @@ class Snapshots:
         # NotFoundError means that an earlier attempt completed the upload.
         with suppress(NotFoundError):
             self.bucket.complete_parts(key, upload_id, etags)
-        found = self.bucket.head(key)
-        if found is None or found.size != size:
+        uploaded = self.bucket.head(key)
+        if uploaded is None or uploaded.size != size:
             raise PermanentError(f"{key} did not arrive complete in the bucket; take another backup")
 
     def verify(

@@ -50,8 +50,9 @@ def digest_settings(bucket: Bucket, source: ClusterRecord, entry: BackupEntry) -
 def mark_bases(store: BackupStore, entries: Collection[BackupEntry], bases: Collection[str]) -> None:
     """Set `base_only` of these entries to whether their date is among `bases`."""
     for known in entries:
+        is_outdated = known.base_only != (known.date in bases)
         # The entry is read again, because a drill or a copy may have changed it.
-        if known.base_only != (known.date in bases) and (entry := store.entry(known.date)):
+        if is_outdated and (entry := store.entry(known.date)):
             store.write_entry(entry.model_copy(update={"base_only": entry.date in bases}))
 
 

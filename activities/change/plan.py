@@ -65,17 +65,20 @@ class ChangePlanning(ActivityGroup):
 
 def _require_setups(clients: Clients, record: ClusterRecord, desired: NodeSetup, *, has_upload: bool) -> None:
     """Raise InvalidInput for an unknown revision, unless `store_setups` will check it, or a missing name."""
-    present = record.config.node_setup
-    if desired.revisions - present.revisions and not has_upload:
+    current = record.config.node_setup
+    new_revisions = desired.revisions - current.revisions
+    if new_revisions and not has_upload:
         desired.require_known(read_bundle(clients, record).setups)
-    if present.named.keys() - desired.named.keys():
-        require_used_setups(present, desired, read_stored_objects(clients, record))
+    removed_names = current.named.keys() - desired.named.keys()
+    if removed_names:
+        require_used_setups(current, desired, read_stored_objects(clients, record))
 
 
 def _plan_forward(
     clients: Clients, record: ClusterRecord, request: ChangeRequest, machines: Sequence[MachineState]
 ) -> ChangePlan:
-    provider, bucket, notes = clients.provider(record.provider), clients.bucket(record.provider), list[str]()
+    provider, bucket = clients.provider(record.provider), clients.bucket(record.provider)
+    notes: list[str] = []
     if (config := request.config) is not None:
         require_size(config)
         _require_setups(clients, record, config.node_setup, has_upload=bool(request.setup_reference))
@@ -109,18 +112,18 @@ def _plan_forward(
     return with_findings(plan, run_preflight(clients, record, plan.stages), request.ignored_checks)
 
 
-def _resolve_image(ecs: EcsClient, present: str, written: str) -> tuple[str, list[str]]:
+def _resolve_image(ecs: EcsClient, current_id: str, requested: str) -> tuple[str, list[str]]:
     """Resolve `iaas.image` to an id, with notes. A family keeps its current image, to avoid a rollout."""
-    if written == present or not is_image_family(written):
-        return written, []
-    current, newest = ecs.image(present), ecs.image(written)
+    if requested == current_id or not is_image_family(requested):
+        return requested, []
+    current, newest = ecs.image(current_id), ecs.image(requested)
     if newest is None:
         raise InvalidInput(
-            "iaas.image", f"the region has no image of the family {written}", f"write {present}"
+            "iaas.image", f"the region has no image of the family {requested}", f"write {current_id}"
         )
-    if current is None or current.family != written or newest.image_id == present:
+    if current is None or current.family != requested or newest.image_id == current_id:
         return newest.image_id, []
-    return present, [f"{written} has a newer image; to use it, set iaas.image to {newest.image_id}"]
+    return current_id, [f"{requested} has a newer image; to use it, set iaas.image to {newest.image_id}"]
 
 
 def plan_rollback_or_finalize(clients: Clients, record: ClusterRecord, request: ChangeRequest) -> ChangePlan:
@@ -131,7 +134,8 @@ def plan_rollback_or_finalize(clients: Clients, record: ClusterRecord, request: 
     package = require_rollback(record).old.software
     # If the package was deleted, machines install the latest upload with the same name.
     uploads = [entry for entry in read_package_index(bucket).packages if entry.name == package.name]
-    if not any(bucket.head(entry.key) for entry in (package, *uploads) if entry.versions == package.versions):
+    usable = [entry for entry in (package, *uploads) if entry.versions == package.versions]
+    if not any(bucket.head(entry.key) for entry in usable):
         raise InvalidInput(
             "--back",
             f"oss://{bucket.name}/{package.key} was deleted",

@@ -56,8 +56,9 @@ class Rehearsals(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def check_rehearsal(self, request: RehearsalRequest) -> None:
         """Raise InvalidInput unless the cluster is running and can be upgraded directly to the package."""
-        record, package = read_running_cluster(self._clients, request), request.package
-        bucket, version = self._clients.bucket(record.provider), package.versions.kubernetes
+        record = read_running_cluster(self._clients, request)
+        bucket = self._clients.bucket(record.provider)
+        package, version = request.package, request.package.versions.kubernetes
         require_next_version(record.actual or record.asked, package.versions)
         if bucket.head(package.key) is None:
             remedy = f"upload it: wdrip build --upload --kubernetes {version}"
@@ -68,12 +69,11 @@ class Rehearsals(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def rehearse_versions(self, task: RehearsalTask) -> RehearsalReport:
         """Run both versions, and compare them. A retry skips the scripts that have finished."""
-        old, new, entry = task.backup.package, task.request.package, task.backup.entry
         ecs = connect(self._clients, task.cluster, task.machine.instance_id)
         run_both(lambda: self._install(ecs, task), lambda: self._send_settings(task))
-        before = _take_inventory(ecs, task, "old", old)
-        after = _take_inventory(ecs, task, "new", new)
-        return judge_rehearsal(before, after, entry.date, clock.now())
+        before = _take_inventory(ecs, task, "old", task.backup.package)
+        after = _take_inventory(ecs, task, "new", task.request.package)
+        return judge_rehearsal(before, after, task.backup.entry.date, clock.now())
 
     def _install(self, ecs: EcsClient, task: RehearsalTask) -> None:
         package, versions = task.request.package, task.request.package.versions
@@ -94,8 +94,9 @@ def _take_inventory(
     ecs: EcsClient, task: RehearsalTask, side: operations.Side, package: PackageEntry
 ) -> ApiInventory:
     """Start one Kubernetes version in the sandbox, and read its API inventory page by page."""
-    instance_id, ip, size = task.machine.instance_id, task.machine.private_ip, task.backup.entry.size
-    run_operation(ecs, instance_id, operations.rehearse_version(side, package.sha256, ip, size))
+    instance_id = task.machine.instance_id
+    start = operations.rehearse_version(side, package.sha256, task.machine.private_ip, task.backup.entry.size)
+    run_operation(ecs, instance_id, start)
     pages = []
     for number in count():
         output = run_operation(ecs, instance_id, operations.read_inventory(side, number))
@@ -173,8 +174,8 @@ def _read_data(api: ClusterApi, name: str) -> dict[str, str]:
 
 def _read_coredns(api: ClusterApi, record: ClusterRecord, task: RehearsalTask) -> dict[str, str]:
     """Return the data of CoreDNS's ConfigMap; empty if CoreDNS was deleted or has a custom image."""
-    found = api.system_object("deployments", DNS)
-    containers = found["spec"]["template"]["spec"]["containers"] if found else []
-    known = [task.backup.package, *filter(None, [record.worker_software])]
-    is_own = with_images_of(containers, DNS, image_repository(record.config), task.request.package, known)
+    deployment = api.system_object("deployments", DNS)
+    containers = deployment["spec"]["template"]["spec"]["containers"] if deployment else []
+    packages = [task.backup.package, *filter(None, [record.worker_software])]
+    is_own = with_images_of(containers, DNS, image_repository(record.config), task.request.package, packages)
     return _read_data(api, DNS) if is_own else {}

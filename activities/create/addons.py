@@ -79,14 +79,11 @@ class Addons(ActivityGroup):
             except PermanentError as error:
                 if not watch.problems:
                     raise
-                # With several problems, omit the add-on's name to save space: the pod's name contains it.
-                short = len(watch.problems) > 1
-                messages = [
-                    describe_addon_problem(
-                        api, replace(problem, addon="") if short and problem.pod else problem
-                    )
-                    for problem in watch.problems
-                ]
+                problems = list(watch.problems)
+                if len(problems) > 1:
+                    # Omit the add-on's name to save space: the pod's name contains it.
+                    problems = [replace(item, addon="") if item.pod else item for item in problems]
+                messages = [describe_addon_problem(api, problem) for problem in problems]
                 raise PermanentError(planning.describe_create_failure(messages, _REMEDY)) from error
             return _describe_proxy_fallback(api, record)
 
@@ -102,25 +99,25 @@ class Addons(ActivityGroup):
 
         An admission rule that deadlocks the cluster is reported first.
         """
-        end = time.monotonic() + task.patience
+        deadline = time.monotonic() + task.patience
         record = read_record(self._clients, task.cluster).with_network(task.network)
         with cluster_api(self._clients, record) as api:
             watch = AddonWatch(api, lambda: check_services(self._clients, record))
-            seen = watch.poll()
-            while isinstance(seen, Pending) and time.monotonic() < end:
-                activity.heartbeat(seen)
+            result = watch.poll()
+            while isinstance(result, Pending) and time.monotonic() < deadline:
+                activity.heartbeat(result)
                 pause(_POLL_SECONDS)
-                seen = watch.poll()
+                result = watch.poll()
             if deadlock := find_blocking_rule(api):
                 return deadlock
-            if not isinstance(seen, Pending):
+            if not isinstance(result, Pending):
                 return planning.report_healthy()
             if watch.problems:
                 limit = planning.MAX_LISTED_ADDONS
                 detailed = [describe_addon_problem(api, problem) for problem in watch.problems[:limit]]
                 rest = [problem.describe() for problem in watch.problems[limit:]]
                 return planning.report_unhealthy([*detailed, *rest])
-            return addons_unknown(seen.seen)
+            return addons_unknown(result.seen)
 
 
 def render_addon(clients: Clients, record: ClusterRecord, addon: OptionalAddon) -> list[dict[str, Any]]:
@@ -141,11 +138,11 @@ def check_services(clients: Clients, record: ClusterRecord) -> str:
     if master is None:
         return "no master is running to check DNS and Services"
     operation = operations.try_services(record.config.network.domain)
-    found = query_machine(ecs, master.instance_id, operation, _SERVICE_CHECK_SECONDS)
-    if found.output is None:
+    reply = query_machine(ecs, master.instance_id, operation, _SERVICE_CHECK_SECONDS)
+    if reply.output is None:
         return f"{master.instance_id} did not check DNS and Services within {_SERVICE_CHECK_SECONDS} s"
     try:
-        result = operations.parse_services_result(found.output)
+        result = operations.parse_services_result(reply.output)
     except ValueError as error:
         return f"{master.instance_id}: {error}"
     return "" if result == "ok" or result.startswith("none") else result
@@ -179,20 +176,21 @@ class AddonWatch:
     def poll(self) -> bool | Pending:
         """Return True once the add-ons are healthy."""
         try:
-            seen = self._observe()
+            observation = self._observe()
         except TemporaryError as error:
             self._runs = None
             return Pending(seen=str(error))
-        self.problems, now = seen.problems, time.monotonic()
-        if seen.problems:
+        self.problems = observation.problems
+        now = time.monotonic()
+        if observation.problems:
             self._runs = None
-            listed = seen.problems[: planning.MAX_LISTED_ADDONS]
+            listed = observation.problems[: planning.MAX_LISTED_ADDONS]
             return Pending(seen="; ".join(problem.describe() for problem in listed))
-        if seen.runs != self._runs:
-            self._runs, self._since = seen.runs, now
-        if now - self._since < seen.steady_seconds:
-            return Pending(seen=f"all are Ready, but so far for less than {seen.steady_seconds:.0f} s")
-        if seen.has_dns and (message := self._check_services()):
+        if observation.runs != self._runs:
+            self._runs, self._since = observation.runs, now
+        if now - self._since < observation.steady_seconds:
+            return Pending(seen=f"all are Ready, but so far for less than {observation.steady_seconds:.0f} s")
+        if observation.has_dns and (message := self._check_services()):
             self.problems = (AddonProblem("Services", message),)
             return Pending(seen=message)
         return True
@@ -217,8 +215,8 @@ class AddonWatch:
 
 
 def _describe_proxy_fallback(api: ClusterApi, record: ClusterRecord) -> list[str]:
-    found = api.system_object("configmaps", PROXY) or {}
-    config = found.get("data", {}).get(_PROXY_CONFIG, "")
+    config_map = api.system_object("configmaps", PROXY) or {}
+    config = config_map.get("data", {}).get(_PROXY_CONFIG, "")
     return planning.describe_proxy_fallback(record.config.network.mode, config) if config else []
 
 

@@ -55,9 +55,9 @@ class ApiAccess(ActivityGroup):
         address = record.endpoints.private
 
         def find_problem() -> str:
-            found = reachability.probe(address, names.API_PORT)
+            result = reachability.probe(address, names.API_PORT)
             # If the result is unknown, `check_api_access` decides once there is an API server.
-            return "" if found in (Reachability.REACHED, Reachability.UNKNOWN) else found.value
+            return "" if result in (Reachability.REACHED, Reachability.UNKNOWN) else result.value
 
         _await_access(record, f"the private endpoint {address}", find_problem)
 
@@ -97,25 +97,27 @@ class ApiAccess(ActivityGroup):
 
     def _verify_allow_list(self, record: ClusterRecord, balancer_id: str) -> None:
         """Raise PermanentError unless the load balancer itself reports the record's allow-list."""
-        slb, sources = self._clients.slb(record.provider), record.config.api_endpoint.allowed_sources
-        wanted = None if sources is None else {str(record.config.iaas.vpccidr), *sources}
+        slb = self._clients.slb(record.provider)
+        sources = record.config.api_endpoint.allowed_sources
+        desired = None if sources is None else {str(record.config.iaas.vpccidr), *sources}
         for seconds in CONFIRM_PAUSES:
             pause(seconds)
-            found = slb.allowed_sources(balancer_id, names.API_PORT)
-            if found == wanted:
+            actual = slb.allowed_sources(balancer_id, names.API_PORT)
+            if actual == desired:
                 return
-            if found and wanted and found > wanted and not (found - wanted) & self._read_sources(record):
+            extra = actual - desired if actual and desired and actual > desired else None
+            if extra and extra.isdisjoint(self._read_previous_sources(record)):
                 # Users add an entry in the console to let in a worker whose address has changed.
-                others = ", ".join(sorted(found - wanted))
+                others = ", ".join(sorted(extra))
                 activity.logger.warning("the load balancer of %s also admits %s", record.name, others)
                 return
-        admitted = ", ".join(sorted(found)) if found else "every address"
+        admitted = ", ".join(sorted(actual)) if actual else "every address"
         raise PermanentError(
             f"ROS reports success, but port {names.API_PORT} of {balancer_id} admits {admitted}",
             remedy="check the listener's access control in the CLB console",
         )
 
-    def _read_sources(self, record: ClusterRecord) -> set[str]:
+    def _read_previous_sources(self, record: ClusterRecord) -> set[str]:
         """Return the previous allow-list from the stored record, which is updated only after the change."""
         key = ClusterKey(name=record.name, uid=record.uid, provider=record.provider)
         try:
@@ -153,7 +155,8 @@ def _await_access(record: ClusterRecord, target: str, find_problem: Callable[[],
 
 
 def _remedy(record: ClusterRecord) -> str:
-    endpoint, remedies = record.config.api_endpoint, []
+    endpoint = record.config.api_endpoint
+    remedies = []
     if not endpoint.public:
         remedies.append(
             f"apiEndpoint.public is false, so run every Temporal worker in {record.vpc_id} or in a network "

@@ -101,10 +101,10 @@ def check_image(candidate: Candidate) -> Finding:
     if minor(candidate.config.kubernetes.version) > minor(BUILT_MINORS[-1]):
         # The version is probably mistyped, which `check_package` reports.
         return Finding.passed("wdrip does not know what this version needs; it will check the first machine")
-    known, asked = require_image_runs(candidate.config), candidate.config.iaas.image
-    return Finding.passed(
-        known, [f"image {asked} is {candidate.image_id}"] if candidate.image_id != asked else []
-    )
+    summary = require_image_runs(candidate.config)
+    requested = candidate.config.iaas.image
+    notes = [f"image {requested} is {candidate.image_id}"] if candidate.image_id != requested else []
+    return Finding.passed(summary, notes)
 
 
 def check_package(candidate: Candidate) -> Finding:
@@ -155,14 +155,14 @@ def check_template(candidate: Candidate) -> Finding:
 
 def check_zone(candidate: Candidate) -> Finding:
     iaas, clients, key = candidate.config.iaas, candidate.clients, candidate.provider.key
-    balancers = clients.slb(key).zones()
-    availability.require_zone_has("classic load balancers", iaas.zoneid, balancers, balancers)
-    gateways = None if iaas.vpc else clients.vpc(key).nat_zones()
-    if gateways:
-        availability.require_zone_has("enhanced NAT gateways", iaas.zoneid, gateways, gateways & balancers)
-    if not balancers or gateways == set():
-        raise NotCheckedError(f"{'VPC' if balancers else 'CLB'} does not report its zones")
-    return Finding.passed(f"{iaas.zoneid} has load balancers{' and NAT gateways' if gateways else ''}")
+    clb_zones = clients.slb(key).zones()
+    availability.require_zone_has("classic load balancers", iaas.zoneid, clb_zones, clb_zones)
+    nat_zones = None if iaas.vpc else clients.vpc(key).nat_zones()
+    if nat_zones:
+        availability.require_zone_has("enhanced NAT gateways", iaas.zoneid, nat_zones, nat_zones & clb_zones)
+    if not clb_zones or nat_zones == set():
+        raise NotCheckedError(f"{'VPC' if clb_zones else 'CLB'} does not report its zones")
+    return Finding.passed(f"{iaas.zoneid} has load balancers{' and NAT gateways' if nat_zones else ''}")
 
 
 def check_stock(candidate: Candidate) -> Finding:
@@ -190,9 +190,9 @@ def check_fit(candidate: Candidate) -> Finding:
 
 
 def check_quota(candidate: Candidate) -> Finding:
-    kind = candidate.ecs.instance_type(candidate.config.iaas.instance)
+    instance_type = candidate.ecs.instance_type(candidate.config.iaas.instance)
     limits = candidate.clients.account(candidate.provider.key).limits()
-    return check_limits(limits, kind.cpu if kind else MIN_MASTER_VCPUS)
+    return check_limits(limits, instance_type.cpu if instance_type else MIN_MASTER_VCPUS)
 
 
 def check_limits(limits: AccountLimits, vcpus: int) -> Finding:

@@ -41,9 +41,9 @@ class Infrastructure(ActivityGroup):
             )
         except AlreadyExistsError:
             # An earlier attempt may have created it, with a client token that has expired since.
-            found = find_own_stack(ros, record)
-            if found:
-                return found.stack_id
+            own_stack = find_own_stack(ros, record)
+            if own_stack:
+                return own_stack.stack_id
             raise PermanentError(
                 f"ROS stack {name} exists and is not this cluster's; delete it, or choose another name"
             ) from None
@@ -51,7 +51,7 @@ class Infrastructure(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def await_stack(self, record: ClusterRecord) -> InfrastructureOutputs:
         """Wait until the stack is complete. Raises PermanentError with ROS's reasons if it fails."""
-        stack = self._await(self._clients.ros(record.provider), record.stack_id)
+        stack = self._await_complete(self._clients.ros(record.provider), record.stack_id)
         return parse_stack_outputs(stack.stack_id, stack.outputs)
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -61,7 +61,7 @@ class Infrastructure(ActivityGroup):
         attempt_id = _digest(",".join(sorted(task.instance_ids)))
         update_backends(self._clients.ros(record.provider), record, task.instance_ids, attempt_id)
 
-    def _await(self, ros: RosClient, stack_id: str) -> Stack:
+    def _await_complete(self, ros: RosClient, stack_id: str) -> Stack:
         def check_complete() -> Stack | Pending:
             stack = ros.stack(stack_id)
             if stack is None:

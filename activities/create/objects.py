@@ -49,7 +49,8 @@ def install_crds(api: ClusterApi) -> None:
         api.apply_crd(crd)
 
     def check_established() -> bool | Pending:
-        missing = [name for crd in crds if not api.is_established(name := crd["metadata"]["name"])]
+        crd_names = [crd["metadata"]["name"] for crd in crds]
+        missing = [name for name in crd_names if not api.is_established(name)]
         return not missing or Pending(seen=f"not served yet: {', '.join(missing)}")
 
     wait_for("MasterSet and NodePool to be served", check_established, "check the API server's log")
@@ -97,7 +98,8 @@ def _apply_all(api: ClusterApi, manifests: list[Manifest]) -> list[str]:
         now = time.monotonic()
         if len(failed) < len(waiting):
             last_progress = now
-        if failed and (now - last_progress > MAX_STALL_SECONDS or datetime.now(UTC) >= deadline()):
+        is_stalled = now - last_progress > MAX_STALL_SECONDS
+        if failed and (is_stalled or datetime.now(UTC) >= deadline()):
             return [*rejected, *(f"{manifest.description}: {error_text}" for manifest, error_text in failed)]
         waiting = failed
         if waiting:

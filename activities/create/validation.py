@@ -50,7 +50,8 @@ class Validation(ActivityGroup):
         setups = read_uploaded_setups(self._clients, request.provider, request.setup_reference)
         config.node_setup.require_known(setups)
         candidate = Candidate(config, provider, self._clients)
-        notes, choice = require_all(candidate), candidate.software
+        notes = require_all(candidate)
+        choice = candidate.software
         require_second_bucket(provider, config.backup)
         require_command_fits(config, choice.package.versions.kubernetes)
         return ValidationResult(

@@ -35,7 +35,8 @@ class CloudResources(ActivityGroup):
     def delete_machines(self, record: ClusterRecord) -> None:
         """Delete the machines with the cluster's tags or in its record, and wait until they are gone."""
         reject_former_owner(self._clients.bucket(record.provider), record)
-        ecs, full_record = self._clients.ecs(record.provider), record
+        ecs = self._clients.ecs(record.provider)
+        full_record = record
         # If the bucket is unreachable, delete the known machines anyway; `confirm_gone` reads it again.
         with suppress(TemporaryError):
             full_record = self._with_workers(record)
@@ -53,7 +54,8 @@ class CloudResources(ActivityGroup):
         if stack is None:
             return
 
-        pauses, remedy = iter(RETRY_PAUSES), "check the stack's events in the ROS console"
+        pauses = iter(RETRY_PAUSES)
+        remedy = "check the stack's events in the ROS console"
 
         def check_gone() -> bool | Pending:
             current = ros.stack(stack.stack_id)
@@ -76,8 +78,8 @@ class CloudResources(ActivityGroup):
     def confirm_gone(self, record: ClusterRecord) -> None:
         """Raise PermanentError if a machine, the security group of a sandbox or the stack remains."""
         ecs = self._clients.ecs(record.provider)
-        found = list_instances(ecs, self._with_workers(record))
-        remaining = [describe_instances(found)] if found else []
+        instances = list_instances(ecs, self._with_workers(record))
+        remaining = [describe_instances(instances)] if instances else []
         groups = _find_sandbox_groups(ecs, {names.TAG_CLUSTER_UID: record.uid})
         remaining += [f"security group {group_id}" for group_id in groups]
         ros = self._clients.ros(record.provider)
@@ -103,7 +105,8 @@ def delete_instances(ecs: EcsClient, what: str, find: Callable[[], list[Instance
     """Delete the instances that `find` returns until none is left. `what` describes them in messages."""
 
     def delete_remaining() -> bool | Pending:
-        remaining, errors = find(), []
+        remaining = find()
+        errors = []
         for instance in remaining:
             try:
                 ecs.delete_instance(instance.instance_id)
@@ -138,11 +141,11 @@ def delete_sandbox_groups(ecs: EcsClient, tags: Mapping[str, str], pauses: Seque
 
 def _find_sandbox_groups(ecs: EcsClient, tags: Mapping[str, str]) -> list[str]:
     try:
-        found = ecs.security_groups.find(tags)
+        groups = ecs.security_groups.find(tags)
     except ForbiddenError:
         # Without this permission, a sandbox gets no group of its own.
         return []
-    return [group_id for group_id, own in found.items() if names.TAG_SANDBOX in own]
+    return [group_id for group_id, group_tags in groups.items() if names.TAG_SANDBOX in group_tags]
 
 
 def describe_instances(instances: list[Instance]) -> str:
@@ -171,7 +174,7 @@ class BucketObjects(ActivityGroup):
                 remove_logs(bucket, record.name)
             bucket.delete(names.stored_objects_key(record.name))
             bucket.delete(names.memory_key(record.name))
-            for found in bucket.list(names.object_lists_prefix(record.name)):
-                bucket.delete(found.key)
+            for object_list in bucket.list(names.object_lists_prefix(record.name)):
+                bucket.delete(object_list.key)
             remove_owners(bucket, record.uid)
             bucket.delete(names.cluster_key(record.name))

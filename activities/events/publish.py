@@ -57,27 +57,27 @@ class Batches:
 
     def __init__(self, gap_seconds: float = GAP_SECONDS) -> None:
         self._gap_seconds = gap_seconds
-        self._open: dict[str, _Batch] = {}
-        self._next: dict[str, float] = {}
+        self._unsent: dict[str, _Batch] = {}
+        self._next_send_at: dict[str, float] = {}
         """When each receiver may get its next message."""
         self._throttled_until: dict[str, float] = {}
 
     async def send(self, receiver: Receiver, items: Sequence[Item], language: Language) -> None:
         """Add the items to the receiver's next message, and wait until it is sent. Raises TemporaryError."""
-        if batch := self._open.get(receiver.name):
+        if batch := self._unsent.get(receiver.name):
             batch.items += items
         else:
-            batch = self._open[receiver.name] = _Batch(list(items))
+            batch = self._unsent[receiver.name] = _Batch(list(items))
             batch.sending = asyncio.create_task(self._send_when_due(receiver, batch, language))
             batch.sending.add_done_callback(lambda task: task.cancelled() or task.exception())
         await asyncio.shield(batch.sending)
 
     async def _send_when_due(self, receiver: Receiver, batch: _Batch, language: Language) -> None:
         try:
-            await asyncio.sleep(self._next.get(receiver.name, 0) - time.monotonic())
+            await asyncio.sleep(self._next_send_at.get(receiver.name, 0) - time.monotonic())
         finally:
-            del self._open[receiver.name]
-        self._next[receiver.name] = time.monotonic() + self._choose_gap(receiver)
+            del self._unsent[receiver.name]
+        self._next_send_at[receiver.name] = time.monotonic() + self._choose_gap(receiver)
         try:
             await send(receiver, compose(batch.items, language))
         except ThrottledError:
@@ -90,9 +90,9 @@ class Batches:
             return _THROTTLED_GAP_SECONDS
         if receiver.type in RATE_LIMIT_CODES:
             return _ROBOT_GAP_SECONDS
-        return (
-            min(self._gap_seconds, _WEBHOOK_GAP_SECONDS) if receiver.type == "webhook" else self._gap_seconds
-        )
+        if receiver.type == "webhook":
+            return min(self._gap_seconds, _WEBHOOK_GAP_SECONDS)
+        return self._gap_seconds
 
 
 class Events:
@@ -124,7 +124,9 @@ async def publish(
     task: PublishTask, settings: NotificationSettings, batches: Batches, store: Callable[[], None]
 ) -> Published:
     """Update the history and notify the receivers. store: a blocking write that may raise WdripError."""
-    errors, deliveries, due = list[str](), dict[str, Delivery](), list[datetime | None]()
+    errors: list[str] = []
+    deliveries: dict[str, Delivery] = {}
+    retry_times: list[datetime | None] = []
 
     async def update_history() -> bool:
         try:
@@ -153,14 +155,14 @@ async def publish(
             errors.append(f"receiver {receiver.name} was not notified: {error}")
             delivery = planned.failed(clock.now())
         deliveries[receiver.name] = delivery
-        due.append(planned.held_until or delivery.retry_at)
+        retry_times.append(planned.held_until or delivery.retry_at)
 
     stored, _ = await asyncio.gather(
         update_history(), asyncio.gather(*map(notify, settings.section.receivers))
     )
     for error in errors:
         _log.warning("%s: %s", task.cluster.name, error)
-    next_at = min(filter(None, due), default=None)
+    next_at = min(filter(None, retry_times), default=None)
     return Published(stored=stored, deliveries=deliveries, next_at=next_at, errors=tuple(errors))
 
 

@@ -57,14 +57,15 @@ def _finish_deletion(api: ClusterApi, stored: StoredObjects | None) -> bool | Pe
     if not terminating:
         return True
     blockers = []
-    for pool in api.node_pools() if _includes_node_pool_crd(terminating) else ():
+    pools = api.node_pools() if _includes_node_pool_crd(terminating) else []
+    for pool in pools:
         metadata = pool["metadata"]
         finalizers = metadata.get("finalizers") or []
         others = [finalizer for finalizer in finalizers if finalizer != resources.POOL_FINALIZER]
         # A NodePool without a stored copy could not be recreated, so it keeps its finalizer.
         if stored is None or stored.pool(metadata["name"]) is None:
             blockers.append(f"NodePool {metadata['name']}, which has no copy in the bucket")
-        elif len(others) < len(finalizers) and "deletionTimestamp" in metadata:
+        elif resources.POOL_FINALIZER in finalizers and "deletionTimestamp" in metadata:
             api.set_finalizers(pool, others)
         if others:
             blockers.append(f"NodePool {metadata['name']} with {', '.join(others)}")
@@ -84,7 +85,8 @@ def _establish_crds(api: ClusterApi) -> bool | Pending:
     for crd in crds:
         if crd["metadata"]["name"] not in existing:
             api.apply_crd(crd)
-    missing = [name for crd in crds if not api.is_established(name := crd["metadata"]["name"])]
+    crd_names = [crd["metadata"]["name"] for crd in crds]
+    missing = [name for name in crd_names if not api.is_established(name)]
     return not missing or Pending(seen=f"not served yet: {', '.join(missing)}")
 
 
@@ -92,15 +94,12 @@ def release_pool(api: ClusterApi, name: str) -> None:
     """Remove wdrip's finalizer from a terminating NodePool, and wait until it is gone."""
 
     def is_gone() -> bool | Pending:
-        found = api.node_pool(name)
-        if found is None or "deletionTimestamp" not in found["metadata"]:
+        pool = api.node_pool(name)
+        if pool is None or "deletionTimestamp" not in pool["metadata"]:
             return True
-        remaining = [
-            finalizer
-            for finalizer in found["metadata"].get("finalizers") or []
-            if finalizer != resources.POOL_FINALIZER
-        ]
-        api.set_finalizers(found, remaining)
+        finalizers = pool["metadata"].get("finalizers") or []
+        remaining = [finalizer for finalizer in finalizers if finalizer != resources.POOL_FINALIZER]
+        api.set_finalizers(pool, remaining)
         return Pending(
             seen=f"it is still blocked by {', '.join(remaining)}" if remaining else "it is being deleted"
         )

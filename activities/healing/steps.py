@@ -82,8 +82,8 @@ class MachineSteps:
             timeout = min(policy.timeout_seconds, HEALING_DRAIN_SECONDS)
             policy = policy.model_copy(update={"timeout_seconds": timeout})
             try:
-                for heir in task.act.target.heirs:
-                    carry_over(api, name, heir)
+                for replacement in task.act.target.heirs:
+                    carry_over(api, name, replacement)
                 # On another Node, a pod would not start, or would start on an empty hostPath directory.
                 # So pods with local data stay, unless a user requested the removal (`ordered`).
                 keep = () if task.act.target.ordered else list_pods_with_data(api, name)
@@ -154,7 +154,8 @@ class MachineSteps:
         """Replace the system disk, and wait until Cloud Assistant responds."""
         record, ecs, instance_id = task.record, self._ecs(task), task.act.target.instance_id
         machine = self._require_machine(task)
-        token, iaas = names.client_token(record.uid, f"disk/{task.attempt_id}"), record.config.iaas
+        iaas = record.config.iaas
+        token = names.client_token(record.uid, f"disk/{task.attempt_id}")
         # Check what ECS would reject before the machine is stopped.
         gigabytes = max(ecs.system_disk_gigabytes(instance_id), self._desired_disk_gigabytes(task, machine))
         image = ecs.image(machine.image_id)
@@ -162,7 +163,7 @@ class MachineSteps:
             raise PermanentError(
                 f"its image {machine.image_id} is not available, so its disk was not replaced"
             )
-        deleted = self._check_local_volumes(task, machine)
+        data_loss_note = self._check_local_volumes(task, machine)
         if machine.status != "Stopped":
             ecs.stop_instance(instance_id, force=True, keep_capacity=True)
             await_status(ecs, instance_id, "Stopped")
@@ -174,14 +175,14 @@ class MachineSteps:
         except PermanentError:
             ecs.start_instance(instance_id)
             raise
-        tag = tag_with_new_disk(record, machine.spec, master=machine.role == names.ROLE_MASTER)
-        if tag != machine.spec:
+        spec_tag = tag_with_new_disk(record, machine.spec, master=machine.role == names.ROLE_MASTER)
+        if spec_tag != machine.spec:
             # If ECS has no room for the tag, the machine counts as outdated. Start it anyway.
             with suppress(PermanentError):
-                ecs.tag_instances([instance_id], {names.TAG_SPEC: tag})
+                ecs.tag_instances([instance_id], {names.TAG_SPEC: spec_tag})
         start_when_possible(ecs, instance_id)
         await_running(ecs, instance_id)
-        return deleted
+        return data_loss_note
 
     @attempt_activity("join_worker")
     def join_worker(self, task: StepCall) -> None:
@@ -201,20 +202,21 @@ class MachineSteps:
 
         A former master with local volumes is held instead, so that its replacement does not wait for a user.
         """
-        ecs, target, machine = self._ecs(task), task.act.target, self._find_machine(task)
+        ecs, target = self._ecs(task), task.act.target
+        machine = self._find_machine(task)
         if machine is None:
             return self._release_held(task)
         with cluster_api(self._clients, task.record) as api:
             if target.held_for:
                 return hold_master(ecs, api, machine, target.held_for)
             try:
-                deleted = check_local_volumes(api, machine, ordered=target.ordered)
+                data_loss_note = check_local_volumes(api, machine, user_requested=target.ordered)
             except WdripError:
                 if machine.role != names.ROLE_MASTER:
                     raise
                 return hold_master(ecs, api, machine)
         delete_and_await(ecs, task.record, target.instance_id)
-        return deleted
+        return data_loss_note
 
     @attempt_activity("delete_node")
     def delete_node(self, task: StepCall) -> None:
@@ -250,10 +252,12 @@ class MachineSteps:
         if names.TAG_SPEC not in instance.tags:
             # Without this tag, an upgraded master and its backups would seem to have the original version.
             with suppress(WdripError):
-                known = read_memory(self._clients, task.cluster).memory.machines.get(instance_id)
-                tags |= {names.TAG_SPEC: known.spec} if known and known.spec else {}
-                # Without this one, a new system disk would not mount the data disks.
-                tags |= {names.TAG_DATA_DISKS: str(known.data_disks)} if known and known.data_disks else {}
+                remembered = read_memory(self._clients, task.cluster).memory.machines.get(instance_id)
+                if remembered and remembered.spec:
+                    tags[names.TAG_SPEC] = remembered.spec
+                if remembered and remembered.data_disks:
+                    # Without this tag, a new system disk would not mount the data disks.
+                    tags[names.TAG_DATA_DISKS] = str(remembered.data_disks)
         ecs.tag_instances([instance_id], {**cluster_tags(record), **tags})
         return f"tagged as a {role}"
 
@@ -273,12 +277,12 @@ class MachineSteps:
         for machine in find_retired(ecs, task.record, [target.instance_id]):
             if machine.hold:
                 with cluster_api(self._clients, task.record) as api:
-                    return release(ecs, api, task.record, machine, ordered=target.ordered)
+                    return release(ecs, api, task.record, machine, user_requested=target.ordered)
         return ""
 
     def _check_local_volumes(self, task: StepCall, machine: MachineState) -> str:
         with cluster_api(self._clients, task.record) as api:
-            return check_local_volumes(api, machine, ordered=task.act.target.ordered)
+            return check_local_volumes(api, machine, user_requested=task.act.target.ordered)
 
     def _desired_disk_gigabytes(self, task: StepCall, machine: MachineState) -> int:
         """Return the system disk size that the machine's pool, or else the cluster, specifies."""
@@ -311,8 +315,10 @@ class MachineSteps:
 
     def _node_name(self, task: StepCall) -> str:
         """Return the target's Node name, or else its machine's; empty if the machine is gone too."""
-        machine = None if task.act.target.node_name else self._find_machine(task)
-        return task.act.target.node_name or (machine.node_name if machine else "")
+        if task.act.target.node_name:
+            return task.act.target.node_name
+        machine = self._find_machine(task)
+        return machine.node_name if machine else ""
 
 
 def _node_task(task: StepCall, machine: MachineState) -> NodeTask:

@@ -64,13 +64,14 @@ def prepare_disks(clients: Clients, task: NodeTask, *, were_used: bool = False) 
 
     were_used: the machine has run pods before, so unknown content of an encrypted disk may be users' data.
     """
-    machine, uses = task.machine, f"etcd|containers|{patterns.MOUNT_PATH}"
+    machine = task.machine
+    known_uses = f"etcd|containers|{patterns.MOUNT_PATH}"
     if not machine.data_disks:
         return
     ecs = clients.ecs(task.record.provider)
     for seconds in DISK_PAUSES:
         pause(seconds)
-        disks = [disk for disk in ecs.own_disks(machine.instance_id) if re.fullmatch(uses, disk.use)]
+        disks = [disk for disk in ecs.own_disks(machine.instance_id) if re.fullmatch(known_uses, disk.use)]
         if len(disks) == machine.data_disks:
             listed = [(disk.disk_id, disk.use, disk.encrypted and not were_used) for disk in disks]
             run(clients, task, operations.prepare_disks(listed))
@@ -86,7 +87,8 @@ def install_package(clients: Clients, task: NodeTask, *, with_other_images: bool
 
     with_other_images: False if the caller runs `load_other_images` before the machine becomes a Node.
     """
-    record, is_worker = task.record, task.machine.role == names.ROLE_WORKER
+    record = task.record
+    is_worker = task.machine.role == names.ROLE_WORKER
     if registries := record.config.runtime.registries:
         run(clients, task, configure_registries(registries))
     bucket = clients.bucket(record.provider)
@@ -146,9 +148,9 @@ def find_trusted_package(
     """Find the package (by default the masters') in the bucket, and verify it with `require_trusted`."""
     if package is not None:
         record = record.model_copy(update={"software": package, "package": package.name})
-    found = find_package(record, clients.bucket(record.provider))
-    _require_trusted(clients, record, [found])
-    return found
+    entry = find_package(record, clients.bucket(record.provider))
+    _require_trusted(clients, record, [entry])
+    return entry
 
 
 def find_trusted_addons(clients: Clients, record: ClusterRecord) -> list[AddonEntry]:
@@ -173,18 +175,14 @@ def hand_over_secrets(clients: Clients, task: HandoverTask) -> None:
     The encrypted archive is in the bucket only while the machine fetches it.
     """
     bundle = read_bundle(clients, task.record, task.secrets_key)
-    kubernetes, transition = task.record.config.kubernetes, task.record.transition or Transition()
-    archive = (
-        worker_archive(bundle, task.machine.node_name, task.machine.private_ip)
-        if task.machine.role == names.ROLE_WORKER
-        else master_archive(
-            bundle,
-            task.machine.node_name,
-            task.machine.private_ip,
-            api_server_files(kubernetes),
-            only_decrypts=transition.reads_encrypted and not kubernetes.encrypt_secrets,
-        )
-    )
+    name, ip = task.machine.node_name, task.machine.private_ip
+    if task.machine.role == names.ROLE_WORKER:
+        archive = worker_archive(bundle, name, ip)
+    else:
+        kubernetes = task.record.config.kubernetes
+        transition = task.record.transition or Transition()
+        only_decrypts = transition.reads_encrypted and not kubernetes.encrypt_secrets
+        archive = master_archive(bundle, name, ip, api_server_files(kubernetes), only_decrypts=only_decrypts)
     send_secrets(clients, task, archive, task.certificate)
 
 

@@ -67,7 +67,7 @@ def drain(
     if not api.set_unschedulable(node, True):
         return DrainRound(DrainOutcome.EMPTY, message=f"there is no Node {node}")
     rejected: dict[str, Rejection] = {}
-    reported = False
+    refusal_reported = False
     while True:
         round_ = _plan_round(api, node, policy, since, rejected, keep)
         if round_.outcome is DrainOutcome.EMPTY:
@@ -75,25 +75,26 @@ def drain(
             return replace(round_, attached=attached) if attached else round_
         if round_.outcome is not DrainOutcome.IN_PROGRESS or (interrupted is not None and interrupted()):
             return round_
-        waiting = WaitHeartbeat(
+        heartbeat = WaitHeartbeat(
             waiting_for=f"{node} to be empty", since=since, until=until, seen=round_.message
         )
         rejected = {}
         for pod in round_.evict:
             # One eviction can block for as long as a hanging admission webhook.
-            activity.heartbeat(waiting)
+            activity.heartbeat(heartbeat)
             if why := api.evict(pod.namespace, pod.name):
                 rejected[pod.full_name] = Rejection(why, find_refusal(why))
             if datetime.now(UTC) >= until:
                 break
-        for pod in round_.delete if round_.delete and may_override() else ():
-            activity.heartbeat(waiting)
+        to_delete = round_.delete if round_.delete and may_override() else ()
+        for pod in to_delete:
+            activity.heartbeat(heartbeat)
             try:
                 api.delete_pod(pod.namespace, pod.name)
             except PermanentError as error:
                 rejected[pod.full_name] = Rejection(str(error), find_refusal(str(error)))
-        reported = reported or _report_refusal(api, node, rejected)
-        activity.heartbeat(waiting)
+        refusal_reported = refusal_reported or _report_refusal(api, node, rejected)
+        activity.heartbeat(heartbeat)
         pause(ROUND_SECONDS)
 
 
@@ -137,11 +138,8 @@ def _await_detach(api: ClusterApi, node: str) -> str:
         seen = f"still attached: {abbreviate_list(state.volumes_attached, _MAX_NAMED_VOLUMES)}"
         if datetime.now(UTC) >= until:
             return f"{DETACH_DEADLINE.total_seconds():g} s after the drain, volumes were {seen}"
-        activity.heartbeat(
-            WaitHeartbeat(
-                waiting_for=f"the volumes of {node} to be detached", since=since, until=until, seen=seen
-            )
-        )
+        what = f"the volumes of {node} to be detached"
+        activity.heartbeat(WaitHeartbeat(waiting_for=what, since=since, until=until, seen=seen))
         pause(ROUND_SECONDS)
     return ""
 
@@ -154,7 +152,8 @@ def _plan_round(
     rejected: Mapping[str, Rejection],
     keep: Collection[str],
 ) -> DrainRound:
-    state, pods = api.node(node), read_pods(api, node)
+    state = api.node(node)
+    pods = read_pods(api, node)
     if isinstance(pods, str):
         return DrainRound(DrainOutcome.GAVE_UP, message=pods, refusal=find_refusal(pods))
     return plan_drain(
@@ -186,12 +185,13 @@ def read_pods(api: ClusterApi, node: str, *, cached: bool = False) -> list[PodSt
 
 
 def _read_budgets(api: ClusterApi) -> list[BudgetState]:
-    """Return the PodDisruptionBudgets, or an empty list on failure: the API server enforces them anyway."""
+    """Return the PodDisruptionBudgets. Raises only if the API server is unreachable."""
     try:
         return [budget_state(budget) for budget in api.list_budgets()]
     except UnreachableError:
         raise
     except WdripError:
+        # Draining without the list is safe: the API server checks the budgets on every eviction.
         return []
 
 
@@ -235,13 +235,11 @@ def read_unready(
         for workload, before in sorted(ready.items()):
             namespace, kind, name = split_workload(workload)
             unready = find_unready(workload, before, list_pods(namespace), ready_nodes)
-            # No pod is starting, so the workload may have been scaled down or deleted meanwhile.
-            if (
-                unready
-                and not unready.pod_created
-                and (desired := api.desired_replicas(namespace, kind, name)) is not None
-            ):
-                unready = find_unready(workload, min(before, desired), list_pods(namespace), ready_nodes)
+            if unready and not unready.pod_created:
+                # No pod is starting, so the workload may have been scaled down or deleted meanwhile.
+                desired = api.desired_replicas(namespace, kind, name)
+                if desired is not None:
+                    unready = find_unready(workload, min(before, desired), list_pods(namespace), ready_nodes)
             if unready:
                 return unready
     except WdripError as error:

@@ -53,20 +53,16 @@ class Membership:
     machines: tuple[MachineState, ...]
 
     def member_on(self, instance_id: str) -> EtcdMember | None:
-        return next(
-            (
-                member
-                for machine in self.machines
-                for member in self.members
-                if machine.instance_id == instance_id and runs_on(member, machine)
-            ),
-            None,
-        )
+        for machine in self.machines:
+            for member in self.members:
+                if machine.instance_id == instance_id and runs_on(member, machine):
+                    return member
+        return None
 
     def healthy_voters(self, besides: Iterable[str] = ()) -> list[tuple[MachineState, EtcdMember]]:
         """Return the healthy voters on running machines, the leader first. besides: member ids to omit."""
         omitted = frozenset(besides)
-        found = [
+        voters = [
             (machine, member)
             for machine in self.machines
             for member in self.members
@@ -76,7 +72,7 @@ class Membership:
             and member.health is Health.HEALTHY
             and member.id not in omitted
         ]
-        return sorted(found, key=lambda item: (not item[1].leader, item[0].instance_id))
+        return sorted(voters, key=lambda item: (not item[1].leader, item[0].instance_id))
 
 
 def query_masters(
@@ -122,20 +118,21 @@ def query_masters(
         several_leaders.append(has_several_leaders(result.output))
         return read_report(result.output)
 
-    first = masters if at_once else masters[:1]
-    lists = run_parallel([partial(query, machine) for machine in first], MAX_PARALLEL_QUERIES)
-    quorum_holds = any(report and has_quorum(report) for report in lists)
-    listed = [member for report in lists for member in report or ()]
+    asked_first = masters if at_once else masters[:1]
+    answers = run_parallel([partial(query, machine) for machine in asked_first], MAX_PARALLEL_QUERIES)
+    quorum_holds = any(report and has_quorum(report) for report in answers)
+    listed = [member for report in answers for member in report or ()]
     once_joined = [machine for machine in masters if machine.instance_id in joined]
     unlisted = [machine for machine in once_joined if not any(runs_on(member, machine) for member in listed)]
     ask_all = not quorum_holds or len(unlisted) > 1 or any(several_leaders)
-    others = [machine for machine in masters[len(first) :] if ask_all or machine.instance_id in also]
-    lists += run_parallel([partial(query, machine) for machine in others], MAX_PARALLEL_QUERIES)
-    reports = dict(zip((machine.instance_id for machine in (*first, *others)), lists, strict=True))
-    responded, refused = tuple(sorted(responding)), next(iter(refusals), "")
+    others = [machine for machine in masters[len(asked_first) :] if ask_all or machine.instance_id in also]
+    answers += run_parallel([partial(query, machine) for machine in others], MAX_PARALLEL_QUERIES)
+    reports = dict(zip((machine.instance_id for machine in (*asked_first, *others)), answers, strict=True))
+    responded = tuple(sorted(responding))
+    refused = refusals[0] if refusals else ""
     if split := describe_split(reports):
         return MasterReports(None, responded, certificates, refused, split=split)
-    members = choose_report(lists)
+    members = choose_report(answers)
     if members is not None:
         members = _mark_lost_data(ecs, members, masters)
     return MasterReports(members, responded, certificates, refused, describe_disagreement(reports))
@@ -155,7 +152,7 @@ def read_members(ecs: EcsClient, machines: Sequence[MachineState]) -> tuple[Etcd
 def compare_members(ecs: EcsClient, etcd: Membership) -> tuple[str, ...] | None:
     """Return the ids of members whose data differs from the majority's, confirmed by a second comparison;
     None if the comparison failed."""
-    found: frozenset[str] = frozenset()
+    differing: frozenset[str] = frozenset()
     healthy = etcd.healthy_voters()
     operation = compare_etcd_data([member.client_url for _, member in healthy])
     for _ in range(2):
@@ -163,10 +160,10 @@ def compare_members(ecs: EcsClient, etcd: Membership) -> tuple[str, ...] | None:
         hashes = None if output is None else read_hashes(output)
         if hashes is None:
             return None
-        found = find_differing_members(hashes)
-        if not found:
+        differing = find_differing_members(hashes)
+        if not differing:
             break
-    return tuple(sorted(found))
+    return tuple(sorted(differing))
 
 
 def _mark_lost_data(
@@ -199,4 +196,5 @@ def run_on_voter(
     healthy = etcd.healthy_voters(besides)
     if not healthy:
         raise PermanentError("etcd has no healthy voter to run the command on")
-    return run_operation(ecs, healthy[0][0].instance_id, operation)
+    machine, _ = healthy[0]
+    return run_operation(ecs, machine.instance_id, operation)

@@ -84,8 +84,8 @@ class NodeJoiner:
             return
         # In parallel with the join: a kubelet that starts without its network is Ready ten seconds later.
         name, pod_cidr = node.machine.node_name, str(node.record.config.network.podcidr)
-        prepared = operations.configure_pod_network(name, pod_cidr, deadline_seconds=0)
-        run_parallel([partial(self.run, node, join), partial(self.run, node, prepared)], 2)
+        early_network = operations.configure_pod_network(name, pod_cidr, deadline_seconds=0)
+        run_parallel([partial(self.run, node, join), partial(self.run, node, early_network)], 2)
         self.run(node, operations.configure_pod_network(name, pod_cidr))
 
 

@@ -48,9 +48,9 @@ def read_node_data(api: ClusterApi, node: str) -> NodeData:
     """Read one Node's local volumes, bypassing caches. If a read fails, `NodeData.unknown` has the error."""
     try:
         locations = locate_volumes(api)
-        return (
-            locations.find_data(node, list(map(pod_state, api.list_pods(node)))) if locations else NodeData()
-        )
+        if not locations:
+            return NodeData()
+        return locations.find_data(node, [pod_state(pod) for pod in api.list_pods(node)])
     except WdripError as error:
         return NodeData(unknown=str(error))
 
@@ -64,23 +64,24 @@ def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:
     return [] if isinstance(pods, str) else [pod.full_name for pod in pods if pod.claims]
 
 
-def check_local_volumes(api: ClusterApi, machine: MachineState, *, ordered: bool) -> str:
+def check_local_volumes(api: ClusterApi, machine: MachineState, *, user_requested: bool) -> str:
     """Describe the machine's local volumes. Raises MachineHeldError if their loss lacks a user's consent.
 
-    Call it immediately before the machine or its system disk is deleted. ordered: see `Target.ordered`.
+    Call it immediately before the machine or its system disk is deleted.
+    user_requested: a user has asked for the removal, which counts as consent.
     """
     if not machine.private_ip:
         return ""
     data = read_node_data(api, machine.node_name)
-    held = why_held(machine.instance_id, machine.node_name, data)
-    if held and not ordered:
+    hold_reason = why_held(machine.instance_id, machine.node_name, data)
+    if hold_reason and not user_requested:
         node = api.node(machine.node_name)
         if node is None and data.unknown:
             # The machine has never joined, or a user has deleted its Node.
             return ""
         pool = api.node_pool(machine.node_pool) if machine.node_pool else None
         if not has_consent(node, node_pool_state(pool).spec if pool else None):
-            raise MachineHeldError(held)
+            raise MachineHeldError(hold_reason)
     return describe_deleted(data)
 
 

@@ -48,19 +48,19 @@ def look_up(ecs: EcsClient, record: ClusterRecord, instance_ids: Sequence[str]) 
     if not instance_ids:
         return LookupResult()
     try:
-        found = ecs.instances(ids=instance_ids)
+        instances = ecs.instances(ids=instance_ids)
     except WdripError as error:
         return LookupResult(failed=dict.fromkeys(instance_ids, str(error)))
-    return _classify(found, record)
+    return _classify(instances, record)
 
 
 def list_instances(ecs: EcsClient, record: ClusterRecord) -> list[Instance]:
     """Return every instance with the cluster's tags, plus those in the record that have lost their tags.
     Missing tags are filled in from the record."""
-    found = ecs.instances(tags=cluster_tags(record))
+    tagged = ecs.instances(tags=cluster_tags(record))
     roles = {machine.instance_id: machine.role for machine in record.machines}
-    untagged = ecs.instances(ids=sorted(roles.keys() - {machine.instance_id for machine in found}))
-    ours = [*found, *(instance for instance in untagged if _may_be_ours(instance, record))]
+    untagged = ecs.instances(ids=sorted(roles.keys() - {machine.instance_id for machine in tagged}))
+    ours = [*tagged, *(instance for instance in untagged if _may_be_ours(instance, record))]
     return [replace(instance, tags=_fill_in_tags(instance, record, roles)) for instance in ours]
 
 
@@ -78,8 +78,8 @@ def find_machine(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> Mac
     """Return the cluster's machine with this id, even without tags; None if it is gone, retired, or belongs
     to another cluster."""
     roles = {machine.instance_id: machine.role for machine in record.machines}
-    found = _select_in_service(ecs.instances(ids=[instance_id]), record)
-    return next((_with_role(machine, roles) for machine in found), None)
+    machines = _select_in_service(ecs.instances(ids=[instance_id]), record)
+    return next((_with_role(machine, roles) for machine in machines), None)
 
 
 def to_machine_record(instance: Instance, role: str) -> MachineRecord:
@@ -97,10 +97,10 @@ recorded = to_machine_record  # Its name in 0.3.0.
 
 def require_machine(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> MachineRecord:
     """Return the cluster's machine with this id. Raises PermanentError if it is gone or has no address."""
-    found = find_machine(ecs, record, instance_id)
-    if found is None or not found.private_ip:
+    machine = find_machine(ecs, record, instance_id)
+    if machine is None or not machine.private_ip:
         raise PermanentError(f"machine {instance_id} is gone or has no address")
-    return found.record
+    return machine.record
 
 
 def await_running(ecs: EcsClient, instance_id: str) -> Instance:
@@ -123,16 +123,15 @@ def responds_after_boot(ecs: EcsClient, instance_id: str, seconds: float) -> boo
     Call it right after the reboot was requested. Raises PermanentError if it stays stopped.
     """
     # After a forced reboot, ECS may go on showing the machine as running and its assistant as connected.
-    before = ecs.assistant_heartbeat(instance_id)
+    old_heartbeat = ecs.assistant_heartbeat(instance_id)
     _await_up(ecs, instance_id)
-    up = monotonic()
+    running_since = monotonic()
 
     def responds() -> bool | Pending:
-        if ecs.assistant_ready(instance_id) and (
-            before is None or ecs.assistant_heartbeat(instance_id) != before
-        ):
+        is_ready = ecs.assistant_ready(instance_id)
+        if is_ready and (old_heartbeat is None or ecs.assistant_heartbeat(instance_id) != old_heartbeat):
             return True
-        return False if monotonic() - up > seconds else Pending(seen="no response yet")
+        return False if monotonic() - running_since > seconds else Pending(seen="no response yet")
 
     return wait_for(f"the Cloud Assistant of {instance_id}", responds, _CHECK_CONSOLE)
 
@@ -190,14 +189,14 @@ def delete_and_await(ecs: EcsClient, record: ClusterRecord, instance_id: str) ->
 
     def is_gone() -> bool | Pending:
         nonlocal requested
-        found = find_machine(ecs, record, instance_id)
-        if found is None:
+        machine = find_machine(ecs, record, instance_id)
+        if machine is None:
             return True
-        if not (found.is_confirmed or requested):
+        if not (machine.is_confirmed or requested):
             raise PermanentError(f"machine {instance_id} has lost its tags, so it was not deleted")
         ecs.delete_instance(instance_id)
         requested = True
-        return Pending(seen=found.status)
+        return Pending(seen=machine.status)
 
     wait_for(f"{instance_id} to be gone", is_gone, "delete it in the ECS console")
 
@@ -222,11 +221,13 @@ def _is_foreign(instance: Instance, record: ClusterRecord) -> bool:
     return instance.tags.get(names.TAG_CLUSTER_UID, "") not in ("", record.uid)
 
 
-def _classify(found: Sequence[Instance], record: ClusterRecord) -> LookupResult:
+def _classify(instances: Sequence[Instance], record: ClusterRecord) -> LookupResult:
     """Sort instances into those in service and all others, and list the cluster's retired machines."""
     return LookupResult(
-        found=_select_in_service(found, record),
-        foreign=frozenset(instance.instance_id for instance in found if not _is_in_service(instance, record)),
+        found=_select_in_service(instances, record),
+        foreign=frozenset(
+            instance.instance_id for instance in instances if not _is_in_service(instance, record)
+        ),
         retired=tuple(
             RetiredMachine(
                 instance_id=instance.instance_id,
@@ -234,14 +235,14 @@ def _classify(found: Sequence[Instance], record: ClusterRecord) -> LookupResult:
                 hold=instance.tags.get(names.TAG_HELD, ""),
                 subscribed_until=_subscribed_until(instance),
             )
-            for instance in found
+            for instance in instances
             if instance.tags.get(names.TAG_ROLE) == names.ROLE_RETIRED and not _is_foreign(instance, record)
         ),
     )
 
 
-def _select_in_service(found: Sequence[Instance], record: ClusterRecord) -> tuple[MachineState, ...]:
-    return tuple(_to_state(instance, record) for instance in found if _is_in_service(instance, record))
+def _select_in_service(instances: Sequence[Instance], record: ClusterRecord) -> tuple[MachineState, ...]:
+    return tuple(_to_state(instance, record) for instance in instances if _is_in_service(instance, record))
 
 
 def _is_in_service(instance: Instance, record: ClusterRecord) -> bool:
@@ -258,9 +259,9 @@ def _role(instance: Instance) -> str:
 
 def _to_state(instance: Instance, record: ClusterRecord) -> MachineState:
     tags = instance.tags
-    ours = cluster_tags(record).items() <= tags.items()
     role, pool = _role(instance), tags.get(names.TAG_NODE_POOL, "")
-    complete = ours and (bool(pool) if role == names.ROLE_WORKER else bool(role))
+    has_role_tags = bool(pool) if role == names.ROLE_WORKER else bool(role)
+    has_all_tags = has_role_tags and cluster_tags(record).items() <= tags.items()
     # The lock of an expired subscription is no sign of an account in debt, and must not stop healing.
     has_expired = instance.charge_type == "PrePaid" and not instance.is_subscribed(clock.now())
     return MachineState(
@@ -278,7 +279,7 @@ def _to_state(instance: Instance, record: ClusterRecord) -> MachineState:
         spot=instance.spot,
         subscribed_until=_subscribed_until(instance),
         spec=tags.get(names.TAG_SPEC, ""),
-        discovery=Discovery.LISTED if complete else Discovery.BY_ID,
+        discovery=Discovery.LISTED if has_all_tags else Discovery.BY_ID,
     )
 
 
@@ -298,6 +299,8 @@ def _with_role(machine: MachineState, roles: Mapping[str, str]) -> MachineState:
 
 def _fill_in_tags(instance: Instance, record: ClusterRecord, roles: Mapping[str, str]) -> dict[str, str]:
     """Return the instance's tags, with missing or empty cluster and role tags filled in."""
-    role = roles.get(instance.instance_id, "")
-    known = {**cluster_tags(record), **({names.TAG_ROLE: role} if role else {})}
-    return {**instance.tags, **{key: value for key, value in known.items() if not instance.tags.get(key)}}
+    expected = cluster_tags(record)
+    if role := roles.get(instance.instance_id):
+        expected[names.TAG_ROLE] = role
+    missing = {key: value for key, value in expected.items() if not instance.tags.get(key)}
+    return {**instance.tags, **missing}

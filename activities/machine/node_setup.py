@@ -78,10 +78,9 @@ class MachineSetup:
         record = self.node.record
         if self.staged_secrets_key or record.stage_kind is not StageKind.ROLL_MASTERS:
             return False
-        outdated = list_outdated_masters(
-            record, machines_in_service(self.clients.ecs(record.provider), record)
-        )
-        return bool(outdated) and all(one.instance_id != self.node.machine.instance_id for one in outdated)
+        machines = machines_in_service(self.clients.ecs(record.provider), record)
+        outdated_ids = {master.instance_id for master in list_outdated_masters(record, machines)}
+        return bool(outdated_ids) and self.node.machine.instance_id not in outdated_ids
 
     @property
     def _setups(self) -> dict[str, Setup]:
@@ -109,7 +108,8 @@ class MachineSetup:
         return Setup.model_validate_json(content)
 
     def _run(self, operation: NodeOperation) -> None:
-        instance_id, log = self.node.machine.instance_id, ""
+        instance_id = self.node.machine.instance_id
+        log = ""
         output = bootstrap.run(self.clients, self.node, operation)
         try:
             report = node_setup.parse_report(output)

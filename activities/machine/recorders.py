@@ -36,7 +36,9 @@ class Recorders:
     def __init__(self, clients: Clients, record: ClusterRecord) -> None:
         self._clients, self._record = clients, record
         self._enabled = bool(record.config.backup.continuous)
-        self._masters = {one.instance_id for one in record.machines if one.role == names.ROLE_MASTER}
+        self._masters = {
+            machine.instance_id for machine in record.machines if machine.role == names.ROLE_MASTER
+        }
         self._delivered: CredentialFacts | None = None
 
     def run_with_credential(self, run: Callable[[NodeOperation], str], snapshot: NodeOperation) -> str:
@@ -56,12 +58,15 @@ class Recorders:
         if not self._enabled:
             return
         with self._logging_failure(), self._updating_state() as state:
-            # After a recovery, all masters are new, and the credential is that of the previous history.
-            state.credential = self._delivered or (
-                state.credential if instance_id in state.installed else None
-            )
+            if self._delivered:
+                state.credential = self._delivered
+            elif instance_id not in state.installed:
+                # After a recovery, all masters are new, and the credential is that of the previous history.
+                state.credential = None
             masters = self._masters | {instance_id}
-            state.installed = {one: digest for one, digest in state.installed.items() if one in masters}
+            state.installed = {
+                master: digest for master, digest in state.installed.items() if master in masters
+            }
             if self._delivered is None:
                 self._renew_if_due(state, instance_id)
             self._install(state, masters)
@@ -83,8 +88,8 @@ class Recorders:
 
     def _install(self, state: RecorderState, masters: Collection[str]) -> None:
         operation = operations.install_recorder()
-        missing = sorted(one for one in masters if state.installed.get(one) != operation.digest)
-        outputs = run_parallel([partial(self._run, one, operation) for one in missing], len(missing))
+        missing = sorted(master for master in masters if state.installed.get(master) != operation.digest)
+        outputs = run_parallel([partial(self._run, master, operation) for master in missing], len(missing))
         for instance_id, output in zip(missing, outputs, strict=True):
             if output is not None:
                 state.installed[instance_id] = operation.digest

@@ -12,8 +12,8 @@ _Checks = list[tuple[str, Callable[[str], None]]]
 
 
 def has_references(iaas: Iaas) -> bool:
-    keys = any(disk.kms_key_id for disk in iaas.disks_by_field.values())
-    return bool(keys or iaas.key_pair_name or iaas.security_group_ids or iaas.resource_group_id)
+    has_kms_key = any(disk.kms_key_id for disk in iaas.disks_by_field.values())
+    return bool(has_kms_key or iaas.key_pair_name or iaas.security_group_ids or iaas.resource_group_id)
 
 
 def require_references(ecs: EcsClient, iaas: Iaas, vpc_id: str) -> list[str]:
@@ -28,12 +28,12 @@ def require_references(ecs: EcsClient, iaas: Iaas, vpc_id: str) -> list[str]:
         checks.append(("iaas.securityGroupIds", partial(_require_security_group, ecs, group_id, vpc_id)))
     if iaas.resource_group_id:
         checks.append(("iaas.resourceGroupId", partial(_require_resource_group, ecs, iaas.resource_group_id)))
-    return _run(checks)
+    return _run_checks(checks)
 
 
 def require_kms_keys(ecs: EcsClient, disks: Mapping[str, Disk]) -> None:
     """Raise InvalidInput if KMS reports that the key of a disk, given by its field, cannot be used."""
-    _run(_list_key_checks(ecs, disks))
+    _run_checks(_list_key_checks(ecs, disks))
 
 
 def _list_key_checks(ecs: EcsClient, disks: Mapping[str, Disk]) -> _Checks:
@@ -41,7 +41,7 @@ def _list_key_checks(ecs: EcsClient, disks: Mapping[str, Disk]) -> _Checks:
     return [(f"{field}.kmsKeyId", partial(_require_kms_key, ecs, key)) for key, field in fields.items()]
 
 
-def _run(checks: _Checks) -> list[str]:
+def _run_checks(checks: _Checks) -> list[str]:
     notes = []
     for field, check in checks:
         try:
@@ -73,7 +73,8 @@ def _require_security_group(ecs: EcsClient, group_id: str, vpc_id: str, field: s
     if not vpc_id:
         problem = f"{group_id} cannot be in the cluster's VPC, which does not exist yet"
         raise InvalidInput(field, problem, "name the group's VPC in iaas.vpc")
-    group, remedy = ecs.references.security_group(group_id), f"choose a basic security group of {vpc_id}"
+    group = ecs.references.security_group(group_id)
+    remedy = f"choose a basic security group of {vpc_id}"
     if group is None:
         raise InvalidInput(field, f"the region has no security group {group_id}", remedy)
     if group.vpc_id != vpc_id:

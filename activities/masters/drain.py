@@ -31,9 +31,9 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
     Raises PermanentError if the master must stay.
     """
     node = machine.node_name
-    check_local_volumes(api, machine, ordered=target.ordered)
-    for heir in target.heirs:
-        carry_over(api, node, heir)
+    check_local_volumes(api, machine, user_requested=target.ordered)
+    for replacement in target.heirs:
+        carry_over(api, node, replacement)
     for _ in range(_MAX_ROUNDS):
         workload = read_workload(api)
         plan = plan_master_evictions(workload, node, target)

@@ -27,32 +27,34 @@ def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for
 
 
 def hold_if_needed(
-    ecs: EcsClient, api: ClusterApi, machine: RetiredMachine, *, ordered: bool
+    ecs: EcsClient, api: ClusterApi, machine: RetiredMachine, *, user_requested: bool
 ) -> RetiredMachine:
     """Read a retired machine's Node and volumes, and tag the machine as held if it must not be deleted.
 
-    ordered: True to treat a missing Node as deleted by a user, rather than lost.
+    user_requested: True to treat a missing Node as deleted by a user, rather than lost.
     Returns the updated machine. Raises the client's errors.
     """
     if not machine.node_name:
         raise PermanentError(f"ECS shows no address of {machine.instance_id}, so its volumes are unknown")
-    found = with_data(api, machine).model_copy(update={"node": api.node(machine.node_name)})
-    if not found.has_node and not ordered:
-        found = found.model_copy(update={"hold": NODE_LOST})
-    if why_still_held(found):
-        ecs.tag_instances([machine.instance_id], {names.TAG_HELD: found.hold or make_hold_tag(found.data)})
-    return found
+    current = with_data(api, machine).model_copy(update={"node": api.node(machine.node_name)})
+    if not current.has_node and not user_requested:
+        current = current.model_copy(update={"hold": NODE_LOST})
+    if why_still_held(current):
+        ecs.tag_instances(
+            [machine.instance_id], {names.TAG_HELD: current.hold or make_hold_tag(current.data)}
+        )
+    return current
 
 
 def release(
-    ecs: EcsClient, api: ClusterApi, record: ClusterRecord, machine: RetiredMachine, *, ordered: bool
+    ecs: EcsClient, api: ClusterApi, record: ClusterRecord, machine: RetiredMachine, *, user_requested: bool
 ) -> str:
     """Delete a held machine, unless a fresh check says to keep holding it. Return a note for the history."""
-    found = hold_if_needed(ecs, api, machine, ordered=ordered)
-    if why := why_still_held(found):
+    current = hold_if_needed(ecs, api, machine, user_requested=user_requested)
+    if why := why_still_held(current):
         return why
     delete_retired(ecs, record, (machine.instance_id,))
-    return describe_deleted(found.data)
+    return describe_deleted(current.data)
 
 
 def delete_retired(ecs: EcsClient, record: ClusterRecord, instance_ids: tuple[str, ...]) -> None:

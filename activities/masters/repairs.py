@@ -64,24 +64,25 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
 
 def repair_joins(clients: Clients, task: StepCall) -> StepResult:
     """Rewrite the damaged objects that joins need. Read them again first: a user may have repaired them."""
-    record, (instance_id,) = task.record, task.act.target.instance_ids
+    record = task.record
+    (instance_id,) = task.act.target.instance_ids
 
     def read_problems() -> dict[str, str]:
         with cluster_api(clients, record) as api:
             return find_join_problems(api)
 
     def repair() -> str:
-        found = read_problems()
-        if not found:
+        problems = read_problems()
+        if not problems:
             return "nothing is left to repair"
         ecs = clients.ecs(record.provider)
         machine = require_machine(ecs, record, instance_id)
-        damaged = [name.removeprefix(_CONFIG_MAP) for name in found if name.startswith(_CONFIG_MAP)]
+        damaged = [name.removeprefix(_CONFIG_MAP) for name in problems if name.startswith(_CONFIG_MAP)]
         operation = operations.repair_joins(
             _kubeadm_config(record, machine), record.kubernetes_version, machine.private_ip, damaged
         )
         output = run_operation(ecs, instance_id, operation, start_within=DELIVERY_TIMEOUT)
-        return "; ".join([f"repaired {', '.join(found)}", *_describe_replaced(output)])
+        return "; ".join([f"repaired {', '.join(problems)}", *_describe_replaced(output)])
 
     return StepResult(attempts=(run_attempt_on(task, instance_id, repair),))
 

@@ -62,11 +62,9 @@ class MasterSteps:
         """Launch master machines in parallel and install the software. Returns one attempt per zone, which
         has failed unless the zone provided all requested machines."""
         launches = task.act.target.launches
+        calls = [partial(self._launch, task, index, launch.zone_id) for index, launch in enumerate(launches)]
         attempts: dict[str, Attempt] = {}
-        for attempt in run_parallel(
-            [partial(self._launch, task, number, launch.zone_id) for number, launch in enumerate(launches)],
-            MAX_PARALLEL_JOINS,
-        ):
+        for attempt in run_parallel(calls, MAX_PARALLEL_JOINS):
             if attempt.subject not in attempts or attempt.outcome is Outcome.FAILED:
                 attempts[attempt.subject] = attempt
         return StepResult(attempts=tuple(attempts.values()))
@@ -83,11 +81,10 @@ class MasterSteps:
 
     def _start_learner(self, task: StepCall, node: NodeTask) -> None:
         ecs, members = self._read_etcd(task)
-        name = node.machine.node_name
-        own = members.member_on(node.machine.instance_id)
-        besides = (own.id,) if own else ()
-        ip = node.machine.private_ip
-        member_id = own.id if own else ""
+        name, ip = node.machine.node_name, node.machine.private_ip
+        existing_member = members.member_on(node.machine.instance_id)
+        besides = (existing_member.id,) if existing_member else ()
+        member_id = existing_member.id if existing_member else ""
         if not member_id:
             member_id = etcd.parse_added_member(run_on_voter(ecs, members, etcd.add_etcd_learner(name, ip)))
         endpoints = [member.client_url for _, member in members.healthy_voters(besides) if member.client_url]
@@ -123,9 +120,9 @@ class MasterSteps:
     @attempt_activity("set_master_backends")
     def set_backends(self, task: StepCall) -> None:
         """Make the target's machines the load balancer's only backends. With two or more, spread CoreDNS."""
-        ros, ids = self._clients.ros(task.record.provider), task.act.target.instance_ids
-        update_backends(ros, task.record, ids, task.attempt_id)
-        if len(ids) > 1:
+        instance_ids = task.act.target.instance_ids
+        update_backends(self._clients.ros(task.record.provider), task.record, instance_ids, task.attempt_id)
+        if len(instance_ids) > 1:
             _spread_dns(self._clients, task.record)
 
     @attempt_activity("move_leader")
@@ -139,11 +136,11 @@ class MasterSteps:
         """Free the unused space in the database file of the master's etcd member."""
         ecs, members = self._read_etcd(task)
         member_id = _member_id(task, members)
-        votes = voters(members.members)
+        voting_members = voters(members.members)
         projected = project_change(members.members, MembershipChange(ChangeKind.INTERRUPT, member_id))
         # A full etcd serves only reads, and has no other way to get space.
-        full = any(member.full for member in members.members)
-        if len(votes) > 1 and not full and not projected.safe:
+        is_full = any(member.full for member in members.members)
+        if len(voting_members) > 1 and not is_full and not projected.safe:
             raise PermanentError(f"pausing its etcd member would risk the quorum: {projected.reason}")
         machine = require_machine(ecs, task.record, task.act.target.instance_id)
         run_operation(ecs, machine.instance_id, etcd.defragment_etcd_member(machine.private_ip))
@@ -165,8 +162,8 @@ class MasterSteps:
                 raise PermanentError(
                     f"machine {target.instance_id} still exists, so its etcd member was not removed"
                 )
-            serves = any(member.id == member_id for _, member in members.healthy_voters())
-            with _stopped_api_server(ecs, target.instance_id) if serves else nullcontext():
+            is_healthy_voter = any(member.id == member_id for _, member in members.healthy_voters())
+            with _stopped_api_server(ecs, target.instance_id) if is_healthy_voter else nullcontext():
                 run_on_voter(ecs, members, etcd.remove_etcd_member(member_id), besides=(member_id,))
         if machine is None or machine.status != "Running":
             return ""
@@ -245,15 +242,15 @@ def _member_id(task: StepCall, members: Membership, missing: str | None = None) 
     missing: returned if there is no such member. If it is None, raises PermanentError.
     """
     target = task.act.target
-    found = target.member_id
-    if not found:
+    member_id = target.member_id
+    if not member_id:
         member = members.member_on(target.instance_id)
-        found = member.id if member else ""
-    if not any(member.id == found for member in members.members):
+        member_id = member.id if member else ""
+    if not any(member.id == member_id for member in members.members):
         if missing is None:
             raise PermanentError(f"{target.instance_id} has no etcd member")
         return missing
-    return found
+    return member_id
 
 
 def _spread_dns(clients: Clients, record: ClusterRecord) -> None:
@@ -278,38 +275,43 @@ def _await_working_master(ecs: EcsClient, record: ClusterRecord, instance_id: st
 
     A check that also fails on an outdated master was not broken by the change, and is returned as a note.
     """
-    machines, began = machines_in_service(ecs, record), monotonic()
+    machines = machines_in_service(ecs, record)
+    began = monotonic()
 
     def find_disagreement() -> str:
         reports = query_masters(ecs, machines, at_once=True)
         return reports.split or reports.disagreement
 
     def probe() -> dict[str, str] | Pending:
-        found, members = run_both(partial(_find_problems, ecs, record, instance_id), find_disagreement)
-        found |= {"etcd": members} if members else {}
-        if found and monotonic() - began < STARTUP_SECONDS:
-            return Pending(seen="; ".join(found.values()))
-        return found
+        failures, disagreement = run_both(
+            partial(_find_problems, ecs, record, instance_id), find_disagreement
+        )
+        if disagreement:
+            failures["etcd"] = disagreement
+        if failures and monotonic() - began < STARTUP_SECONDS:
+            return Pending(seen="; ".join(failures.values()))
+        return failures
 
     problems = wait_for(f"the new master {instance_id} to work", probe, "see `wdrip diagnose`")
     if not problems:
         return ""
     specs = DesiredSpecs.of(record)
-    running = (one for one in machines if one.role == names.ROLE_MASTER and one.status == "Running")
-    old = next((master for master in running if specs.is_master_outdated(master.spec)), None)
-    before = _find_problems(ecs, record, old.instance_id) if old else {}
-    if new := [problem for checked, problem in problems.items() if checked not in before]:
-        raise PermanentError("; ".join(new))
+    masters = (machine for machine in machines if machine.role == names.ROLE_MASTER)
+    running = (master for master in masters if master.status == "Running")
+    old_master = next((master for master in running if specs.is_master_outdated(master.spec)), None)
+    old_problems = _find_problems(ecs, record, old_master.instance_id) if old_master else {}
+    if new_problems := [problem for check, problem in problems.items() if check not in old_problems]:
+        raise PermanentError("; ".join(new_problems))
     return f"also fails on the outdated masters: {'; '.join(problems.values())}"
 
 
 def _find_problems(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> dict[str, str]:
     """Test a master's components and its access to Services. Return the problem of each failed check."""
     run = partial(run_operation, ecs, instance_id)
-    own, services = run_both(
+    master_output, services_output = run_both(
         partial(run, change_operations.check_master()),
         partial(run, operations.try_services(record.config.network.domain)),
     )
-    problems = change_operations.parse_master_problems(own)
-    result = operations.parse_services_result(services)
+    problems = change_operations.parse_master_problems(master_output)
+    result = operations.parse_services_result(services_output)
     return problems if result == "ok" or result.startswith("none") else {**problems, "services": result}

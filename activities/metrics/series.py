@@ -78,8 +78,9 @@ def render_page(
 def _drop_obsolete(page: str, managed: Collection[str], observed: Collection[str]) -> Iterator[str]:
     """Filter out the series of deleted or unobserved clusters, because the SDK never removes a series."""
     for line in page.splitlines():
-        found = _OF_A_CLUSTER.match(line)
-        if not found or found["cluster"] in (observed if found["etcd"] else managed):
+        match = _OF_A_CLUSTER.match(line)
+        current_clusters = observed if match and match["etcd"] else managed
+        if not match or match["cluster"] in current_clusters:
             yield line
 
 

@@ -85,7 +85,8 @@ class MetricsServer:
         host, _, port = address.rpartition(":")
         if not host or not port.isdecimal() or int(port) > 65535:
             raise InvalidInput(setting, f"`{address}` is not an address", "write one such as 0.0.0.0:9090")
-        self._address, self._setting = (host.strip("[]"), int(port)), setting
+        self._address = (host.strip("[]"), int(port))
+        self._setting = setting
         with socket.create_server((_LOOPBACK, 0)) as free:
             self._sdk_port: int = free.getsockname()[1]
         metrics = PrometheusConfig(

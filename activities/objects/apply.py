@@ -14,7 +14,7 @@ from activities.objects.store import OVERWRITTEN, attempt_prefix, open_lists, ru
 from activities.objects.writer import ObjectWriter
 from activities.support.clients import ActivityGroup
 from activities.support.parallel import run_parallel
-from activities.support.waiting import check_deadline, pause
+from activities.support.waiting import check_deadline, pause, raise_if_cancelled
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.objects.reports import (
     MAX_SAMPLES,
@@ -63,12 +63,13 @@ class Restores(ActivityGroup):
         waited = (datetime.now(UTC) - activity.info().scheduled_time).total_seconds()
         end = time.monotonic() + task.seconds - max(waited, 0)
         with open_cluster(self._clients, task.request) as cluster:
-            workloads, unready = Workloads(cluster, steps), []
+            workloads = Workloads(cluster, steps)
+            unready = []
             while (started := time.monotonic()) < end:
-                first = next(workloads.find_unready(explain=False), None)
-                if first is None:
+                first_unready = next(workloads.find_unready(explain=False), None)
+                if first_unready is None:
                     break
-                activity.heartbeat(f"{first.full_name} is not Ready")
+                activity.heartbeat(f"{first_unready.full_name} is not Ready")
                 # Pause for as long as the check took, to limit the load on the API server.
                 pause(max(_CHECK_SECONDS, time.monotonic() - started))
             else:
@@ -76,7 +77,7 @@ class Restores(ActivityGroup):
         return Readiness(
             total=len(workloads),
             ready=len(workloads) - len(unready),
-            samples=tuple(found.full_name for found in unready[:MAX_SAMPLES]),
+            samples=tuple(workload.full_name for workload in unready[:MAX_SAMPLES]),
             objects=lists.write(attempt_prefix(task.request, "unready"), unready),
         )
 
@@ -87,25 +88,27 @@ class Restores(ActivityGroup):
             store = BackupStore(self._clients.bucket(request.provider), request.cluster)
             store.hold(task.backup_before, OVERWRITTEN)
         lists = open_lists(self._clients, request)
-        written, final = run_prefix(request, "written"), run_prefix(request, "result")
-        counts, refusals, claims = Counter[Outcome](), list[str](), set[Key]()
+        written_prefix, result_prefix = run_prefix(request, "written"), run_prefix(request, "result")
+        counts = Counter[Outcome]()
+        refusals: list[str] = []
+        refused_claims: set[Key] = set()
         with open_cluster(self._clients, request) as cluster:
             for part in parts:
-                if (earlier := lists.find_part(written, part, RestoredObject)) is not None:
-                    claims |= _list_refused_claims(earlier)
+                if (earlier := lists.find_part(written_prefix, part, RestoredObject)) is not None:
+                    refused_claims |= _list_refused_claims(earlier)
                 else:
                     read_running_cluster(self._clients, request.as_backup_request())
                     activity.heartbeat(f"part {part + 1} of {len(parts)}")
                     steps = lists.read_part(task.steps.prefix, part, RestoreStep)
-                    lists.write_part(written, part, _restore_part(cluster, steps, claims))
+                    lists.write_part(written_prefix, part, _restore_part(cluster, steps, refused_claims))
             for part in parts:
-                results = lists.find_part(final, part, RestoredObject)
+                results = lists.find_part(result_prefix, part, RestoredObject)
                 if results is None:
                     steps = lists.read_part(task.steps.prefix, part, RestoreStep)
-                    pairs = zip(steps, lists.read_part(written, part, RestoredObject), strict=True)
+                    pairs = zip(steps, lists.read_part(written_prefix, part, RestoredObject), strict=True)
                     link = ObjectWriter(cluster).link
                     results = run_parallel([partial(link, *pair) for pair in pairs], _PARALLEL_WRITES)
-                    lists.write_part(final, part, results)
+                    lists.write_part(result_prefix, part, results)
                 counts.update(result.outcome for result in results)
                 refused = (result for result in results if result.outcome is Outcome.REFUSED)
                 refusals += [
@@ -115,7 +118,7 @@ class Restores(ActivityGroup):
         return AppliedPlan(
             counts={outcome: counts[outcome] for outcome in Outcome},
             refusals=tuple(refusals),
-            objects=StoredList(prefix=final, parts=len(parts)),
+            objects=StoredList(prefix=result_prefix, parts=len(parts)),
         )
 
 
@@ -124,7 +127,7 @@ def _restore_part(cluster: LiveObjects, steps: list[RestoreStep], claims: set[Ke
     results: list[RestoredObject] = []
     for _, batch in groupby(steps, lambda step: rank(step.resource)):
         writer = ObjectWriter(cluster)
-        calls = [partial(_restore, writer, _check_claims(step, claims)) for step in batch]
+        calls = [partial(_restore, writer, _refuse_without_claim(step, claims)) for step in batch]
         results += run_parallel(calls, _PARALLEL_WRITES)
         claims |= _list_refused_claims(results)
     return results
@@ -135,7 +138,7 @@ def _list_refused_claims(results: list[RestoredObject]) -> set[Key]:
     return {(claim.namespace, claim.name) for claim in claims if claim.outcome is Outcome.REFUSED}
 
 
-def _check_claims(step: RestoreStep, refused: set[Key]) -> RestoreStep:
+def _refuse_without_claim(step: RestoreStep, refused: set[Key]) -> RestoreStep:
     """Mark the step as refused if it creates a StatefulSet whose PVC was rejected. Return the step."""
     is_new = step.resource == STATEFUL_SETS and step.planned.action is Action.CREATE
     if is_new and (problem := describe_missing_claim(step.content, refused)):
@@ -146,6 +149,6 @@ def _check_claims(step: RestoreStep, refused: set[Key]) -> RestoreStep:
 
 def _restore(writer: ObjectWriter, step: RestoreStep) -> RestoredObject:
     # A cancellation ends the restore before the next object.
-    pause(0)
+    raise_if_cancelled()
     check_deadline("the objects to be restored", step.planned.full_name, "repeat the restore for the rest")
     return writer.restore(step)

@@ -10,7 +10,7 @@ from temporalio import activity
 from activities.objects.live import LiveObjects, open_cluster
 from activities.objects.store import attempt_prefix, open_lists
 from activities.support.clients import ActivityGroup
-from activities.support.waiting import pause
+from activities.support.waiting import raise_if_cancelled
 from wdrip.clients.errors import NotFoundError
 from wdrip.models.objects.reports import MAX_SAMPLES, BackupDiff, Change, ChangedObject
 from wdrip.models.objects.tasks import CompareTask
@@ -24,19 +24,21 @@ class ObjectComparisons(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def compare_backup(self, task: CompareTask) -> BackupDiff:
         """Compare the backup with the cluster, and store the differences. Notes name unreadable kinds."""
-        request, found = task.request, task.found.dump
+        request, backup = task.request, task.found.dump
         provider, bucket = self._clients.provider(request.provider), self._clients.bucket(request.provider)
-        with open_cluster(self._clients, request) as cluster, open_dump(provider, bucket, found) as dump:
-            run = _Differ(cluster, dump, request.namespace)
-            stored = open_lists(self._clients, request).write(attempt_prefix(request, "diff"), run.compare())
+        with open_cluster(self._clients, request) as cluster, open_dump(provider, bucket, backup) as dump:
+            differ = _Differ(cluster, dump, request.namespace)
+            stored = open_lists(self._clients, request).write(
+                attempt_prefix(request, "diff"), differ.compare()
+            )
         return BackupDiff(
-            source=found.source,
-            backup=found.date,
-            taken_at=found.taken_at,
-            point=found.point,
-            notes=(*task.found.notes, *run.unknown[:MAX_SAMPLES]),
-            counts={change: run.counts[change] for change in Change},
-            not_compared=len(run.unknown),
+            source=backup.source,
+            backup=backup.date,
+            taken_at=backup.taken_at,
+            point=backup.point,
+            notes=(*task.found.notes, *differ.unknown[:MAX_SAMPLES]),
+            counts={change: differ.counts[change] for change in Change},
+            not_compared=len(differ.unknown),
             objects=stored,
         )
 
@@ -68,21 +70,20 @@ class _Differ:
 
     def _finish(self, resource: ApiResource, comparison: Comparison) -> list[ChangedObject]:
         """Compare one resource with the cluster and count its changes, or note why it cannot be read."""
-        pause(0)
+        raise_if_cancelled()
         changes = self._cluster.try_read(partial(self._compare_live, resource, comparison))
         if isinstance(changes, str):
             self.unknown.append(f"{resource.name} are not compared: {changes}")
             return []
-        self.counts.update(found.change for found in changes)
+        self.counts.update(changed.change for changed in changes)
         return changes
 
     def _compare_live(self, resource: ApiResource, comparison: Comparison) -> list[ChangedObject]:
         """Compare with the live objects, in the backup's API version if possible: fields vary by version."""
         for version in (resource, self._served.get(resource.name, resource)):
             try:
-                return comparison.compare(
-                    self._cluster.api.iterate(collection_path(version, self._namespace), version)
-                )
+                live = self._cluster.api.iterate(collection_path(version, self._namespace), version)
+                return comparison.compare(live)
             except NotFoundError:
                 continue
         return comparison.compare(())

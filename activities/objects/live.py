@@ -9,7 +9,7 @@ from typing import TypeVar
 from activities.api.session import cluster_api
 from activities.backup.backups import read_running_cluster
 from activities.support.clients import Clients
-from activities.support.waiting import pause
+from activities.support.waiting import pause, raise_if_cancelled
 from wdrip.clients.kubernetes.any_objects import ObjectsApi
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError
@@ -74,9 +74,10 @@ class Workloads:
         for namespace, workloads in self._by_namespace.items():
             reader = _Namespace(self._cluster, namespace)
             for step, expected in workloads:
-                pause(0)
-                found = self._cluster.try_read(partial(reader.check, step, expected, explain=explain))
-                if reasons := [f"its state is unknown: {found}"] if isinstance(found, str) else found:
+                raise_if_cancelled()
+                result = self._cluster.try_read(partial(reader.check, step, expected, explain=explain))
+                reasons = [f"its state is unknown: {result}"] if isinstance(result, str) else result
+                if reasons:
                     fields = step.planned.model_dump(include=set(ListedObject.model_fields))
                     yield ListedObject(**fields | {"message": "; ".join(reasons)})
 
@@ -92,10 +93,11 @@ class _Namespace:
         """Return why the workload is not Ready; an empty list if it is."""
         live = self._api.read(step.path)
         pods = self._list(_PODS) if needs_pods(step.resource, expected) else []
-        lack, cause = describe_unready(step.resource, expected, live, pods), ""
-        if lack and live and explain:
+        problem = describe_unready(step.resource, expected, live, pods)
+        cause = ""
+        if problem and live and explain:
             cause = find_cause(live, self._list(_PODS), index_warnings(self._list(_EVENTS)))
-        return [text for text in (lack, cause) if text]
+        return [text for text in (problem, cause) if text]
 
     def _list(self, resource: ApiResource) -> list[Json]:
         if resource.name not in self._lists:

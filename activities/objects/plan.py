@@ -11,7 +11,7 @@ from activities.objects.live import LiveObjects, open_cluster
 from activities.objects.store import attempt_prefix, open_lists, run_prefix
 from activities.recovery.offers import is_responding, read_backup_record, read_backup_secrets
 from activities.support.clients import ActivityGroup
-from activities.support.waiting import pause
+from activities.support.waiting import raise_if_cancelled
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.objects.reports import MAX_SAMPLES, Action, PlannedObject, RestorePlan, group_warnings
@@ -56,30 +56,31 @@ class RestorePlans(ActivityGroup):
 
         Raises InvalidInput if the target namespace is Terminating.
         """
-        request, found = task.request, task.found.dump
+        request, backup = task.request, task.found.dump
         provider, bucket = self._clients.provider(request.provider), self._clients.bucket(request.provider)
-        entry = BackupStore(bucket, found.source).entry(found.date)
+        entry = BackupStore(bucket, backup.source).entry(backup.date)
         if entry is None:
-            raise PermanentError(f"backup {found.date} of {found.source} was removed; repeat the command")
-        lists, other_cluster = open_lists(self._clients, request), entry.cluster_uid != request.uid
-        with open_cluster(self._clients, request) as cluster, open_dump(provider, bucket, found) as dump:
-            run = _PlanBuilder(request, cluster, dump, other_cluster=other_cluster)
-            steps = lists.write(attempt_prefix(request, _STEPS), run.plan())
+            raise PermanentError(f"backup {backup.date} of {backup.source} was removed; repeat the command")
+        lists = open_lists(self._clients, request)
+        other_cluster = entry.cluster_uid != request.uid
+        with open_cluster(self._clients, request) as cluster, open_dump(provider, bucket, backup) as dump:
+            builder = _PlanBuilder(request, cluster, dump, other_cluster=other_cluster)
+            steps = lists.write(attempt_prefix(request, _STEPS), builder.plan())
         # The content is deleted when the restore ends, so store a list without it for the user.
         planned = (step.planned for step in lists.read(steps, RestoreStep))
         plan = RestorePlan(
             id=f"{activity.info().workflow_run_id}.{activity.info().attempt}",
-            source=found.source,
-            backup=found.date,
-            taken_at=found.taken_at,
-            point=found.point,
+            source=backup.source,
+            backup=backup.date,
+            taken_at=backup.taken_at,
+            point=backup.point,
             notes=task.found.notes,
-            counts={action: run.counts[action] for action in Action},
-            samples=tuple(chain.from_iterable(run.samples))[:MAX_SAMPLES],
+            counts={action: builder.counts[action] for action in Action},
+            samples=tuple(chain.from_iterable(builder.samples))[:MAX_SAMPLES],
             objects=lists.write(attempt_prefix(request, "plan"), planned),
             source_answers=other_cluster and self._source_answers(request, entry),
-            shared_resources=run.planner.shared_resources if other_cluster else None,
-            warnings=tuple(group_warnings(run.warned, limit=1)[:MAX_SAMPLES]),
+            shared_resources=builder.planner.shared_resources if other_cluster else None,
+            warnings=tuple(group_warnings(builder.warned, limit=1)[:MAX_SAMPLES]),
         )
         return StoredPlan(plan=plan, steps=steps)
 
@@ -87,15 +88,14 @@ class RestorePlans(ActivityGroup):
     def discard_plan(self, request: RestoreRequest) -> None:
         """Delete the objects' content that `plan_restore` stored in the bucket."""
         bucket = self._clients.bucket(request.provider)
-        for found in bucket.list(run_prefix(request, _STEPS)):
-            bucket.delete(found.key)
+        for part in bucket.list(run_prefix(request, _STEPS)):
+            bucket.delete(part.key)
 
     def _source_answers(self, request: RestoreRequest, entry: BackupEntry) -> bool:
         """True if the API server of the cluster that took the backup still responds."""
         source = read_backup_record(self._clients, request.provider, entry)
-        return is_responding(
-            self._clients, source, read_backup_secrets(self._clients, request.provider, entry)
-        )
+        secrets = read_backup_secrets(self._clients, request.provider, entry)
+        return is_responding(self._clients, source, secrets)
 
 
 class _PlanBuilder:
@@ -107,8 +107,8 @@ class _PlanBuilder:
         scan = scan_objects(selection, dump.resources, dump.objects)
         self._resources = {*scan.resources, *kinds.DEPENDENCIES, *(ref.resource for ref in scan.needs)}
         self._served = {resource.name: resource for resource in dump.resources}
-        old = map(Volume.of, (item for _, item in dump.objects([kinds.VOLUMES]))) if scan.claims else ()
-        volumes = {volume.name: volume for volume in old}
+        backed_up = [Volume.of(item) for _, item in dump.objects([kinds.VOLUMES])] if scan.claims else []
+        volumes = {volume.name: volume for volume in backed_up}
         live = cluster.try_read(partial(self._observe, scan))
         if isinstance(live, str):
             # A workload that is restored without its claims would start on empty volumes.
@@ -126,19 +126,19 @@ class _PlanBuilder:
         for resources in group_by_rank(self._resources):
             wanted = (pair for pair in self._dump.objects(resources) if self.planner.wants(*pair))
             for resource, pairs in groupby(wanted, lambda pair: pair[0]):
-                pause(0)
+                raise_if_cancelled()
                 for step in self._plan_resource(resource, (item for _, item in pairs)):
                     self._count(step.planned)
                     yield step
 
     def _plan_resource(self, resource: ApiResource, items: Iterator[Json]) -> Iterator[RestoreStep]:
-        first = list(islice(items, _MAX_SINGLE_READS + 1))
-        keys = [self.planner.target_key(resource, item) for item in first]
-        found = self._cluster.try_read(partial(self._read_live, resource, keys))
-        live, unknown = ({}, found) if isinstance(found, str) else (found, "")
-        for item in chain(first, items):
+        first_items = list(islice(items, _MAX_SINGLE_READS + 1))
+        keys = [self.planner.target_key(resource, item) for item in first_items]
+        result = self._cluster.try_read(partial(self._read_live, resource, keys))
+        live, read_error = ({}, result) if isinstance(result, str) else (result, "")
+        for item in chain(first_items, items):
             existing = live.get(self.planner.target_key(resource, item))
-            if step := self.planner.decide(resource, item, existing, unknown):
+            if step := self.planner.decide(resource, item, existing, read_error):
                 yield step
 
     def _read_live(self, resource: ApiResource, keys: list[Key]) -> dict[Key, LiveObject]:
@@ -153,7 +153,7 @@ class _PlanBuilder:
         has_storage = bool(scan.resources & {kinds.CLAIMS, kinds.VOLUMES})
         volumes = map(Volume.of, self._list(_VOLUMES) if has_storage else ())
         claims = self._list(_CLAIMS, self._request.target_namespace) if scan.claims else ()
-        taken = self._cluster.try_read(self._list_in_use) if kinds.SERVICES in scan.resources else {}
+        allocations = self._cluster.try_read(self._list_in_use) if kinds.SERVICES in scan.resources else {}
         namespaces = {
             item["metadata"]["name"]: kinds.is_terminating(item) for item in self._list(_NAMESPACES)
         }
@@ -163,7 +163,7 @@ class _PlanBuilder:
             volumes={volume.name: volume for volume in volumes},
             claims=set(map(kinds.key_of, claims)),
             # If Services cannot be listed, the API server still rejects IPs and ports that are in use.
-            allocations={} if isinstance(taken, str) else taken,
+            allocations={} if isinstance(allocations, str) else allocations,
             related=dict(self._read_related(scan)),
             autoscaled=self._list_autoscaled(),
             releases=self._list_releases(scan),
@@ -173,14 +173,13 @@ class _PlanBuilder:
         """Yield each related object of the cluster, or None if it is missing. Skip unreadable ones."""
         request = self._request
         for ref in scan.related:
-            pause(0)
+            raise_if_cancelled()
             if resource := self._served.get(ref.resource):
                 namespace = request.target_namespace if ref.namespace == request.namespace else ref.namespace
                 path = kinds.object_path(resource, (namespace, ref.name))
-                if not isinstance(
-                    found := self._cluster.try_read(partial(self._cluster.api.read, path)), str
-                ):
-                    yield ref, found
+                result = self._cluster.try_read(partial(self._cluster.api.read, path))
+                if not isinstance(result, str):
+                    yield ref, result
 
     def _list_autoscaled(self) -> set[tuple[str, Key]]:
         """Return the workloads that HorizontalPodAutoscalers target; empty unless the restore overwrites."""
@@ -200,7 +199,7 @@ class _PlanBuilder:
     def _list_in_use(self) -> dict[Allocation, Key]:
         """Return the Service that uses each cluster IP and node port."""
         services = self._list(_SERVICES)
-        return {found: kinds.key_of(item) for item in services for found in list_allocations(item)}
+        return {allocation: kinds.key_of(item) for item in services for allocation in list_allocations(item)}
 
     def _list(self, resource: ApiResource, namespace: str = "") -> Iterator[Json]:
         return self._cluster.api.iterate_if_served(kinds.collection_path(resource, namespace), resource)
@@ -210,8 +209,10 @@ class _PlanBuilder:
         self.counts[planned.action] += 1
         if planned.warnings:
             self.warned.append(planned)
-        samples = self.samples[0 if planned.action is Action.OVERWRITE else 1 if planned.message else 2]
+        overwritten, with_message, others = self.samples
+        samples = with_message if planned.message else others
+        if planned.action is Action.OVERWRITE:
+            samples = overwritten
         if not planned.routine and len(samples) < MAX_SAMPLES:
-            samples.append(
-                ": ".join(filter(None, (f"{planned.action} {planned.full_name}", planned.message)))
-            )
+            title = f"{planned.action} {planned.full_name}"
+            samples.append(f"{title}: {planned.message}" if planned.message else title)

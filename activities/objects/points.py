@@ -9,7 +9,7 @@ from activities.objects.live import open_cluster
 from activities.store.index import parse_uid
 from activities.support import clock
 from activities.support.clients import ActivityGroup
-from activities.support.waiting import pause
+from activities.support.waiting import pause, raise_if_cancelled
 from wdrip import names
 from wdrip.clients.kubernetes.any_objects import ObjectsApi
 from wdrip.errors import PermanentError
@@ -61,7 +61,8 @@ class ObjectPoints(ActivityGroup):
 
     def _add_time(self, task: PointTask, at: datetime) -> BackupSearch:
         bucket, source = self._clients.bucket(task.request.provider), task.request.source_name
-        index, record = BackupStore(bucket, source).index(), bucket.get(names.cluster_key(source))
+        index = BackupStore(bucket, source).index()
+        record = bucket.get(names.cluster_key(source))
         # Several deleted clusters can have had this name.
         earlier = [entry for entry in index.entries if entry.uploaded_at <= at] or index.entries[-1:]
         uid = parse_uid(record) if record else next((entry.cluster_uid for entry in earlier), "")
@@ -100,12 +101,12 @@ def _list_deleted(api: ObjectsApi, request: FindRequest) -> Iterator[Pattern]:
         yield Pattern(_NAMESPACES, namespace, namespace)
     named = [argument.split("/") for argument in request.resources if "/" in argument]
     served = {resource.name: resource for resource in (api.list_resources() if named else ())}
-    for written, name in named:
+    for kind, name in named:
         try:
-            resource = served[resolve_kind(written, list(served.values()))]
+            resource = served[resolve_kind(kind, list(served.values()))]
         except UnknownKindError:
             # Its CRD may have been deleted too.
-            yield Pattern(written, namespace, name)
+            yield Pattern(kind, namespace, name)
         else:
             if not _exists(api, resource, namespace, name):
                 yield Pattern(resource, namespace, name)
@@ -124,7 +125,7 @@ def _await_deltas(store: TimelineStore, time: datetime, longest: timedelta) -> N
     """Wait until the deltas reach this time, unless the recorder has stopped or `longest` has passed."""
     while True:
         timeline = store.load()
-        ends = [*(span.end for span in timeline.spans), *(one.taken_at for one in timeline.snapshots)]
+        ends = [span.end for span in timeline.spans] + [snapshot.taken_at for snapshot in timeline.snapshots]
         if not ends or any(span.end >= time for span in timeline.spans):
             return
         if clock.now() >= min(time + longest, max(ends) + _IDLE_WAIT):
@@ -155,5 +156,5 @@ def _search(
 
 def _read_events(store: TimelineStore, chain: Chain, since: datetime | None) -> Iterator[DeltaEvent]:
     for event in store.events(chain.history, chain.first_revision, chain.last_revision, since):
-        pause(0)
+        raise_if_cancelled()
         yield event

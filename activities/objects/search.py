@@ -43,7 +43,8 @@ class ObjectSearches(ActivityGroup):
     def check_restore(self, request: RestoreRequest) -> None:
         """Raise InvalidInput for the problems of a restore that can be found without opening a backup."""
         check_request(request)
-        if self._check_cluster(request, request.target_namespace):
+        is_terminating = self._check_cluster(request, request.target_namespace)
+        if is_terminating:
             raise terminating_error(request)
         index = BackupStore(self._clients.bucket(request.provider), request.cluster).index()
         entry = None if request.source else index.find_entry(request.date)
@@ -61,23 +62,26 @@ class ObjectSearches(ActivityGroup):
                     raise
                 remedy = f"see `wdrip status {request.cluster}`; `wdrip backup export` needs no API server"
                 raise PermanentError(f"{error}; {remedy}") from None
-            found = cluster.api.read(f"/api/v1/namespaces/{namespace}") if namespace else None
+            manifest = cluster.api.read(f"/api/v1/namespaces/{namespace}") if namespace else None
         delete_expired_lists(self._clients, request)
-        return found is not None and kinds.is_terminating(found)
+        return manifest is not None and kinds.is_terminating(manifest)
 
     @activity.defn(no_thread_cancel_exception=True)
     def list_backups_to_search(self, request: FindRequest) -> BackupSearch:
         """List the backups to open. Raises InvalidInput for a bad request, or a missing or bad backup."""
         check_request(request)
         bucket, source = self._clients.bucket(request.provider), request.source_name
-        store, record = BackupStore(bucket, source), bucket.get(names.cluster_key(source))
-        index, uid = store.index(), parse_uid(record) if record else ""
+        store = BackupStore(bucket, source)
+        record = bucket.get(names.cluster_key(source))
+        index = store.index()
+        uid = parse_uid(record) if record else ""
         if request.at:
             dates, passed_over = list[str](), dict[str, str]()
         elif request.date:
             dates, passed_over = [choose_backup(index, source, uid, request.date).date], {}
         else:
-            keys, entries = store.sizes(), (index.of_cluster(uid) if uid else index).entries
+            keys = store.sizes()
+            entries = (index.of_cluster(uid) if uid else index).entries
             held = [
                 entry for entry in entries if names.backup_hold_key(source, entry.date, OVERWRITTEN) in keys
             ]
@@ -99,12 +103,11 @@ class ObjectSearches(ActivityGroup):
     def inspect_backup(self, task: InspectTask) -> Inspection:
         """Check if a backup has the selected objects. Raises InvalidInput for kinds never restored."""
         request = task.request
-        with open_dump(
-            self._clients.provider(request.provider), self._clients.bucket(request.provider), task.dump
-        ) as dump:
+        provider, bucket = self._clients.provider(request.provider), self._clients.bucket(request.provider)
+        with open_dump(provider, bucket, task.dump) as dump:
             if task.namespace_only:
-                found = dump.objects([kinds.NAMESPACES])
-                namespaces = {item["metadata"]["name"]: kinds.is_terminating(item) for _, item in found}
+                objects = dump.objects([kinds.NAMESPACES])
+                namespaces = {item["metadata"]["name"]: kinds.is_terminating(item) for _, item in objects}
                 return Inspection(lack=describe_missing_namespace(request.namespace, namespaces))
             try:
                 selection = resolve_selection(request, dump.resources)
@@ -114,7 +117,8 @@ class ObjectSearches(ActivityGroup):
                 return Inspection(missing_resources=missing)
             scan = scan_objects(selection, dump.resources, dump.objects)
         notes = []
-        if unreadable := sorted(() if selection.resources else dump.unreadable):
+        if dump.unreadable and not selection.resources:
+            unreadable = sorted(dump.unreadable)
             reason = dump.unreadable[unreadable[0]]
             notes.append(f"{abbreviate_list(unreadable)} are left out: in the backup, {reason}")
         if scan.withheld:

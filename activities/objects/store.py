@@ -35,6 +35,6 @@ def attempt_prefix(request: DiffRequest, name: str) -> str:
 
 def delete_expired_lists(clients: Clients, request: DiffRequest) -> None:
     bucket = clients.bucket(request.provider)
-    for found in bucket.list(names.object_lists_prefix(request.cluster)):
-        if found.modified < clock.now() - LIST_LIFETIME:
-            bucket.delete(found.key)
+    for part in bucket.list(names.object_lists_prefix(request.cluster)):
+        if part.modified < clock.now() - LIST_LIFETIME:
+            bucket.delete(part.key)

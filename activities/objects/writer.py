@@ -56,9 +56,8 @@ class ObjectWriter:
         """Write the object without its owners, which may not exist yet."""
         planned = step.planned
         if planned.action in (Action.SKIP, Action.REFUSE):
-            return _report(
-                step, Outcome.SKIPPED if planned.action is Action.SKIP else Outcome.REFUSED, planned.message
-            )
+            outcome = Outcome.SKIPPED if planned.action is Action.SKIP else Outcome.REFUSED
+            return _report(step, outcome, planned.message)
         write = self._overwrite if planned.action is Action.OVERWRITE else self._create
         try:
             live = self._retry(partial(write, step))
@@ -68,12 +67,9 @@ class ObjectWriter:
             return _report(step, error.outcome, str(error))
         if step.resource == kinds.CRDS:
             self._await_established(step)
-        replaced = ("overwritten",) if planned.action is Action.OVERWRITE else ()
-        notes = (
-            *replaced,
-            *(self._restore_status(step, live) or step.notes),
-            *describe_given_up(step.allocations, live),
-        )
+        notes = ["overwritten"] if planned.action is Action.OVERWRITE else []
+        notes += self._restore_status(step, live) or step.notes
+        notes += describe_given_up(step.allocations, live)
         return _report(step, Outcome.RESTORED, "; ".join(notes))
 
     def link(self, step: RestoreStep, result: RestoredObject) -> RestoredObject:
@@ -115,7 +111,8 @@ class ObjectWriter:
         For the ServiceAccount `default`, first wait for its controller to create it.
         """
         path = f"/api/v1/namespaces/{step.planned.namespace}/{kinds.ACCOUNTS}/{quote(step.account, safe='')}"
-        if not (self._await(path, bool) if step.account == "default" else self._api.read(path)):
+        account = self._await(path, bool) if step.account == "default" else self._api.read(path)
+        if not account:
             raise _NotRestoredError(Outcome.SKIPPED, f"its ServiceAccount {step.account} does not exist")
 
     def _complete_spec(self, step: RestoreStep) -> None:
@@ -123,7 +120,7 @@ class ObjectWriter:
 
         Nothing is written if an earlier attempt has already replaced the spec.
         """
-        live = self._await(step.path, lambda found: found["spec"]["replicas"] or kinds.is_observed(found))
+        live = self._await(step.path, lambda item: item["spec"]["replicas"] or kinds.is_observed(item))
         if live is None:
             problem = "it has no replicas, because its controller did not act; restore it again"
             raise _NotRestoredError(Outcome.REFUSED, problem)
@@ -133,12 +130,12 @@ class ObjectWriter:
     def _await(self, path: str, is_done: Callable[[Json], bool]) -> Json | None:
         """Poll the object until `is_done`, and return it. Return None on timeout, and skip later waits."""
         started = time.monotonic()
-        while not ((found := self._api.read(path)) and is_done(found)):
+        while not ((live := self._api.read(path)) and is_done(live)):
             if time.monotonic() - started >= self._controller_timeout:
                 self._controller_timeout = 0
                 return None
             pause(_PAUSE_SECONDS / 3)
-        return found
+        return live
 
     def _restore_status(self, step: RestoreStep, created: Json) -> list[str]:
         """Write the status subresource. Return notes for the user if it was written late or not at all."""
@@ -147,7 +144,8 @@ class ObjectWriter:
             return []
         if (managers := kinds.managers_of(created)) and FIELD_MANAGER not in managers:
             return ["without its status: it was created after the plan was made"]
-        write, patch = partial(self._api.merge, f"{step.path}/status"), {"status": step.status}
+        write = partial(self._api.merge, f"{step.path}/status")
+        patch = {"status": step.status}
         if not writers:
             with suppress(RejectedError):
                 write(patch | {"metadata": kinds.pick(created["metadata"], "resourceVersion")})
@@ -167,15 +165,15 @@ class ObjectWriter:
             )
         content, compared = step.content, live
         if step.is_autoscaled:
-            planned = content["spec"]["replicas"]
-            content = kinds.with_replicas(content, live["spec"].get("replicas", planned))
-            compared = kinds.with_replicas(live, planned)
-        current = digest(step.resource, clean(step.resource, compared))
-        if current == step.shown_digest:
+            planned_replicas = content["spec"]["replicas"]
+            content = kinds.with_replicas(content, live["spec"].get("replicas", planned_replicas))
+            compared = kinds.with_replicas(live, planned_replicas)
+        live_digest = digest(step.resource, clean(step.resource, compared))
+        if live_digest == step.shown_digest:
             return self._send(self._api.replace, step, build_replacement(step.resource, content, live))
         # Admission may have changed what an earlier attempt wrote.
         is_written = activity.info().attempt > 1 and _last_writer(live) == FIELD_MANAGER
-        if current != digest(step.resource, step.content) and not is_written:
+        if live_digest != digest(step.resource, step.content) and not is_written:
             raise _NotRestoredError(
                 Outcome.REFUSED, "it was changed after the plan was made; restore it again"
             )
@@ -195,16 +193,17 @@ class ObjectWriter:
 
     def _reserve_volume(self, step: RestoreStep, binding: Binding) -> None:
         """Point the volume's claimRef at the new claim. The old claim's uid would prevent the binding."""
-        found, claim = self._api.read(binding.path), kinds.key_of(step.content)
-        if found is None:
+        claim = kinds.key_of(step.content)
+        manifest = self._api.read(binding.path)
+        if manifest is None:
             raise _NotRestoredError(
                 Outcome.REFUSED, f"its volume {step.content['spec']['volumeName']} is missing"
             )
-        volume = Volume.of(found)
+        volume = Volume.of(manifest)
         if problem := describe_unavailable(volume, binding.storage, binding.old_claim, claim):
             raise _NotRestoredError(Outcome.REFUSED, f"{problem}; this changed after the plan was made")
         if (volume.was_bound or volume.claim != claim) and self._api.read(step.path) is None:
-            self._api.merge(binding.path, reserve(found, claim))
+            self._api.merge(binding.path, reserve(manifest, claim))
 
     def _link(self, step: RestoreStep) -> list[str]:
         """Point a restored object's ownerReferences at its live owners. Return notes for the user."""
@@ -220,8 +219,8 @@ class ObjectWriter:
     def _await_established(self, step: RestoreStep) -> None:
         """Wait for a CRD to be Established. After a timeout, the server rejects its custom resources."""
         while time.monotonic() < self._settle_deadline:
-            found = self._cluster.try_read(partial(self._api.read, step.path))
-            conditions = (found.get("status") or {}).get("conditions") if isinstance(found, dict) else ()
+            crd = self._cluster.try_read(partial(self._api.read, step.path))
+            conditions = (crd.get("status") or {}).get("conditions") if isinstance(crd, dict) else ()
             if any((entry["type"], entry["status"]) == ("Established", "True") for entry in conditions or ()):
                 return
             pause(_PAUSE_SECONDS / 3)
@@ -237,11 +236,10 @@ class ObjectWriter:
                 raise
             except (RejectedError, WdripError) as error:
                 rejected = error if isinstance(error, RejectedError) else RejectedError(500, "", str(error))
-                is_busy = not find_refusal(rejected.message) and (
-                    rejected.status >= 500 or rejected.status in (409, 429)
-                )
+                is_transient = rejected.status >= 500 or rejected.status in (409, 429)
+                may_retry = is_transient and tries < _MIN_TRIES and not find_refusal(rejected.message)
                 is_early = _is_dependency_pending(rejected) and time.monotonic() < self._settle_deadline
-                if not is_early and not (is_busy and tries < _MIN_TRIES):
+                if not (may_retry or is_early):
                     if rejected.status >= 500:
                         self._cluster.check_health()
                     raise _NotRestoredError(Outcome.REFUSED, rejected.message) from None
@@ -256,9 +254,10 @@ def _is_dependency_pending(error: RejectedError) -> bool:
 
 def _is_restored(step: RestoreStep, live: Json) -> bool:
     """True if an earlier attempt wrote the live object, or if it equals the object in the backup."""
-    return FIELD_MANAGER in kinds.managers_of(live) or digest(
-        step.resource, clean(step.resource, live)
-    ) == digest(step.resource, clean(step.resource, step.content))
+    if FIELD_MANAGER in kinds.managers_of(live):
+        return True
+    resource = step.resource
+    return digest(resource, clean(resource, live)) == digest(resource, clean(resource, step.content))
 
 
 def _list_status_writers(item: Json) -> set[str]:
@@ -268,7 +267,8 @@ def _list_status_writers(item: Json) -> set[str]:
 
 def _last_writer(item: Json) -> str:
     entries = [entry for entry in item["metadata"].get("managedFields") or () if not entry.get("subresource")]
-    return str(max(((entry.get("time", ""), entry.get("manager")) for entry in entries), default=("", ""))[1])
+    _, manager = max(((entry.get("time", ""), entry.get("manager")) for entry in entries), default=("", ""))
+    return str(manager)
 
 
 def _report(step: RestoreStep, outcome: Outcome, message: str) -> RestoredObject:

@@ -85,20 +85,19 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         if view:
             ready = view.ready_api_servers
             confirmed = confirmed_members(memory, at, machines, view.nodes or (), view.master_set, ready)
-        etcd = (
-            MasterReports(confirmed)
-            if confirmed
-            else query_etcd(at_once=_is_backend_unlisted(view, stack, machines))
-        )
+        if confirmed:
+            etcd = MasterReports(confirmed)
+        else:
+            etcd = query_etcd(at_once=_is_backend_unlisted(view, stack, machines))
     # Nodes and etcd members may name machines that no other source knows.
-    asked = looked_up.foreign.union(inventory.unlisted_ids())
+    asked_ids = looked_up.foreign.union(inventory.unlisted_ids())
     nodes = view.nodes if view else None
     inventory = replace(inventory, at=at, nodes=nodes, members=etcd.members)
-    more = [instance_id for instance_id in inventory.unlisted_ids() if instance_id not in asked]
-    looked_up = looked_up.merge(look_up(ecs, record, more))
+    new_ids = [instance_id for instance_id in inventory.unlisted_ids() if instance_id not in asked_ids]
+    looked_up = looked_up.merge(look_up(ecs, record, new_ids))
     membership = Membership(etcd.members or (), tuple(machines))
-    compare = needs_comparison(memory, membership.members, at)
-    different = compare_members(ecs, membership) if compare else None
+    must_compare = needs_comparison(memory, membership.members, at)
+    different = compare_members(ecs, membership) if must_compare else None
     observation = ClusterObservation(
         # When the API server responded, not the masters: the age of the Node leases is measured from it.
         at=at,
@@ -109,7 +108,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         members=etcd.members,
         members_read=confirmed is None,
         different_members=different,
-        comparison_failed=compare and different is None,
+        comparison_failed=must_compare and different is None,
         certificates=dict(etcd.certificates),
         responding_masters=etcd.machines,
         disagreement=etcd.disagreement,
@@ -145,7 +144,8 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
 
 def _is_backend_unlisted(view: ApiView | None, stack: Stack | None, machines: Sequence[MachineState]) -> bool:
     """True if the API server of a master behind the load balancer has left the Service `kubernetes`."""
-    listed, backends = view.api_servers if view else None, get_backends(stack) if stack else None
+    listed = view.api_servers if view else None
+    backends = get_backends(stack) if stack else None
     if not listed or not backends:
         return False
     return any(machine.instance_id in backends and machine.private_ip not in listed for machine in machines)
@@ -186,14 +186,12 @@ def observe_api(
     if tries[0].health is not Health.HEALTHY:
         # In parallel, because a hung server uses up the whole timeout of each try.
         tries += run_parallel([try_once] * (API_TRIES - 1), API_TRIES)
-    if all(result.health is Health.UNHEALTHY for result in tries) and any(
-        result.etcd_fails for result in tries
-    ):
+    all_unhealthy = all(result.health is Health.UNHEALTHY for result in tries)
+    if all_unhealthy and any(result.etcd_fails for result in tries):
         tries.append(try_once(slow=True))
     # One server may refuse what the others accept, e.g. because its clock is wrong.
-    return min(
-        tries, key=lambda result: (result.health is not Health.HEALTHY, result.health is Health.UNHEALTHY)
-    )
+    best_first = (Health.HEALTHY, Health.UNKNOWN, Health.UNHEALTHY)
+    return min(tries, key=lambda result: best_first.index(result.health))
 
 
 def _try_api(

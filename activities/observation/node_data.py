@@ -40,7 +40,8 @@ def with_node_data(clients: Clients, record: ClusterRecord, memory: Memory, obse
     plane = ControlPlane(observed.observation, memory, record.config, record)
     if not plane.nodes_readable:
         return observed
-    groups, pools = list_candidates(plane, observed), dict(observed.pools)
+    groups = list_candidates(plane, observed)
+    pools = dict(observed.pools)
     drained = [(pool, pool.evicted) for pool in plane.observation.node_pools or () if pool.evicted]
     if not groups and not drained:
         return observed
@@ -52,9 +53,8 @@ def with_node_data(clients: Clients, record: ClusterRecord, memory: Memory, obse
         except WdripError as error:
             data = {machine.node_name: NodeData(unknown=str(error)) for group in groups for machine in group}
         for pool, evicted in drained:
-            wait = (
-                _read_wait(api, plane, pool, evicted) if must_read_workloads(plane, pool, evicted) else None
-            )
+            must_read = must_read_workloads(plane, pool, evicted)
+            wait = _read_wait(api, plane, pool, evicted) if must_read else None
             update = {"workload_wait": wait, "workloads_ready": not wait and not is_draining(plane, evicted)}
             pools[pool.name] = pools[pool.name].model_copy(update=update)
     observation = observed.observation.model_copy(update={"node_data": data})
@@ -74,22 +74,26 @@ def _read_groups(
     api: ClusterApi, plane: ControlPlane, groups: Sequence[Sequence[MachineState]]
 ) -> dict[str, NodeData]:
     """Read each Node's data. In each group, stop listing pods once enough Nodes are safe to remove."""
-    deadline, located = monotonic() + MAX_SECONDS, locate_volumes(api)
+    deadline = monotonic() + MAX_SECONDS
+    located = locate_volumes(api)
     locations = located or VolumeLocations((), ())
     # Without volumes, the pods matter only for the order of a rollout.
     rolling = {
         pool.name for pool in plane.observation.node_pools or () if find_rollout(plane, pool).is_active
     }
-    data, mounted = dict[str, NodeData](), plane.memory.mounted_claims
-    for group in groups if located else (group for group in groups if group[0].node_pool in rolling):
-        free = 0
+    groups_to_read = [group for group in groups if located or group[0].node_pool in rolling]
+    mounted = plane.memory.mounted_claims
+    data: dict[str, NodeData] = {}
+    for group in groups_to_read:
+        removable = 0
         for name in (machine.node_name for machine in group):
-            if free >= MAX_LAUNCHES or len(data) >= MAX_POD_LISTS or monotonic() > deadline:
+            if removable >= MAX_LAUNCHES or len(data) >= MAX_POD_LISTS or monotonic() > deadline:
                 break
             if name not in data:
                 pods = list(map(pod_state, api.list_pods(name, cached=True)))
                 data[name] = locations.find_data(name, pods, mounted.get(name, ()))
-            free += not (data[name].volumes or data[name].unsafe_to_evict)
+            if not data[name].volumes and not data[name].unsafe_to_evict:
+                removable += 1
     unread = {machine.node_name for group in groups for machine in group} - data.keys()
     return data | {name: locations.find_data(name, (), mounted.get(name, ())) for name in sorted(unread)}
 

@@ -78,8 +78,10 @@ def _find_spec_change(memory: Memory, pool: NodePoolState, now: datetime) -> dat
     previous = memory.pools.get(pool.name)
     if previous is None:
         return now
-    same = previous.shape == pool.spec_digest if previous.shape else previous.generation == pool.generation
-    if not same:
+    unchanged = (
+        previous.shape == pool.spec_digest if previous.shape else previous.generation == pool.generation
+    )
+    if not unchanged:
         return now
     # A time in the future, from a wrong clock, would hide all launch failures until then.
     return previous.changed and min(previous.changed, now)
@@ -92,9 +94,9 @@ def _choose_instance_type(
 
     ECS is queried only if the result may matter, because that needs two long lists.
     """
-    complete = len(classify_machines(plane, pool.name).active) >= pool.desired
-    known = previous.instance_type and previous.gpus is not None
-    if known and complete and previous.generation == pool.generation:
+    has_all_machines = len(classify_machines(plane, pool.name).active) >= pool.desired
+    is_type_known = previous.instance_type and previous.gpus is not None
+    if is_type_known and has_all_machines and previous.generation == pool.generation:
         return previous.instance_type, previous.gpus, ""
     try:
         require_kms_keys(ecs, pool.spec.infra.disks_by_field)

@@ -83,7 +83,8 @@ class ApiReads:
             try:
                 return read()
             except WdripError as error:
-                failure, retry = str(error), retry and not isinstance(error, ThrottledError)
+                failure = str(error)
+                retry = retry and not isinstance(error, ThrottledError)
             except (ValueError, TypeError, LookupError, AttributeError):
                 _log.exception("cannot parse the API server's response for %s", name.value)
                 failure = f"cannot read {name.value}: cannot parse the response; see the worker's log"
@@ -157,9 +158,14 @@ def read_api(
         crds = reads.get(ApiRead.CRDS, lambda: read_crds(api))
         node_pools = pools[1] if pools else None
         autoscaled = machines is not None and any(pool.spec.autoscaling for pool in node_pools or ())
-        starts, oom_killed = reads.get(ApiRead.EVENTS, lambda: _read_kubelet_events(api)) or ({}, {})
-        full = autoscaled or any(is_crashing(times, max(times)) for times in starts.values())
-        raw_nodes, nodes = reads.get(ApiRead.NODES, lambda: _read_nodes(api, full=full)) or ((), None)
+        kubelet_starts, oom_killed = reads.get(ApiRead.EVENTS, lambda: _read_kubelet_events(api)) or ({}, {})
+        needs_full_nodes = autoscaled or any(
+            is_crashing(times, max(times)) for times in kubelet_starts.values()
+        )
+        raw_nodes, nodes = reads.get(ApiRead.NODES, lambda: _read_nodes(api, full=needs_full_nodes)) or (
+            (),
+            None,
+        )
         view = ApiView(
             nodes=nodes,
             master_set=masters[1] if masters else None,
@@ -182,7 +188,7 @@ def read_api(
         # Last, because the age of a lease matters, and any earlier read may hang.
         leases = reads.get(ApiRead.LEASES, lambda: _read_node_leases(api)) or {}
     if nodes is not None:
-        nodes = tuple(_with_kubelet_state(node, leases, starts, oom_killed) for node in nodes)
+        nodes = tuple(_with_kubelet_state(node, leases, kubelet_starts, oom_killed) for node in nodes)
     return replace(view, nodes=nodes, unreadable=reads.failures)
 
 
@@ -243,8 +249,9 @@ def _with_pods(api: ClusterApi, reads: ApiReads, view: ApiView) -> ApiView:
     volumes = reads.get(ApiRead.VOLUMES, lambda: _read_volumes(api, pods))
     budgets = reads.get(ApiRead.BUDGETS, lambda: tuple(map(budget_state, api.list_budgets())))
     # Without the volumes, it is unknown in which zone a pending pod with claims can run.
-    known, attachable = volumes or (tuple(pod for pod in pods if pod.node or not pod.claims), {})
-    return replace(view, pods=known, attachable=attachable, loads=loads_by_node(pods), budgets=budgets or ())
+    usable_pods, attachable = volumes or (tuple(pod for pod in pods if pod.node or not pod.claims), {})
+    loads = loads_by_node(pods)
+    return replace(view, pods=usable_pods, attachable=attachable, loads=loads, budgets=budgets or ())
 
 
 def _with_control_plane(
@@ -267,6 +274,7 @@ def _may_need_joins(view: ApiView, machines: Sequence[MachineState]) -> bool:
     ready = {node.name for node in view.nodes or () if node.is_ready}
     counts = Counter(machine.node_pool for machine in machines)
     desired = {pool.name: pool.desired for pool in view.node_pools or ()}
+    # Masters have no pool name.
     desired[""] = view.master_set.replicas if view.master_set else 0
     unready = any(machine.node_name not in ready or machine.status != "Running" for machine in machines)
     return unready or any(counts[group] < size for group, size in desired.items())
@@ -350,19 +358,21 @@ def _read_loads(
         if machine.is_confirmed and machine.instance_id not in failed_removals
     }
     newest_first = sorted(machines, key=lambda machine: machine.created, reverse=True)
-    shrinking, special = list[list[str]](), set[str]()
+    shrinking: list[list[str]] = []
+    special: set[str] = set()
     for pool in pools:
-        own = [machine.node_name for machine in newest_first if machine.node_pool == pool.name] + unknown
-        if pool.deleting or len(own) > pool.desired:
-            shrinking.append([name for name in own if name in ordinary])
-            special |= relevant.intersection(own) - ordinary
+        pool_nodes = [machine.node_name for machine in newest_first if machine.node_pool == pool.name]
+        pool_nodes += unknown
+        if pool.deleting or len(pool_nodes) > pool.desired:
+            shrinking.append([name for name in pool_nodes if name in ordinary])
+            special |= relevant.intersection(pool_nodes) - ordinary
     if len(special) > MAX_EXAMINED:
         return loads_by_node(map(pod_state, api.list_pods()))
-    counts = api.count_pods() if any(len(own) > MAX_EXAMINED for own in shrinking) else {}
+    counts = api.count_pods() if any(len(pool_nodes) > MAX_EXAMINED for pool_nodes in shrinking) else {}
     loads = {name: _read_load(api, name) for name in special}
-    for own in shrinking:
-        own.sort(key=lambda name: counts.get(name, 0))
-        lightest, others = own[:MAX_EXAMINED], own[MAX_EXAMINED:]
+    for pool_nodes in shrinking:
+        pool_nodes.sort(key=lambda name: counts.get(name, 0))
+        lightest, others = pool_nodes[:MAX_EXAMINED], pool_nodes[MAX_EXAMINED:]
         loads |= {name: _read_load(api, name) for name in lightest}
         if others and sum(not loads[name].bare for name in lightest) < MAX_REMOVALS:
             return loads_by_node(map(pod_state, api.list_pods()))

@@ -61,27 +61,29 @@ class ReclaimSteps(ActivityGroup):
     def replace_reclaimed(self, task: ReclaimTask) -> StepResult:
         """Launch and join a replacement for each machine that its pool still needs."""
         record = read_record(self._clients, task.cluster, fresh=True)
-        ecs, memory = self._clients.ecs(record.provider), read_memory(self._clients, task.cluster).memory
+        ecs = self._clients.ecs(record.provider)
+        memory = read_memory(self._clients, task.cluster).memory
         machines = machines_in_service(ecs, record)
         observation = ClusterObservation(at=clock.now(), api=Health.HEALTHY, machines=machines)
         plane = ControlPlane(observation, memory, record.config, record)
-        reclaimed = [one for one in machines if one.instance_id in task.machines and one.is_reclaimed]
-        step = StepCall(task.cluster, record, _grow(()), attempt_id="")
+        named = [machine for machine in machines if machine.instance_id in task.machines]
+        reclaimed = [machine for machine in named if machine.is_reclaimed]
+        step = StepCall(task.cluster, record, _grow_step(()), attempt_id="")
         existing = {instance.name for instance in ecs.instances(tags=cluster_tags(record))}
         launches: list[Launch] = []
         with cluster_api(self._clients, record) as api:
             for name in sorted({machine.node_pool for machine in reclaimed}):
                 if (raw := api.node_pool(name)) is None or _is_refused(plane, pool := node_pool_state(raw)):
                     continue
-                wanted = _place(api, record, pool, [one for one in reclaimed if one.node_pool == name])
+                in_pool = [machine for machine in reclaimed if machine.node_pool == name]
+                wanted = _plan_launches(api, record, pool, in_pool)
                 # An earlier try may have launched some. They count as the pool's, and must still join.
                 begun = [launch for launch in wanted if name_machine(step, launch) in existing]
-                launches += (
-                    begun + [one for one in wanted if one not in begun][: count_replacements(plane, pool)]
-                )
+                not_begun = [launch for launch in wanted if launch not in begun]
+                launches += begun + not_begun[: count_replacements(plane, pool)]
         if not launches:
             return StepResult(attempts=())
-        return PoolSteps(self._clients).add_machines(replace(step, act=_grow(launches)))
+        return PoolSteps(self._clients).add_machines(replace(step, act=_grow_step(launches)))
 
     def _drain(self, record: ClusterRecord, instance_id: str) -> str:
         def try_once() -> str | Pending:
@@ -104,38 +106,44 @@ class ReclaimSteps(ActivityGroup):
 def _drain_node(api: ClusterApi, machine: MachineState) -> str:
     """Drain the machine's Node, and return which pods and volumes are lost with it."""
     node = api.node(machine.node_name)
-    if node is None or node.paused:
-        return "it was not drained, because its Node is paused" if node else ""
+    if node is None:
+        return ""
+    if node.paused:
+        return "it was not drained, because its Node is paused"
     api.set_unschedulable(node.name, True)
     with suppress(WdripError):
         leave_load_balancers(api, node.name)
     policy = DrainPolicy()
     with suppress(WdripError):
-        policy = node_pool_state(raw).spec.drain if (raw := api.node_pool(machine.node_pool)) else policy
-    volumes = describe_deleted(read_node_data(api, node.name))
-    last = drain(api, node.name, policy.model_copy(update={"timeout_seconds": NOTICE_SECONDS}))
-    pods = "" if last.outcome is DrainOutcome.EMPTY else last.remaining or last.message
-    return "; ".join(filter(None, (volumes, pods)))
+        if pool := api.node_pool(machine.node_pool):
+            policy = node_pool_state(pool).spec.drain
+    lost_volumes = describe_deleted(read_node_data(api, node.name))
+    last_round = drain(api, node.name, policy.model_copy(update={"timeout_seconds": NOTICE_SECONDS}))
+    lost_pods = "" if last_round.outcome is DrainOutcome.EMPTY else last_round.remaining or last_round.message
+    return "; ".join(filter(None, (lost_volumes, lost_pods)))
 
 
 def _is_refused(plane: ControlPlane, pool: NodePoolState) -> bool:
     """True if the pool's spec must not be used for a launch. The pool's status says why."""
-    config, known = plane.config, (plane.memory.pools or {}).get(pool.name, PoolMemory())
-    problems = find_pool_problems(plane, pool, config.iaas.all_zones)
-    return bool(problems or known.refusal or why_pool_image_fails(config, pool.spec.infra.image_id))
+    remembered = (plane.memory.pools or {}).get(pool.name, PoolMemory())
+    if find_pool_problems(plane, pool, plane.config.iaas.all_zones) or remembered.refusal:
+        return True
+    return bool(why_pool_image_fails(plane.config, pool.spec.infra.image_id))
 
 
-def _place(
+def _plan_launches(
     api: ClusterApi, record: ClusterRecord, pool: NodePoolState, machines: Sequence[MachineState]
 ) -> list[Launch]:
     """Choose zones for the replacements of reclaimed machines, considering their attached volumes."""
     with_volumes = [
-        one.instance_id for one in machines if (node := api.node(one.node_name)) and node.volumes_attached
+        machine.instance_id
+        for machine in machines
+        if (node := api.node(machine.node_name)) and node.volumes_attached
     ]
     return place_replacements(machines, zones_for(pool.spec, record.config.iaas.all_zones), with_volumes)
 
 
-def _grow(launches: Sequence[Launch]) -> Act:
+def _grow_step(launches: Sequence[Launch]) -> Act:
     return Act(
         step=StepKind.GROW_POOLS, target=Target(launches=tuple(launches)), reason="ECS reclaims machines"
     )

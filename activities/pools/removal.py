@@ -78,9 +78,8 @@ def end_batch(clients: Clients, task: StepCall, batch: Batch) -> None:
     """
     if batch.evicted:
         with suppress(WdripError), cluster_api(clients, task.record) as api:
-            write_evicted(
-                api, task.act.target.node_pool, batch.evicted.model_copy(update={"since": clock.now()})
-            )
+            evicted = batch.evicted.model_copy(update={"since": clock.now()})
+            write_evicted(api, task.act.target.node_pool, evicted)
 
 
 def remove_machine(
@@ -155,9 +154,8 @@ class _Removal:
         return dict(zip(target.instance_ids, target.heirs, strict=False)).get(self.machine.instance_id, "")
 
     def _check_local_volumes(self) -> str:
-        return check_local_volumes(
-            self.api, self.machine, ordered=self.task.act.target.ordered or self.pool.deleting
-        )
+        user_requested = self.task.act.target.ordered or self.pool.deleting
+        return check_local_volumes(self.api, self.machine, user_requested=user_requested)
 
     def _drain(self, should_stop: Callable[[], bool]) -> DrainRound:
         api, target = self.api, self.task.act.target
@@ -191,28 +189,28 @@ class _Removal:
     def _leave_load_balancers(self) -> None:
         """Exclude the Node from load balancers. If that fails, their health checks notice the drain."""
         with suppress(WdripError):
-            if leave_load_balancers(self.api, self.machine.node_name) and any(
-                get_map(service, "status", "loadBalancer").get("ingress")
-                for service in self.api.list_services()
-            ):
+            if not leave_load_balancers(self.api, self.machine.node_name):
+                return
+            services = self.api.list_services()
+            if any(get_map(service, "status", "loadBalancer").get("ingress") for service in services):
                 # Cordon first, or a reconcile pass would put the Node back into the load balancers.
                 self.api.set_unschedulable(self.machine.node_name, True)
                 pause(LOAD_BALANCER_SECONDS)
 
-    def _finish(self, last: DrainRound, volumes: str) -> Attempt | None:
+    def _finish(self, last_round: DrainRound, volumes: str) -> Attempt | None:
         """Delete or keep the machine after its drain. Return None if a later step must continue."""
-        instance_id, keep = self.machine.instance_id, self.batch.keep
-        if last.outcome is DrainOutcome.GAVE_UP:
-            budget = last.blocked[0].budget if last.blocked else ""
-            return self._abandon(self._attempt(Outcome.FAILED, last.message, blocked_by=budget))
-        if last.outcome is DrainOutcome.FORCED and (keep or not self._may_override_budget()):
+        instance_id, kept_pods = self.machine.instance_id, self.batch.keep
+        if last_round.outcome is DrainOutcome.GAVE_UP:
+            budget = last_round.blocked[0].budget if last_round.blocked else ""
+            return self._abandon(self._attempt(Outcome.FAILED, last_round.message, blocked_by=budget))
+        if last_round.outcome is DrainOutcome.FORCED and (kept_pods or not self._may_override_budget()):
             why = "its drain timed out, but it was not deleted: it runs a workload's last Ready replica"
             return self._abandon(keep_for_workloads(self.task, instance_id, why))
-        if last.outcome is DrainOutcome.IN_PROGRESS or keep or self._has_unready_workloads():
+        if last_round.outcome is DrainOutcome.IN_PROGRESS or kept_pods or self._has_unready_workloads():
             return None
         if instance_id not in _recheck_removals(self.clients, self.task, self.api):
             return self._abandon(self._attempt(Outcome.DONE, "it no longer has to be removed"))
-        return self._delete(last, volumes)
+        return self._delete(last_round, volumes)
 
     def _has_unready_workloads(self) -> bool:
         """True if evicted workloads are not Ready yet. The machine is kept so that their pods can return."""
@@ -222,7 +220,7 @@ class _Removal:
         ready_nodes = {node.name for node in map(node_state, self.api.list_node_summaries()) if node.is_ready}
         return read_unready(self.api, evicted.ready, ready_nodes) is not None
 
-    def _delete(self, last: DrainRound, volumes: str) -> Attempt:
+    def _delete(self, last_round: DrainRound, volumes_before: str) -> Attempt:
         api, machine, record = self.api, self.machine, self.task.record
         ecs = self.clients.ecs(record.provider)
         is_vacated = (
@@ -231,7 +229,7 @@ class _Removal:
             and read_node_data(api, machine.node_name).zonal
         )
         # A volume may have been bound, or the consent withdrawn, during the drain.
-        deleted = self._check_local_volumes()
+        volumes_now = self._check_local_volumes()
         try:
             delete_and_await(ecs, record, machine.instance_id)
         except PermanentError:
@@ -242,7 +240,7 @@ class _Removal:
         if machine.private_ip:
             with ignore_refusal():
                 api.delete_node(machine.node_name)
-        detail = "; ".join(filter(None, (volumes or deleted, last.attached)))
+        detail = "; ".join(filter(None, (volumes_before or volumes_now, last_round.attached)))
         return self._attempt(Outcome.DONE, detail, vacated_zone=machine.zone_id if is_vacated else "")
 
     def _abandon(self, attempt: Attempt) -> Attempt:
@@ -303,9 +301,9 @@ def _cordon_and_check_pods(api: ClusterApi, node: str) -> str:
     pods = read_pods(api, node)
     if isinstance(pods, str):
         return pods
-    if (unsafe := why_unsafe_to_evict(pods)) or not any(map(needs_eviction, pods)):
-        return unsafe
-    return next((found.describe() for found in assess_removal(read_workload(api), [node]).stranded), "")
+    if (why_unsafe := why_unsafe_to_evict(pods)) or not any(map(needs_eviction, pods)):
+        return why_unsafe
+    return next((pod.describe() for pod in assess_removal(read_workload(api), [node]).stranded), "")
 
 
 def _uncordon(api: ClusterApi, machine: MachineState) -> None:
@@ -333,13 +331,13 @@ def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: 
     """Read the workload, and decide which of the step's Nodes can be drained together."""
     target, workload = task.act.target, read_workload(api)
     by_instance = {instance_of(node.name): node for node in workload.nodes}
-    nodes = {one: by_instance[one] for one in target.instance_ids if one in by_instance}
-    heirs = dict(zip(target.instance_ids, target.heirs, strict=False))
-    for instance_id in heirs.keys() & nodes.keys():
-        workload = _with_carried_labels(api, workload, nodes[instance_id].name, heirs[instance_id])
+    nodes = {old_id: by_instance[old_id] for old_id in target.instance_ids if old_id in by_instance}
+    replacements = dict(zip(target.instance_ids, target.heirs, strict=False))
+    for instance_id in replacements.keys() & nodes.keys():
+        workload = _with_carried_labels(api, workload, nodes[instance_id].name, replacements[instance_id])
 
     def plan(to_relaunch: Iterable[NodeCapacity]) -> Batch:
-        coming = {
+        predicted = {
             node.name: _read_and_predict_replacement(api, ecs, task, pool, workload, node)
             for node in to_relaunch
         }
@@ -347,15 +345,15 @@ def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: 
         return plan_batch(
             workload,
             names,
-            coming,
+            predicted,
             pool.evicted,
             clock.now(),
             ordered=target.ordered,
             replicated=pool.spec.drain.delete_local_volumes,
         )
 
-    batch = plan(node for one, node in nodes.items() if target.rollout and one not in heirs)
-    if batch.blocked and heirs and can_grow_back(workload, pool):
+    batch = plan(node for old_id, node in nodes.items() if target.rollout and old_id not in replacements)
+    if batch.blocked and replacements and can_grow_back(workload, pool):
         return plan(nodes.values())
     return batch
 
@@ -365,13 +363,11 @@ def _with_carried_labels(api: ClusterApi, workload: Workload, old: str, replacem
     source, new = api.node_object(old), api.node_object(replacement)
     if not source or not new or not (patch := plan_carry_over(source, new)):
         return workload
-    nodes = tuple(
-        node.model_copy(update={"labels": node.labels | patch["metadata"]["labels"]})
-        if node.name == replacement
-        else node
-        for node in workload.nodes
-    )
-    return workload.model_copy(update={"nodes": nodes})
+    nodes = list(workload.nodes)
+    for index, node in enumerate(nodes):
+        if node.name == replacement:
+            nodes[index] = node.model_copy(update={"labels": node.labels | patch["metadata"]["labels"]})
+    return workload.model_copy(update={"nodes": tuple(nodes)})
 
 
 def _read_and_predict_replacement(
@@ -383,7 +379,8 @@ def _read_and_predict_replacement(
     old: NodeCapacity,
 ) -> NodeCapacity:
     """Predict the Node that will replace `old`. A new type's size is read from a Node, or else estimated."""
-    config, machine = task.record.config, find_machine(ecs, task.record, instance_of(old.name))
+    config = task.record.config
+    machine = find_machine(ecs, task.record, instance_of(old.name))
     types = [choice.type_id for choice in list_suitable_types(ecs, config, pool)]
     other_type = None
     if machine is not None and machine.instance_type not in types:

@@ -94,7 +94,8 @@ class PoolSteps:
         An unfinished removal records no attempt, and the next step resumes it. That happens if a drain is
         still blocked when another drain is done, or if the evicted pods are not Ready again yet.
         """
-        target, resize = task.act.target, None
+        target = task.act.target
+        resize = None
         pool = self._read_pools(task, {target.node_pool}).get(target.node_pool)
         size = pool.spec.infra.desired_capacity if pool else None
         if target.desired is not None and size is not None and size > target.desired:
@@ -108,9 +109,8 @@ class PoolSteps:
         try:
             batch = begin_batch(self._clients, task, pool) if target.watched and pool else Batch()
         except PermanentError as error:
-            return StepResult(
-                attempts=tuple(keep_for_workloads(task, one, str(error)) for one in target.instance_ids)
-            )
+            kept = (keep_for_workloads(task, instance_id, str(error)) for instance_id in target.instance_ids)
+            return StepResult(attempts=tuple(kept))
         finished = list[Attempt]()
 
         def should_stop() -> bool:
@@ -118,7 +118,8 @@ class PoolSteps:
 
         def remove(instance_id: str) -> Attempt | None:
             result = remove_machine(self._clients, task, instance_id, pool, batch, should_stop)
-            finished.extend(filter(None, [result]))
+            if result is not None:
+                finished.append(result)
             return result
 
         calls: list[Callable[[], Attempt | None]] = [partial(remove, id_) for id_ in target.instance_ids]
@@ -127,7 +128,8 @@ class PoolSteps:
         staying = sum(attempt.outcome is Outcome.FAILED for attempt in attempts)
         if resize is not None and staying:
             resize = self._restore_size(task, resize, resize.after + staying)
-        attempts[:1] = [first.model_copy(update={"resize": resize}) for first in attempts[:1]]
+        if attempts:
+            attempts[0] = attempts[0].model_copy(update={"resize": resize})
         return StepResult(attempts=tuple(attempts))
 
     @step_activity("set_desired")
@@ -147,13 +149,13 @@ class PoolSteps:
         def release() -> None:
             name = task.act.target.node_pool
             machines = machines_in_service(self._clients.ecs(task.record.provider), task.record)
-            if left := [machine.instance_id for machine in machines if machine.node_pool == name]:
-                raise PermanentError(f"pool {name} still has machines: {', '.join(left)}")
+            if remaining := [machine.instance_id for machine in machines if machine.node_pool == name]:
+                raise PermanentError(f"pool {name} still has machines: {', '.join(remaining)}")
             with cluster_api(self._clients, task.record) as api:
-                raw = api.node_pool(name)
-                finalizers = (raw or {}).get("metadata", {}).get("finalizers") or []
-                if raw is not None and POOL_FINALIZER in finalizers:
-                    api.set_finalizers(raw, [other for other in finalizers if other != POOL_FINALIZER])
+                pool = api.node_pool(name)
+                finalizers = (pool or {}).get("metadata", {}).get("finalizers") or []
+                if pool is not None and POOL_FINALIZER in finalizers:
+                    api.set_finalizers(pool, [other for other in finalizers if other != POOL_FINALIZER])
 
         return run_attempt(task, release)
 
@@ -161,7 +163,10 @@ class PoolSteps:
         self, task: StepCall, launch: Launch, number: int, pool: NodePoolState, outputs: InfrastructureOutputs
     ) -> Attempt:
         """Launch a machine, or resume its launch, and join it to the pool. Return the attempt."""
-        ecs, subject, group = self._clients.ecs(task.record.provider), launch.zone_id, pool_group(pool.name)
+        ecs = self._clients.ecs(task.record.provider)
+        group = pool_group(pool.name)
+        # The attempt is about the zone until there is a machine.
+        subject = launch.zone_id
         try:
             subject = launch.instance_id or _launch_machine(ecs, task, launch, number, pool, outputs)
             await_running(ecs, subject)
@@ -253,8 +258,9 @@ def _launch_machine(
     tags = {**infra.tags, **cluster_tags(record), names.TAG_ROLE: names.ROLE_WORKER}
     if not why_no_spec_tag(pool):
         tags[names.TAG_SPEC] = worker_tag(record, pool.spec)
-    used = {one.image_id for one in instances if one.tags.get(names.TAG_NODE_POOL) == pool.name}
-    image_id = choose_image(ecs, infra.image_id or record.config.iaas.image, used)
+    in_pool = [instance for instance in instances if instance.tags.get(names.TAG_NODE_POOL) == pool.name]
+    used_images = {instance.image_id for instance in in_pool}
+    image_id = choose_image(ecs, infra.image_id or record.config.iaas.image, used_images)
     errors = list[PermanentError]()
     for type_id, zone, spot in offers:
         try:
@@ -299,16 +305,23 @@ def _list_offers(
     ecs: EcsClient, task: StepCall, number: int, pool: NodePoolState, instances: Sequence[Instance]
 ) -> list[Offer]:
     """Return the offers to try for the step's launch with this number. instances: the cluster's."""
-    choices, launches = list_suitable_types(ecs, task.record.config, pool), task.act.target.launches
+    choices = list_suitable_types(ecs, task.record.config, pool)
+    launches = task.act.target.launches
     if pool.spec.infra.spot is None:
         return list_offers(choices, launches[number])
-    parallel = {name_machine(task, launch, index) for index, launch in enumerate(launches)}
-    own = [one for one in instances if one.tags.get(names.TAG_NODE_POOL) == pool.name]
-    used = [one.type_id for one in own if one.spot and one.name not in parallel]
+    launching = {name_machine(task, launch, index) for index, launch in enumerate(launches)}
+    in_pool = [instance for instance in instances if instance.tags.get(names.TAG_NODE_POOL) == pool.name]
+    used_types = [
+        instance.type_id for instance in in_pool if instance.spot and instance.name not in launching
+    ]
     position = sum(launch.node_pool == pool.name for launch in launches[:number])
-    reclaimed = {Offer(one.type_id, one.zone_id) for one in instances if one.lock == names.LOCK_RECLAIMED}
+    reclaimed = {
+        Offer(instance.type_id, instance.zone_id)
+        for instance in instances
+        if instance.lock == names.LOCK_RECLAIMED
+    }
     return list_spot_offers(
-        spread_types(choices, used, position), launches[number], pool.spec.infra.spot, reclaimed
+        spread_types(choices, used_types, position), launches[number], pool.spec.infra.spot, reclaimed
     )
 
 

@@ -77,7 +77,8 @@ class CloudAccess:
         # A pause and its end are written without a new timestamp.
         if (stored.updated, stored.pause) != (before.updated, before.pause):
             raise TemporaryError(f"the record of {record.name} was changed meanwhile")
-        bucket, text = self._clients.bucket(record.provider), record.model_dump_json(by_alias=True, indent=2)
+        bucket = self._clients.bucket(record.provider)
+        text = record.model_dump_json(by_alias=True, indent=2)
         # Do not cache a failed write: the next pass must observe the change again, and retry.
         DOCUMENTS.write(bucket, names.cluster_key(record.name), text.encode(), cache_on_failure=False)
 
@@ -89,7 +90,8 @@ class CloudAccess:
         write_memory(self._clients, cluster, memory)
 
     def objects(self, record: ClusterRecord) -> tuple[StoredObjects | None, bool]:
-        objects, key = read_stored_objects(self._clients, record), names.stored_objects_key(record.name)
+        objects = read_stored_objects(self._clients, record)
+        key = names.stored_objects_key(record.name)
         return objects, DOCUMENTS.is_stored(self._clients.bucket(record.provider), key)
 
     def save_objects(self, record: ClusterRecord, objects: StoredObjects) -> None:
@@ -133,7 +135,7 @@ class PassContext:
 
     def update_record(self) -> RecordChange | None:
         """Save the record if its machines or pause differ. Return the change for the workflow's copy."""
-        record, observation, known = self.record, self.observed.observation, self.task.cluster
+        record, observation = self.record, self.observed.observation
         oldest_first = sorted(
             observation.machines, key=lambda machine: (machine.created, machine.instance_id)
         )
@@ -141,7 +143,8 @@ class PassContext:
         # No machine at all most likely means that the list from ECS lags.
         changes = {"machines": machines or record.machines, "pause": self.task.pause}
         if changes == {"machines": record.machines, "pause": record.pause}:
-            if known.as_of is None or record.updated <= known.as_of:
+            workflow_copy_at = self.task.cluster.as_of
+            if workflow_copy_at is None or record.updated <= workflow_copy_at:
                 return None
             # An earlier try of this pass wrote it, and its reply was lost.
             masters = tuple(record.without_workers.machines)
@@ -189,8 +192,8 @@ def begin_pass(access: Access, task: Task) -> PassContext:
     memory = record_pauses(refresh_memory(previous, observation, observed.pools), observation, task.pause)
     memory = record_held(ControlPlane(observation, memory, record.config, record))
     # Failed writes are reported until the next status is written.
-    failed = select_write_blockers(previous.obstacles) if observation.api is Health.HEALTHY else ()
-    blockers = (*find_problems(observation, memory), *observed_blockers(observation), *failed)
+    failed_writes = select_write_blockers(previous.obstacles) if observation.api is Health.HEALTHY else ()
+    blockers = (*find_problems(observation, memory), *observed_blockers(observation), *failed_writes)
     blockers += (*recovery_blockers(task.addons), *pause_blockers(memory, observation))
     blockers += tuple(cloud_blockers(memory, observation))
     memory = memory.model_copy(update={"obstacles": blockers})

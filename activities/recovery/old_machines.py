@@ -138,7 +138,7 @@ class OldMachines(ActivityGroup):
             return
         with cluster_api(self._clients, record) as api:
             old = [
-                hold_if_needed(ecs, api, one, ordered=not _is_newer_than_backup(api, one))
+                hold_if_needed(ecs, api, one, user_requested=not _is_newer_than_backup(api, one))
                 for one in find_retired(ecs, record, task.instance_ids)
             ]
             free = [machine for machine in old if not why_still_held(machine)]

@@ -72,6 +72,10 @@ def wait_for(what: str, probe: Callable[[], Result | Pending], remedy: str) -> R
 def pause(seconds: float) -> None:
     """Sleep inside an activity. A cancellation ends the sleep and raises CancelledError."""
     activity.wait_for_cancelled_sync(seconds)
+    raise_if_cancelled()
+
+
+def raise_if_cancelled() -> None:
     if activity.is_cancelled():
         raise CancelledError("cancelled while it waited")
 

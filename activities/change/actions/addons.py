@@ -85,17 +85,17 @@ def _update_image(
 def _set_image(api: ClusterApi, record: ClusterRecord, name: str, package: PackageEntry) -> str:
     """Set the add-on's image to the package's. Return a note if it was skipped, otherwise an empty string."""
     plural = f"{_KINDS[name].lower()}s"
-    found = api.system_object(plural, name)
-    if found is None:
+    workload = api.system_object(plural, name)
+    if workload is None:
         return f"{_KINDS[name]} {name} does not exist, and was not created"
-    containers = found["spec"]["template"]["spec"]["containers"]
+    containers = workload["spec"]["template"]["spec"]["containers"]
     repository = bootstrap.image_repository(record.config)
     desired = with_images_of(containers, name, repository, package, list_known_packages(record))
     if desired is None:
         return f"{_KINDS[name]} {name} has a custom image, which you have to update yourself"
     if desired != containers:
-        api.change_system_object(plural, found, {"spec": {"template": {"spec": {"containers": desired}}}})
-        stored = api.system_object(plural, name) or found
+        api.change_system_object(plural, workload, {"spec": {"template": {"spec": {"containers": desired}}}})
+        stored = api.system_object(plural, name) or workload
         if stored["spec"]["template"]["spec"]["containers"] == containers:
             raise PermanentError(f"a webhook or another tool reverted the update of {_KINDS[name]} {name}")
     return ""
@@ -119,28 +119,28 @@ def _delete_orphaned_pods(api: ClusterApi, name: str) -> None:
 
 def _await_rollout(clients: Clients, record: ClusterRecord, api: ClusterApi, kind: str, name: str) -> str:
     """Wait until all pods are updated and healthy, and Services work. Return the problem if that stalls."""
-    held = _list_held_nodes(clients, record, api)
-    watch = AddonWatch(api, partial(check_services, clients, record), {name: kind}, held)
-    since: dict[int, float] = {}
+    held_nodes = _list_held_nodes(clients, record, api)
+    watch = AddonWatch(api, partial(check_services, clients, record), {name: kind}, held_nodes)
+    count_reached_at: dict[int, float] = {}
 
     def find_problem() -> str | Pending:
-        found = api.system_object(f"{kind.lower()}s", name)
-        rollout = describe_rollout(found) if found else None
-        if found is None or rollout is None:
+        workload = api.system_object(f"{kind.lower()}s", name)
+        rollout = describe_rollout(workload) if workload else None
+        if workload is None or rollout is None:
             return ""
-        updated, missing = rollout
-        if missing and held and kind == "DaemonSet" and daemon_set_addon(found).observed:
-            updated, missing = _replace_next_pod(api, found, held)
+        updated_pods, unfinished = rollout
+        if unfinished and held_nodes and kind == "DaemonSet" and daemon_set_addon(workload).observed:
+            updated_pods, unfinished = _replace_next_pod(api, workload, held_nodes)
         now = monotonic()
-        stalled = now - since.setdefault(updated, now) > STALL_SECONDS
-        if missing and not stalled:
-            return Pending(seen=missing)
+        stalled = now - count_reached_at.setdefault(updated_pods, now) > STALL_SECONDS
+        if unfinished and not stalled:
+            return Pending(seen=unfinished)
         health = watch.poll()
-        seen = missing or (health.seen if isinstance(health, Pending) else "")
-        if seen and stalled:
+        waiting_for = unfinished or (health.seen if isinstance(health, Pending) else "")
+        if waiting_for and stalled:
             problems = [describe_addon_problem(api, problem) for problem in watch.problems]
-            return "; ".join(problems) or f"{kind} {name}: {seen}; {_REMEDY}"
-        return Pending(seen=seen) if seen else ""
+            return "; ".join(problems) or f"{kind} {name}: {waiting_for}; {_REMEDY}"
+        return Pending(seen=waiting_for) if waiting_for else ""
 
     return wait_for(f"{kind} {name} to be updated", find_problem, _REMEDY)
 
@@ -152,20 +152,23 @@ def _list_held_nodes(clients: Clients, record: ClusterRecord, api: ClusterApi) -
     return {name for name in nodes if instance_of(name) in held}
 
 
-def _replace_next_pod(api: ClusterApi, daemon_set: Json, held: set[str]) -> tuple[int, str]:
+def _replace_next_pod(api: ClusterApi, daemon_set: Json, held_nodes: set[str]) -> tuple[int, str]:
     """Evict the DaemonSet's next outdated pod. Return the number of updated pods, and the progress."""
     generation = get_map(daemon_set, "metadata", "annotations").get(TEMPLATE_GENERATION, "")
-    pods = [addon_pod(pod) for pod in api.list_system_pods()]
-    updated, missing, pod = plan_rollout_without(held, daemon_set_addon(daemon_set), generation, pods)
-    refusal = api.evict(SYSTEM, pod) if pod else ""
-    return updated, refusal or missing
+    pods = [addon_pod(next_pod) for next_pod in api.list_system_pods()]
+    updated, progress, next_pod = plan_rollout_without(
+        held_nodes, daemon_set_addon(daemon_set), generation, pods
+    )
+    refusal = api.evict(SYSTEM, next_pod) if next_pod else ""
+    return updated, refusal or progress
 
 
 def _install(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: OptionalAddon) -> None:
     """Create an optional add-on and wait for its pods. Remove it and raise if the rollout stalls."""
-    objects, manifests = OwnObjectsApi.sharing(api), render_addon(clients, record, addon)
+    objects = OwnObjectsApi.sharing(api)
+    manifests = render_addon(clients, record, addon)
     for manifest in manifests:
-        if (found := objects.find(manifest)) and is_ours(found) is False:
+        if (existing := objects.find(manifest)) and is_ours(existing) is False:
             problem = f"addons.{addon.field}: {describe_object(manifest)} exists, and wdrip did not create it"
             raise PermanentError(f"{problem}; remove your own {addon.name} first")
     for manifest in manifests:
@@ -178,15 +181,17 @@ def _install(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: Op
 
 def _remove(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: OptionalAddon) -> list[str]:
     """Delete the add-on's objects that wdrip created, and return notes about what is left."""
-    objects, notes = OwnObjectsApi.sharing(api), list[str]()
+    objects = OwnObjectsApi.sharing(api)
+    notes: list[str] = []
     for manifest in reversed(render_addon(clients, record, addon)):
-        found = objects.find(manifest)
-        if found is None:
+        existing = objects.find(manifest)
+        if existing is None:
             continue
-        # The ServiceAccount comes last, and stays if a user's object may need it.
-        if is_ours(found) or (is_ours(found) is None and not notes):
+        ours = is_ours(existing)
+        # The ServiceAccount's owner is unknown. It comes last, and stays if a user's object may need it.
+        if ours or (ours is None and not notes):
             objects.delete(manifest)
-        elif is_ours(found) is False:
+        elif ours is False:
             notes.append(f"{describe_object(manifest)} was not deleted, because wdrip did not create it")
     if addon != NETWORK_POLICY or notes:
         return notes

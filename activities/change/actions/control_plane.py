@@ -105,12 +105,12 @@ def _add_missing_bindings(api: ClusterApi, record: ClusterRecord) -> None:
 def desired_cluster_configuration(record: ClusterRecord, live: Document) -> Document:
     """Return the live ClusterConfiguration, updated for the record's masters."""
     former = [render_shared(state)[0] for state in list_former_records(record)]
-    tag = addon_tags(record.software).get(DNS) if record.software else None
-    own_tags = [addon_tags(known).get(DNS, "") for known in list_known_packages(record)]
+    dns_tag = addon_tags(record.software).get(DNS) if record.software else None
+    own_tags = [addon_tags(package).get(DNS, "") for package in list_known_packages(record)]
     desired = render_shared(record)[0]
     try:
         merged = merge_cluster_configuration(live, desired, former)
-        return with_dns_tag(merged, tag, own_tags) if tag else merged
+        return with_dns_tag(merged, dns_tag, own_tags) if dns_tag else merged
     except (KeyError, TypeError, AttributeError) as error:
         problem = f"ConfigMap {SYSTEM}/{KUBEADM_CONFIG} has a field of the wrong shape ({error!r})"
         raise PermanentError(f"{problem}; correct it with kubectl edit") from error
@@ -118,9 +118,9 @@ def desired_cluster_configuration(record: ClusterRecord, live: Document) -> Docu
 
 def desired_kubelet_configuration(record: ClusterRecord, live: Document) -> Document:
     """Return the live KubeletConfiguration, updated for the record's machines."""
-    return merge_fields(
-        live, render_shared(record)[1], [render_shared(state)[1] for state in list_former_records(record)]
-    )
+    _, desired = render_shared(record)
+    former = [render_shared(state)[1] for state in list_former_records(record)]
+    return merge_fields(live, desired, former)
 
 
 def render_shared(record: ClusterRecord) -> tuple[Document, Document]:
@@ -133,17 +133,17 @@ def render_shared(record: ClusterRecord) -> tuple[Document, Document]:
 
 def _edit_config(api: ClusterApi, name: str, key: str, change: Callable[[Document], Document]) -> list[str]:
     """Edit the document in a ConfigMap, and read it back in case a mutating webhook reverted the edit."""
-    for is_written in (False, True):
-        found = api.system_object("configmaps", name) or {}
-        live = parse_document((found.get("data") or {}).get(key, ""))
+    for is_read_back in (False, True):
+        config_map = api.system_object("configmaps", name) or {}
+        live = parse_document((config_map.get("data") or {}).get(key, ""))
         if live is None:
             # Before every join, wdrip restores this ConfigMap from the record.
             return [f"ConfigMap {SYSTEM}/{name} is missing or damaged; it is repaired before a machine joins"]
         desired = change(live)
         if desired == live:
             return []
-        if not is_written:
-            api.change_system_object("configmaps", found, {"data": {key: dump_yaml(desired)}})
+        if not is_read_back:
+            api.change_system_object("configmaps", config_map, {"data": {key: dump_yaml(desired)}})
     raise PermanentError(
         f"a webhook or another tool reverted the update of ConfigMap {SYSTEM}/{name}; exempt that ConfigMap"
     )
@@ -155,4 +155,4 @@ def parse_document(text: str) -> Document | None:
         documents = list(yaml.safe_load_all(text))
     except (yaml.YAMLError, ValueError, RecursionError):
         return None
-    return next((found for found in documents if isinstance(found, dict) and "kind" in found), None)
+    return next((item for item in documents if isinstance(item, dict) and "kind" in item), None)

@@ -14,7 +14,7 @@ from activities.store.memory import read_memory
 from activities.support.clients import Clients
 from activities.support.load_balancer import update_stack
 from activities.support.parallel import run_parallel
-from activities.support.waiting import pause
+from activities.support.waiting import raise_if_cancelled
 from activities.tasks import NodeTask
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
@@ -46,13 +46,13 @@ def distribute_images(
     clients: Clients, record: ClusterRecord, package: PackageEntry | None, *, waits_for_masters: bool = True
 ) -> list[str]:
     """Load the images of the optional add-ons, and of this package's add-ons, on every machine."""
-    found = bootstrap.find_trusted_package(clients, record, package) if package else None
+    trusted_package = bootstrap.find_trusted_package(clients, record, package) if package else None
     addons = bootstrap.find_trusted_addons(clients, record)
 
     def load(task: NodeTask) -> None:
-        if found is not None:
+        if trusted_package is not None:
             wait = waits_for_masters or task.machine.role == names.ROLE_WORKER
-            bootstrap.load_images(clients, task, found, wait=wait)
+            bootstrap.load_images(clients, task, trusted_package, wait=wait)
         bootstrap.install_addons(clients, task, addons)
 
     return run_on_machines(clients, record, "the add-on images", load)
@@ -64,14 +64,14 @@ def configure_machines(clients: Clients, record: ClusterRecord) -> list[str]:
         registry for state in list_former_records(record) for registry in state.config.runtime.registries
     ]
     operation = configure_registries(record.config.runtime.registries, former)
-    ignoring: list[str] = []
+    outdated_ids: list[str] = []
 
     def configure(task: NodeTask) -> None:
         if ignores_registries(bootstrap.run(clients, task, operation)):
-            ignoring.append(task.machine.instance_id)
+            outdated_ids.append(task.machine.instance_id)
 
     notes = run_on_machines(clients, record, "the registry settings", configure)
-    if listed := abbreviate_list(sorted(ignoring)):
+    if listed := abbreviate_list(sorted(outdated_ids)):
         notes.append(f"machines of wdrip 0.3.0 ignore registry settings until replaced: {listed}")
     return notes
 
@@ -86,42 +86,55 @@ def run_on_machines(
     """
     ecs = clients.ecs(record.provider)
     with cluster_api(clients, record) as api:
-        nodes = {node["metadata"]["name"] for node in api.list_node_summaries()}
+        node_names = {node["metadata"]["name"] for node in api.list_node_summaries()}
     machines = [
         machine
         for machine in machines_in_service(ecs, record)
-        if machine.record.node_name in nodes and not machine.is_reclaimed
+        if machine.record.node_name in node_names and not machine.is_reclaimed
     ]
-    held = read_memory(clients, record.key).memory.held
+    held_ids = read_memory(clients, record.key).memory.held
 
     def run_on(machine: MachineState) -> str:
-        problem = f"it is {machine.status}"
         # A held machine is tried too, because a user may still repair it.
-        tries = 1 if machine.instance_id in held else TRIES
-        for _ in range(tries if machine.status == "Running" else 0):
-            pause(0)
-            try:
-                call(NodeTask(record=record, machine=machine.record))
-            except (ThrottledError, CredentialsError):
-                raise
-            except WdripError as error:
-                problem = str(error)
-                if not isinstance(error, TemporaryError):
-                    break
-            else:
-                return ""
-        return f"{machine.instance_id}: {problem}" if find_machine(ecs, record, machine.instance_id) else ""
+        tries = 1 if machine.instance_id in held_ids else TRIES
+        problem = _try_on_machine(call, record, machine, tries)
+        # A failure does not count if the machine has been deleted meanwhile.
+        if problem is None or not find_machine(ecs, record, machine.instance_id):
+            return ""
+        return f"{machine.instance_id}: {problem}"
 
     calls = [partial(run_on, machine) for machine in machines]
     results = zip(machines, run_parallel(calls, PARALLEL_MACHINES), strict=True)
-    failed = {machine.instance_id: problem for machine, problem in results if problem}
-    if problems := [problem for instance_id, problem in failed.items() if instance_id not in held]:
+    failures = {machine.instance_id: problem for machine, problem in results if problem}
+    if problems := [problem for instance_id, problem in failures.items() if instance_id not in held_ids]:
         listed = abbreviate_list(problems)
         raise PermanentError(f"{len(problems)} of {len(machines)} machines did not get {what}: {listed}")
-    notes = [f"held machines did not get {what}: {abbreviate_list(sorted(failed))}"] if failed else []
-    if others := abbreviate_list(sorted(nodes - {machine.record.node_name for machine in machines})):
-        notes.append(f"Nodes that wdrip does not manage did not get {what}: {others}")
+    notes = [f"held machines did not get {what}: {abbreviate_list(sorted(failures))}"] if failures else []
+    if unmanaged := sorted(node_names - {machine.record.node_name for machine in machines}):
+        notes.append(f"Nodes that wdrip does not manage did not get {what}: {abbreviate_list(unmanaged)}")
     return notes
+
+
+def _try_on_machine(
+    call: Callable[[NodeTask], object], record: ClusterRecord, machine: MachineState, tries: int
+) -> str | None:
+    """Run `call`, and retry after a temporary error. Return the last problem, or None on success."""
+    if machine.status != "Running":
+        return f"it is {machine.status}"
+    problem = None
+    for _ in range(tries):
+        raise_if_cancelled()
+        try:
+            call(NodeTask(record=record, machine=machine.record))
+        except (ThrottledError, CredentialsError):
+            raise
+        except TemporaryError as error:
+            problem = str(error)
+        except WdripError as error:
+            return str(error)
+        else:
+            return None
+    return problem
 
 
 def update_cluster_stack(clients: Clients, record: ClusterRecord) -> list[str]:
@@ -130,8 +143,8 @@ def update_cluster_stack(clients: Clients, record: ClusterRecord) -> list[str]:
     info = activity.info()
     template = stack_template(record.config, first_zones=record.first_zones)
     attempt_id = f"change/{info.workflow_run_id}/{info.activity_id}"
-    before = (record.change.origin.config if record.change else None) or record.config
-    former_tags = before.iaas.tags if before.iaas.tags != record.config.iaas.tags else None
+    old_config = (record.change.origin.config if record.change else None) or record.config
+    former_tags = old_config.iaas.tags if old_config.iaas.tags != record.config.iaas.tags else None
     if former_tags is not None:
         _retag_machines(clients.ecs(record.provider), record, former_tags)
     update_stack(clients.ros(record.provider), record, template, {}, attempt_id, former_tags=former_tags)
@@ -144,11 +157,11 @@ def _retag_machines(ecs: EcsClient, record: ClusterRecord, former: Mapping[str, 
     removed = sorted(former.keys() - tags.keys())
     for machine in ecs.instances(tags=cluster_tags(record)):
         # The machine is tagged after its disks, so a retry can skip it.
-        if tags.items() <= machine.tags.items() and machine.tags.keys().isdisjoint(removed):
+        is_retagged = tags.items() <= machine.tags.items() and machine.tags.keys().isdisjoint(removed)
+        if is_retagged:
             continue
-        pause(0)  # Raises if the activity was cancelled.
+        raise_if_cancelled()
         with suppress(NotFoundError):
-            ecs.change_tags(
-                "disk", [disk.disk_id for disk in ecs.own_disks(machine.instance_id)], tags, removed
-            )
+            disk_ids = [disk.disk_id for disk in ecs.own_disks(machine.instance_id)]
+            ecs.change_tags("disk", disk_ids, tags, removed)
             ecs.change_tags("instance", [machine.instance_id], tags, removed)

@@ -11,7 +11,7 @@ from activities.store.index import reject_former_owner
 from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
-from activities.support.waiting import Pending, pause
+from activities.support.waiting import Pending, raise_if_cancelled
 from wdrip import names
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi
@@ -56,21 +56,22 @@ def rewrite_secrets(clients: Clients, record: ClusterRecord) -> list[str]:
     """Rewrite every Secret, so that the API servers store it encrypted."""
     with cluster_api(clients, record) as session:
         api = OwnObjectsApi.sharing(session)
-        secrets = api.list_secret_names()
-        calls = [partial(_rewrite_namespace, api, *namespace) for namespace in secrets.items()]
+        by_namespace = api.list_secret_names()
+        calls = [partial(_rewrite_namespace, api, *entry) for entry in by_namespace.items()]
         results = run_parallel(calls, PARALLEL_NAMESPACES)
-    left = sum(map(len, secrets.values())) - sum(count for count, _ in results)
-    if left:
-        first = next(refusals[0] for _, refusals in results if refusals)
-        raise PermanentError(f"{left} of the Secrets may still be unencrypted: {first}")
+    not_rewritten = sum(map(len, by_namespace.values())) - sum(count for count, _ in results)
+    if not_rewritten:
+        first_refusal = next(refusals[0] for _, refusals in results if refusals)
+        raise PermanentError(f"{not_rewritten} of the Secrets may still be unencrypted: {first_refusal}")
     return []
 
 
 def _rewrite_namespace(api: OwnObjectsApi, namespace: str, secrets: list[str]) -> tuple[int, list[str]]:
     """Rewrite a namespace's Secrets. Return how many succeeded, and the errors of the others."""
-    count, refusals = 0, list[str]()
+    count = 0
+    refusals: list[str] = []
     for name in secrets:
-        pause(0)
+        raise_if_cancelled()
         activity.heartbeat(Pending(seen=f"{count} of {len(secrets)} Secrets in {namespace} are rewritten"))
         try:
             api.rewrite_secret(namespace, name)

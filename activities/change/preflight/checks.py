@@ -29,24 +29,22 @@ from wdrip.store.keys.package_hashes import require_trusted
 
 def require_valid_target(clients: Clients, scope: Scope) -> None:
     """Raise InvalidInput if a create would reject a changed field. Unchanged fields are not checked."""
-    record, old, new = scope.record, scope.record.config, scope.target
+    record = scope.record
+    old, new = record.config, scope.target
     candidate = _candidate(clients, scope)
     if new.iaas != old.iaas:
         checklist.check_machine(candidate)
     if new.iaas != old.iaas or scope.packages:
         require_image_runs(new)
-    if (new.iaas, new.api_endpoint, new.runtime.registries) != (
-        old.iaas,
-        old.api_endpoint,
-        old.runtime.registries,
-    ):
+    changes_access = new.api_endpoint != old.api_endpoint or new.runtime.registries != old.runtime.registries
+    if new.iaas != old.iaas or changes_access:
         checklist.check_network(candidate)
     if not scope.packages and (new.kubernetes, new.addons) == (old.kubernetes, old.addons):
         return
     bucket = candidate.bucket
     # New masters also need the add-on images of the currently running versions.
-    present = (record.software, record.worker_software) if scope.packages else ()
-    for package in (*scope.packages, *filter(None, present)):
+    running_packages = (record.software, record.worker_software) if scope.packages else ()
+    for package in (*scope.packages, *filter(None, running_packages)):
         if not has_package(bucket, package):
             remedy = f"run `wdrip build --kubernetes {package.versions.kubernetes} --upload`"
             raise InvalidInput(
@@ -99,27 +97,26 @@ def check_edited_gates(reads: Reads) -> Iterator[Finding]:
     """Check the feature gates that users added to ConfigMaps. The change rewrites wdrip's own gates."""
     version = reads.scope.version
     yield from arguments.check_gates(reads.kubeadm_edits(), version)
-    ours = get_map(reads.record.config.kubernetes.kubelet, "featureGates")
+    configured_gates = get_map(reads.record.config.kubernetes.kubelet, "featureGates")
     for component, config_map, key in (
         ("kubeadm", "kubeadm-config", "ClusterConfiguration"),
         ("the kubelet", KUBELET_CONFIG, "kubelet"),
         ("kube-proxy", "kube-proxy", "config.conf"),
     ):
-        found = get_map(reads.document(config_map, key), "featureGates")
-        gates = {
-            gate: value for gate, value in found.items() if config_map != KUBELET_CONFIG or gate not in ours
-        }
+        gates = get_map(reads.document(config_map, key), "featureGates")
+        if config_map == KUBELET_CONFIG:
+            gates = {gate: value for gate, value in gates.items() if gate not in configured_gates}
         source = f"featureGates in the ConfigMap kube-system/{config_map}"
         yield from arguments.check_gates([objects.gates_argument(component, gates, source)], version)
 
 
 def check_pool_gates(reads: Reads) -> Iterable[Finding]:
-    found = [
+    pool_arguments = [
         Argument("the kubelet", name, value, f"spec.kubeletArguments of NodePool {pool.name}")
         for pool in reads.replaced_pools()
         for name, value in pool.spec.kubelet_arguments.items()
     ]
-    return arguments.check_gates(found, reads.scope.version)
+    return arguments.check_gates(pool_arguments, reads.scope.version)
 
 
 def check_edited_flags(reads: Reads) -> Iterator[Finding]:
@@ -141,7 +138,8 @@ def check_static_pods(reads: Reads) -> Iterable[Finding]:
     record, scope = reads.record, reads.scope
     # After a stopped change, some masters may still run with that change's arguments.
     templates = [stage.template for stage in record.change.stages] if record.change else []
-    configs = [record.config, scope.target, *(found.config for found in templates if found and found.config)]
+    configs = [record.config, scope.target]
+    configs += [template.config for template in templates if template and template.config]
     configured = [argument for config in configs for argument in objects.configured_arguments(config)]
     configured += objects.kubeadm_arguments(reads.cluster_configuration())
     masters = {master.node_name for master in reads.masters()} & reads.replaced_nodes()
@@ -151,9 +149,8 @@ def check_static_pods(reads: Reads) -> Iterable[Finding]:
 
 def check_requests(reads: Reads) -> Iterator[Finding]:
     """Find requests for APIs that the new version removes, using the API servers' metrics."""
-    yield from apis.check_requests(
-        list(filter(None, reads.metrics().values())), reads.scope.version, clock.now()
-    )
+    metrics = list(filter(None, reads.metrics().values()))
+    yield from apis.check_requests(metrics, reads.scope.version, clock.now())
     _require_metrics(reads)
 
 
@@ -168,21 +165,22 @@ def _require_metrics(reads: Reads) -> None:
 
 
 def check_alpha_objects(reads: Reads) -> Iterable[Finding]:
-    custom = {crd["metadata"]["name"] for crd in reads.crds()}
-    found = {
+    crd_names = {crd["metadata"]["name"] for crd in reads.crds()}
+    names_by_resource = {
         resource: [
             "/".join(filter(None, (item["metadata"].get("namespace"), item["metadata"]["name"])))
             for item in reads.list_all(resource)
         ]
         for resource in reads.objects_api().list_resources()
-        if "alpha" in resource.version and resource.name not in custom
+        if "alpha" in resource.version and resource.name not in crd_names
     }
-    return apis.check_alpha_objects(found, reads.scope.version)
+    return apis.check_alpha_objects(names_by_resource, reads.scope.version)
 
 
 def check_crds(reads: Reads) -> Iterator[Finding]:
     for crd in map(objects.crd_facts, reads.crds()):
-        yield from webhooks.check_crd(crd, crd.converter is None or reads.backends(*crd.converter) != [])
+        can_convert = crd.converter is None or reads.backends(*crd.converter) != []
+        yield from webhooks.check_crd(crd, can_convert)
 
 
 def check_admission(reads: Reads) -> Iterator[Finding]:
@@ -193,7 +191,9 @@ def check_admission(reads: Reads) -> Iterator[Finding]:
 def check_webhooks(reads: Reads) -> Iterator[Finding]:
     """Check whether the fail-closed webhooks keep a backend while Nodes are replaced."""
     fail_closed = [
-        hook for found in reads.webhook_configurations() for hook in objects.fail_closed_webhooks(*found)
+        hook
+        for kind, configuration in reads.webhook_configurations()
+        for hook in objects.fail_closed_webhooks(kind, configuration)
     ]
     namespaces = [item["metadata"] for item in reads.list_all(NAMESPACES)] if fail_closed else []
     labels = {namespace["name"]: get_map(namespace, "labels") for namespace in namespaces}
@@ -220,13 +220,13 @@ def check_ca_bundles(reads: Reads) -> Iterable[Finding]:
 
 
 def check_budgets(reads: Reads) -> Iterable[Finding]:
-    budgets, healthy = [], set()
-    for found in reads.api().list_budgets():
-        budgets.append(budget_state(found))
-        status = get_map(found, "status")
+    budgets, fully_healthy = [], set()
+    for budget in reads.api().list_budgets():
+        budgets.append(budget_state(budget))
+        status = get_map(budget, "status")
         if status.get("currentHealthy", 0) >= status.get("expectedPods", 0):
-            healthy.add(budgets[-1].full_name)
-    return nodes.check_budgets(reads.nodes(), (state for state, _ in reads.pods()), budgets, healthy)
+            fully_healthy.add(budgets[-1].full_name)
+    return nodes.check_budgets(reads.nodes(), (state for state, _ in reads.pods()), budgets, fully_healthy)
 
 
 def check_pods(reads: Reads) -> Iterator[Finding]:
@@ -254,9 +254,8 @@ def check_pool_images(reads: Reads) -> Iterator[Finding]:
         if finding := why_pool_image_fails(reads.scope.target, image):
             yield finding.in_pool(pool.name)
         elif image and reads.ecs.image(image) is None:
-            yield Finding(f"the image {image} no longer exists", "change spec.infra.imageId").in_pool(
-                pool.name
-            )
+            finding = Finding(f"the image {image} no longer exists", "change spec.infra.imageId")
+            yield finding.in_pool(pool.name)
 
 
 def check_pool_specs(reads: Reads) -> Iterator[Finding]:
@@ -297,13 +296,13 @@ def check_quota(reads: Reads) -> Iterable[Finding]:
     vcpus = {kind.type_id: kind.cpu for kind in reads.instance_types().values()}
     needs = {}
     if reads.scope.replaces_masters:
-        new = vcpus.get(reads.scope.target.iaas.instance, checklist.MIN_MASTER_VCPUS)
-        old = [vcpus.get(master.instance_type, new) for master in reads.masters()]
-        needs["the masters"] = health.count_master_vcpus(new, old)
+        new_vcpus = vcpus.get(reads.scope.target.iaas.instance, checklist.MIN_MASTER_VCPUS)
+        old_vcpus = [vcpus.get(master.instance_type, new_vcpus) for master in reads.masters()]
+        needs["the masters"] = health.count_master_vcpus(new_vcpus, old_vcpus)
     yield from health.check_quota(needs, limits.used_vcpus, limits.max_vcpus)
-    sizes = {machine.node_pool: vcpus.get(machine.instance_type, 0) for machine in reads.machines()}
+    pool_vcpus = {machine.node_pool: vcpus.get(machine.instance_type, 0) for machine in reads.machines()}
     surging = [pool.name for pool in reads.replaced_pools() if nodes.surges(pool.spec)]
-    needs = {f"NodePool {name}": sizes.get(name, 0) for name in surging}
+    needs = {f"NodePool {name}": pool_vcpus.get(name, 0) for name in surging}
     yield from health.check_quota(needs, limits.used_vcpus, limits.max_vcpus)
 
 

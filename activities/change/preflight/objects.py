@@ -40,13 +40,12 @@ def configured_arguments(config: ClusterConfig, transition: Transition | None = 
 
 def kubeadm_arguments(cluster_configuration: Json) -> Iterator[Argument]:
     for component, section in _SECTIONS.items():
-        found: Any = get_map(cluster_configuration, section, "extraArgs")
+        extra_args: Any = get_map(cluster_configuration, section, "extraArgs")
         # extraArgs is a list since kubeadm's v1beta4, and was a mapping before.
-        pairs = (
-            [(item["name"], item.get("value", "")) for item in found]
-            if isinstance(found, list)
-            else found.items()
-        )
+        if isinstance(extra_args, list):
+            pairs = [(item["name"], item.get("value", "")) for item in extra_args]
+        else:
+            pairs = extra_args.items()
         source = f"{section}.extraArgs in the ConfigMap kube-system/kubeadm-config"
         yield from (Argument(component, name, str(value), source) for name, value in pairs)
 
@@ -60,8 +59,9 @@ def gates_argument(component: str, gates: Mapping[str, object], source: str) -> 
 
 def read_document(config_map: Json | None, key: str) -> Json:
     """Parse the YAML under a ConfigMap's key; empty if it is missing. Raises ValueError if it is invalid."""
+    text = get_map(config_map or {}, "data").get(key, "")
     try:
-        return next(filter(None, yaml.safe_load_all(get_map(config_map or {}, "data").get(key, ""))), {})
+        return next(filter(None, yaml.safe_load_all(text)), {})
     except yaml.YAMLError:
         raise ValueError(f"invalid YAML in {key}") from None
 
@@ -78,13 +78,12 @@ def template_pod(daemon_set: Json) -> PodState:
 
 
 def fail_closed_webhooks(kind: str, configuration: Json) -> Iterator[FailClosedWebhook]:
-    for webhook, found in zip(
-        list_webhooks(kind, [configuration]), get_list(configuration, "webhooks"), strict=True
-    ):
+    webhooks = list_webhooks(kind, [configuration])
+    for webhook, manifest in zip(webhooks, get_list(configuration, "webhooks"), strict=True):
         if webhook.fails_closed and webhook.service:
-            conditional = bool(found.get("objectSelector") or found.get("matchConditions"))
-            namespaces = parse_selector(get_map(found, "namespaceSelector"))
-            yield FailClosedWebhook(webhook, get_list(found, "rules"), namespaces, conditional)
+            conditional = bool(manifest.get("objectSelector") or manifest.get("matchConditions"))
+            namespaces = parse_selector(get_map(manifest, "namespaceSelector"))
+            yield FailClosedWebhook(webhook, get_list(manifest, "rules"), namespaces, conditional)
 
 
 def conversion_client(crd: Json) -> Json:

@@ -63,14 +63,14 @@ def _once(read: _Read) -> _Read:
 
     @wraps(read)
     def shared(self: "Reads", *arguments: str) -> Any:
-        own = Future[Any]()
+        new_future = Future[Any]()
         with self.lock:
-            future = self.results.setdefault((read.__name__, *arguments), own)
-        if future is own:
+            future = self.results.setdefault((read.__name__, *arguments), new_future)
+        if future is new_future:
             try:
-                own.set_result(read(self, *arguments))
+                new_future.set_result(read(self, *arguments))
             except BaseException as error:  # noqa: BLE001 - `result` raises it in every thread that waits
-                own.set_exception(error)
+                new_future.set_exception(error)
         return future.result()
 
     return cast("_Read", shared)
@@ -82,7 +82,8 @@ class Reads(ExitStack):
     def __init__(self, clients: Clients, scope: Scope) -> None:
         super().__init__()
         self.clients, self.scope, self.record = clients, scope, scope.record
-        self.lock, self.results = Lock(), dict[tuple[str, ...], Future[Any]]()
+        self.lock = Lock()
+        self.results: dict[tuple[str, ...], Future[Any]] = {}
 
     @property
     def ecs(self) -> EcsClient:
@@ -111,9 +112,9 @@ class Reads(ExitStack):
     @_once
     def replaced_pools(self) -> list[NodePoolState]:
         """Return the pools whose machines the change replaces."""
-        found = self.api().node_pools() if self.scope.replaces_workers else []
+        manifests = self.api().node_pools() if self.scope.replaces_workers else []
         pools = [
-            node_pool_state(pool) for pool in found if self.scope.all_pools or "strategy" in pool["spec"]
+            node_pool_state(pool) for pool in manifests if self.scope.all_pools or "strategy" in pool["spec"]
         ]
         return [pool for pool in pools if not pool.deleting]
 
@@ -121,7 +122,8 @@ class Reads(ExitStack):
     def nodes(self) -> list[NodeFacts]:
         """Return the facts about each Node, including whether the change replaces it."""
         machines = {machine.node_name: machine for machine in self.machines()}
-        rollouts, specs = self.scope.rollouts, {pool.name: pool.spec for pool in self.replaced_pools()}
+        rollouts = self.scope.rollouts
+        specs = {pool.name: pool.spec for pool in self.replaced_pools()}
         held = read_held_machines(self.clients, self.record)
         memory = read_memory(self.clients, self.record.key).memory
 
@@ -130,15 +132,17 @@ class Reads(ExitStack):
             role, pool = (machine.role, machine.node_pool) if machine else ("", "")
             state = node_state(node)
             is_held = instance_of(state.name) in held
+            spec = specs.get(pool)
+            is_replaced = machine is not None and not is_held and rollouts.replaces(machine, spec, memory)
             return NodeFacts(
                 node_capacity(node, pool),
                 get_map(node, "status", "nodeInfo").get("kubeletVersion", ""),
                 role,
-                machine is not None and not is_held and rollouts.replaces(machine, specs.get(pool), memory),
-                specs.get(pool),
+                is_replaced,
+                spec,
                 frozenset(find_user_labels(node)),
                 state.paused,
-                has_consent(state, specs.get(pool)),
+                has_consent(state, spec),
                 is_held,
             )
 
@@ -153,8 +157,8 @@ class Reads(ExitStack):
 
     def pods(self) -> list[tuple[PodState, Json]]:
         """Return the pods on the Nodes that are replaced."""
-        found, replaced = self._all_pods(), self.replaced_nodes()
-        return [(state, pod) for state, pod in found if state.node in replaced]
+        all_pods, replaced_nodes = self._all_pods(), self.replaced_nodes()
+        return [(state, pod) for state, pod in all_pods if state.node in replaced_nodes]
 
     @_once
     def volumes_and_pods(self) -> tuple[tuple[VolumeState, ...], tuple[PodState, ...]]:
@@ -182,8 +186,11 @@ class Reads(ExitStack):
 
     def _estimate_growth(self) -> dict[str, Amounts]:
         """Return the CPU, memory and GPUs that each Node's replacement gains, if ECS knows both types."""
-        growth, replaced = dict[str, Amounts](), self.replaced_nodes()
-        for machine in (machine for machine in self.machines() if machine.node_name in replaced):
+        growth: dict[str, Amounts] = {}
+        replaced_nodes = self.replaced_nodes()
+        for machine in self.machines():
+            if machine.node_name not in replaced_nodes:
+                continue
             # The check `capacity` reports these failures. They must not hide a local volume.
             with suppress(WdripError, KeyError):
                 types, pool = self.instance_types(), machine.node_pool
@@ -205,21 +212,22 @@ class Reads(ExitStack):
 
     def kubeadm_edits(self) -> list[Argument]:
         """Return the arguments that users have added to kubeadm-config. A change leaves them there."""
-        old = {
-            item.setting for item in objects.configured_arguments(self.record.config, self.record.transition)
-        }
+        configured = objects.configured_arguments(self.record.config, self.record.transition)
+        old = {item.setting for item in configured}
         new = {item.setting for item in objects.configured_arguments(self.scope.target)}
         rewritten = {(component, name) for component, name, _ in old ^ new}
-        found = objects.kubeadm_arguments(self.cluster_configuration())
+        live = objects.kubeadm_arguments(self.cluster_configuration())
         return [
-            item for item in found if item.setting not in old and (item.component, item.name) not in rewritten
+            item for item in live if item.setting not in old and (item.component, item.name) not in rewritten
         ]
 
     @_once
     def webhook_configurations(self) -> list[tuple[str, Json]]:
         """Return each webhook configuration with its resource name for kubectl."""
         kinds = "mutatingwebhookconfiguration", "validatingwebhookconfiguration"
-        return [(kind, found) for kind in kinds for found in self.api().list_admission_rules(f"{kind}s")]
+        return [
+            (kind, manifest) for kind in kinds for manifest in self.api().list_admission_rules(f"{kind}s")
+        ]
 
     @_once
     def crds(self) -> list[Json]:
@@ -247,5 +255,5 @@ class Reads(ExitStack):
             return ServerMetrics.parse(output) if output else None
 
         masters = self.masters()
-        found = run_parallel([partial(read, master) for master in masters], len(masters))
-        return dict(zip((master.instance_id for master in masters), found, strict=True))
+        results = run_parallel([partial(read, master) for master in masters], len(masters))
+        return dict(zip((master.instance_id for master in masters), results, strict=True))

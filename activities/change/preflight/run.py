@@ -73,7 +73,7 @@ def _run_rules(
     with Reads(clients, scope) as reads:
         results = run_parallel([partial(_run_rule, rule, reads) for _, rule in rules], len(rules))
     return _summarize(
-        (check, problem) for (check, _), found in zip(rules, results, strict=True) for problem in found
+        (check, finding) for (check, _), findings in zip(rules, results, strict=True) for finding in findings
     )
 
 
@@ -113,25 +113,26 @@ def _select_rules(scope: Scope) -> list[tuple[Check, _Rule]]:
 
 def _run_rule(rule: _Rule, reads: Reads) -> list[Finding]:
     """Return the rule's findings, including those from before a failed read."""
-    found = list[Finding]()
+    findings = list[Finding]()
     try:
-        found.extend(rule(reads))
+        findings.extend(rule(reads))
     except WdripError as error:
-        found.append(_unknown(str(error)))
+        findings.append(_unknown(str(error)))
     except (ValueError, TypeError, LookupError, AttributeError):
         _log.exception("cannot parse what %s has read", rule.__name__)
-        found.append(_unknown("an object or a response cannot be parsed (see the worker's log)"))
-    return found
+        findings.append(_unknown("an object or a response cannot be parsed (see the worker's log)"))
+    return findings
 
 
 def _unknown(reason: str) -> Finding:
     return Finding(f"not checked: {reason}", "plan again later, or check it yourself", Status.UNKNOWN)
 
 
-def _summarize(found: Iterable[tuple[Check, Finding]]) -> list[PreflightFinding]:
+def _summarize(results: Iterable[tuple[Check, Finding]]) -> list[PreflightFinding]:
     """Convert the findings for the plan: worst first, without duplicates, and limited in number and size."""
     by_check: dict[Check, list[Finding]] = {}
-    for check, finding in sorted(dict.fromkeys(found), key=lambda item: list(Status).index(item[1].status)):
+    worst_first = sorted(dict.fromkeys(results), key=lambda item: list(Status).index(item[1].status))
+    for check, finding in worst_first:
         by_check.setdefault(check, []).append(finding)
     converted = [
         PreflightFinding(

@@ -31,11 +31,11 @@ def describe_workers_without_key(
 
     A worker that reports its keys counts as running, even if it polls another Temporal namespace.
     """
-    reported = {report.identity: fingerprint in report.fingerprints for report in reports}
+    has_key = {report.identity: fingerprint in report.fingerprints for report in reports}
     return [
         f"{identity} (its key file lacks the key)"
-        if identity in reported
+        if identity in has_key
         else f"{identity} (no answer yet; it may be too old, or not be configured for this bucket)"
-        for identity in sorted({*running, *reported})
-        if not reported.get(identity)
+        for identity in sorted({*running, *has_key})
+        if not has_key.get(identity)
     ]

@@ -97,11 +97,11 @@ class ControlPlane:
     @cached_property
     def machines_by_pool(self) -> dict[str, tuple[MachineState, ...]]:
         """The machines of each pool that has any, by the pool's name, except those that ECS is reclaiming."""
-        found: dict[str, list[MachineState]] = {}
+        by_pool: dict[str, list[MachineState]] = {}
         for machine in self.observation.machines:
             if machine.node_pool and not machine.is_reclaimed:
-                found.setdefault(machine.node_pool, []).append(machine)
-        return {pool: tuple(machines) for pool, machines in found.items()}
+                by_pool.setdefault(machine.node_pool, []).append(machine)
+        return {pool: tuple(machines) for pool, machines in by_pool.items()}
 
     @cached_property
     def orphaned_members(self) -> tuple[EtcdMember, ...]:
@@ -122,10 +122,13 @@ class ControlPlane:
             return None
         if not 0 < master_set.replicas < self.memory.masters_scaled_from:
             return master_set.replicas
-        held = [one.machine for one in self.masters if one.is_voter and self.why_held(one.machine)]
+        held = [
+            master.machine for master in self.masters if master.is_voter and self.why_held(master.machine)
+        ]
         if len(held) <= master_set.replicas or not any(machine.subscribed_until for machine in held):
             return master_set.replicas
-        return min(len(held) + 1 - len(held) % 2, self.memory.masters_scaled_from)
+        odd_count = len(held) if len(held) % 2 else len(held) + 1
+        return min(odd_count, self.memory.masters_scaled_from)
 
     def is_paused(self, instance_id: str) -> bool:
         """True if the machine's Node is annotated so that no step touches the machine."""
@@ -171,11 +174,12 @@ class ControlPlane:
 
         planned: the machine would be replaced because it is outdated.
         """
-        held = why_held(machine.instance_id, machine.node_name, self.node_data(machine))
-        if not held or self.was_node_deleted(machine) or (planned and self.change_ignores_nodes):
+        reason = why_held(machine.instance_id, machine.node_name, self.node_data(machine))
+        if not reason or self.was_node_deleted(machine) or (planned and self.change_ignores_nodes):
             return ""
         specs = {pool.name: pool.spec for pool in self.observation.node_pools or ()}
-        return "" if has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool)) else held
+        may_delete = has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool))
+        return "" if may_delete else reason
 
     def why_master_held(self, master: Master) -> str:
         """Return why wdrip must not replace a working master; empty if it may."""
@@ -188,12 +192,11 @@ class ControlPlane:
         desired = self.desired_masters
         return desired is not None and desired < min(len(self.masters), self.memory.masters_scaled_from)
 
-    def is_removal_ordered(self, master: Master) -> bool:
+    def is_removal_requested(self, master: Master) -> bool:
         """True if a user asked for the master's removal, so that its local volumes may be deleted."""
-        deleted = self.was_node_deleted(master.machine) and not self.has_lost_master_nodes
-        return (
-            deleted or self.is_scaling_down or (self.change_ignores_nodes and master.id in self.outdated.ids)
-        )
+        if self.was_node_deleted(master.machine) and not self.has_lost_master_nodes:
+            return True
+        return self.is_scaling_down or (self.change_ignores_nodes and master.id in self.outdated.ids)
 
     # --- symptoms and attempts ---
 
@@ -316,7 +319,8 @@ class ControlPlane:
         member does not count as healthy when another healthy member is taken away.
         """
         removed = next((member for member in self.members if member.id == member_id), None)
-        if kind in (ChangeKind.PROMOTE, ChangeKind.ADD_LEARNER) or not healthy([removed] if removed else []):
+        takes_member_away = kind not in (ChangeKind.PROMOTE, ChangeKind.ADD_LEARNER)
+        if not takes_member_away or removed is None or not healthy([removed]):
             return project_change(self.members, MembershipChange(kind, member_id))
         restarting = {node.name for node in self.nodes.values() if node.crashing}
         members = [
@@ -354,12 +358,11 @@ class ControlPlane:
         else:
             age = self.at - renewed
             # A Node that stays Ready with a much older lease has a clock that is behind.
-            kubelet_overdue = age >= LEASE_OVERDUE and (
-                age < 2 * topology.LEASE_FRESH or not (node and node.is_ready)
-            )
+            clock_is_behind = age >= 2 * topology.LEASE_FRESH and node is not None and node.is_ready
+            kubelet_overdue = age >= LEASE_OVERDUE and not clock_is_behind
         unlisted = self.since(symptoms.API_UNLISTED, master.id) is not None
         unhealthy = master.member is not None and master.member.health is Health.UNHEALTHY
-        return kubelet_overdue + unlisted + unhealthy > 1
+        return sum((kubelet_overdue, unlisted, unhealthy)) >= 2
 
     def _has_failed_join(self, master: Master) -> bool:
         """True if the master's last join failed, so that its Node may be Ready without an API server. A
@@ -383,12 +386,13 @@ class ControlPlane:
         members could not be read."""
         reasons = dict(self._faults)
         if not any(reasons.values()):
-            reasons |= self._replace_working_master(reasons.keys())
-        exempt = {*self.outdated.failed, *(id_ for id_, why in reasons.items() if why == _OUTDATED)}
+            reasons |= self._choose_planned_replacement(reasons.keys())
+        unthrottled = {*self.outdated.failed, *(id_ for id_, why in reasons.items() if why == _OUTDATED)}
         return {
             master.id: reasons[master.id]
             for master in self.masters
-            if reasons.get(master.id) and (master.id in exempt or self.master_throttled_until(master) is None)
+            if reasons.get(master.id)
+            and (master.id in unthrottled or self.master_throttled_until(master) is None)
         }
 
     @cached_property
@@ -402,13 +406,15 @@ class ControlPlane:
             if master.machine.is_confirmed and not self.is_paused(master.id)
         }
 
-    def _replace_working_master(self, candidates: Collection[str]) -> dict[str, str]:
+    def _choose_planned_replacement(self, candidates: Collection[str]) -> dict[str, str]:
         """Choose one working master to replace because it is outdated or due for maintenance, and return its
         instance id with the reason. The result is empty during healing or scaling."""
         surplus = len(self.masters) - (self.desired_masters or 0)
         # Once a replacement has begun, unreadable volumes do not stop it: the drain reads them again.
-        held = (one for one in self.masters if surplus == 0 or self.has_cause_for_hold(one.machine))
-        candidates = set(candidates) - {master.id for master in held if self.why_master_held(master)}
+        to_check = (
+            master for master in self.masters if surplus == 0 or self.has_cause_for_hold(master.machine)
+        )
+        candidates = set(candidates) - {master.id for master in to_check if self.why_master_held(master)}
         if surplus == 0 and len(self.serving_masters) == len(self.masters):
             events = system_events.find_due(self.memory, candidates, self.config.maintenance_windows, self.at)
         elif surplus == 1 and not self.unhealthy_masters:
@@ -447,17 +453,22 @@ class ControlPlane:
         broken = next((master for master in to_remove if self._is_broken(master)), None)
         if broken is not None or not to_remove or self.desired_masters is None:
             return broken
-        others = {master.id for master in self.serving_masters} - {*self.to_replace, *self.outdated.unchecked}
-        return to_remove[0] if len(others) >= self.desired_masters else None
+        staying = {master.id for master in self.serving_masters} - {
+            *self.to_replace,
+            *self.outdated.unchecked,
+        }
+        return to_remove[0] if len(staying) >= self.desired_masters else None
 
     def _is_broken(self, master: Master) -> bool:
         """True if the master is not a healthy voter, or has repeatedly failed to join the control plane."""
-        if master.id in self.outdated.failed or self.is_replacement_planned(master):
+        if master.id in self.outdated.failed:
+            return True
+        if self.is_replacement_planned(master):
             # During a planned replacement, one bad observation does not make a master broken.
-            return master.id in self.outdated.failed
-        registered = master.node is not None and not self._has_failed_join(master)
-        joined = registered or not self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE)
-        return not (master.is_voter and master.etcd_healthy and joined)
+            return False
+        has_joined = master.node is not None and not self._has_failed_join(master)
+        cannot_join = not has_joined and self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE)
+        return cannot_join or not (master.is_voter and master.etcd_healthy)
 
     def grace_until(self, master: Master) -> datetime | None:
         """Return when the grace period of the master's last remediation or join ends; None if it is over."""
@@ -480,12 +491,8 @@ class ControlPlane:
 
     def awaits_new_disk(self, master: Master) -> bool:
         """True if the master was removed from etcd to get a new system disk, and does not have it yet."""
-        if (
-            master.member is not None
-            or master.node is None
-            or not master.running
-            or self.why_data_held(master.machine)
-        ):
+        is_outside_etcd = master.member is None and master.node is not None and master.running
+        if not is_outside_etcd or self.why_data_held(master.machine):
             return False
         last = self.memory.last(
             master.id, StepKind.REMOVE_MEMBER, StepKind.JOIN_ETCD, StepKind.REPLACE_SYSTEM_DISK

@@ -30,11 +30,13 @@ def must_query_masters(memory: Memory, at: datetime) -> bool:
     unhealthy = [
         member for member in memory.last_members if member.learner or member.full or not _is_healthy(member)
     ]
-    read = memory.members_read
+    read_at = memory.members_read
     symptoms = [symptom for symptom in memory.first_seen if not _is_unrelated(memory, symptom)]
-    if symptoms or unhealthy or read is None or not timedelta() <= at - read < READ_EVERY:
+    if symptoms or unhealthy or read_at is None or not timedelta() <= at - read_at < READ_EVERY:
         return True
-    return any(attempt.step in _INVALIDATING_STEPS and attempt.finished > read for attempt in memory.attempts)
+    return any(
+        attempt.step in _INVALIDATING_STEPS and attempt.finished > read_at for attempt in memory.attempts
+    )
 
 
 def _is_unrelated(memory: Memory, symptom: str) -> bool:
@@ -70,7 +72,8 @@ def confirmed_members(
         for machine in masters
     )
     # Launching a master changes nothing in etcd, and may be tried for days while no zone has stock.
-    no_surplus = master_set is not None and master_set.replicas >= len(masters) == len(members)
+    is_one_to_one = len(masters) == len(members)
+    no_surplus = is_one_to_one and master_set is not None and len(masters) <= master_set.replicas
     return members if confirmed and no_surplus and not must_query_masters(memory, at) else None
 
 

@@ -58,8 +58,8 @@ def has_stopped(node: NodeState, first_seen: _FirstSeen) -> bool:
     since = first_seen.get(_key(LEASE_AS_OF, node.name, node.lease_renewed))
     if since is None:
         return False
-    others = unchanged_since(first_seen)
-    return others is not None and others - since >= CONFIRM_AFTER
+    last_renewal = unchanged_since(first_seen)
+    return last_renewal is not None and last_renewal - since >= CONFIRM_AFTER
 
 
 def mark_stopped(observation: ClusterObservation, first_seen: _FirstSeen) -> ClusterObservation:
@@ -77,12 +77,12 @@ def mark_stopped(observation: ClusterObservation, first_seen: _FirstSeen) -> Clu
 def stalls_at(name: str, observation: ClusterObservation, memory: Memory) -> datetime | None:
     """Return when the component begins to count as stalled; None if its leader lease does not look old."""
     renewed = (observation.leaders or {}).get(name)
-    unchanged = memory.first_seen.get(_key(LEADER_AS_OF, name, renewed))
-    if unchanged is None or name in memory.unelected:
+    renewal_seen_at = memory.first_seen.get(_key(LEADER_AS_OF, name, renewed))
+    if renewal_seen_at is None or name in memory.unelected:
         return None
-    due = unchanged + STALLED_AFTER
+    due = renewal_seen_at + STALLED_AFTER
     # A lease that is renewed but still looks old has a leader whose clock is behind: do not keep waiting.
-    clock_is_behind = unchanged > memory.first_seen.get(f"{LEADER_OLD}/{name}", unchanged)
+    clock_is_behind = renewal_seen_at > memory.first_seen.get(f"{LEADER_OLD}/{name}", renewal_seen_at)
     return None if clock_is_behind and observation.at < due else due
 
 
@@ -112,13 +112,12 @@ def find_unelected(
     def is_unelected(name: str) -> bool:
         """True if the lease is old because the component runs without leader election."""
         since = first_seen.get(f"{LEADER_OLD}/{name}")
-        return since is not None and (
-            name in memory.unelected
-            or any(
-                name in attempt.known_cause.unelected
-                for attempt in memory.attempts
-                if attempt.step is StepKind.RESTART_CONTROLLERS and attempt.finished > since
-            )
+        if since is None:
+            return False
+        return name in memory.unelected or any(
+            name in attempt.known_cause.unelected
+            for attempt in memory.attempts
+            if attempt.step is StepKind.RESTART_CONTROLLERS and attempt.finished > since
         )
 
     return tuple(filter(is_unelected, LEADER_LEASES))

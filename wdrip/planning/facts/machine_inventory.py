@@ -87,7 +87,8 @@ class MachineInventory:
         """Return every machine that exists or may exist. looked_up: the result for `unlisted_ids`."""
         existing = [_fill_in(machine, self._known) for machine in (*self.listed, *looked_up.found)]
         resolved = {machine.instance_id for machine in existing} | looked_up.foreign
-        uncertain = ((set(looked_up.failed) & self._known.keys()) | self._responding_ids) - resolved
+        failed_lookups = set(looked_up.failed) & self._known.keys()
+        uncertain = (failed_lookups | self._responding_ids) - resolved
         return (*existing, *(_uncertain_machine(id_, self._known[id_]) for id_ in sorted(uncertain)))
 
     @cached_property
@@ -101,22 +102,24 @@ class MachineInventory:
     def _list_known_facts(self) -> Iterator[tuple[str, _Facts]]:
         """Yield what each source knows, the most reliable source last."""
         times = {"created": self.record.created, "seen": self.at}
-        named = set()
+        referenced = set()
         for member in self.members if self.members is not None else self.memory.last_members:
             instance, ip = instance_of(member.name), address_of(member.name)
             yield instance, {"role": names.ROLE_MASTER, "private_ip": ip, **times}
-            named.add(instance)
+            referenced.add(instance)
         for recorded in self.record.machines:
             ip, zone = recorded.private_ip, recorded.zone_id
             yield recorded.instance_id, {"role": recorded.role, "zone_id": zone, "private_ip": ip, **times}
-            named.add(recorded.instance_id)
+            referenced.add(recorded.instance_id)
         for node in self.nodes or ():
             yield instance_of(node.name), _facts_of_node(node, node.created or self.record.created, self.at)
-            named.add(instance_of(node.name))
+            referenced.add(instance_of(node.name))
         yield from self._list_launched()
         for instance, machine in self.memory.machines.items():
             recent = machine.seen > self.at - LOOKUP_PERIOD
-            if (recent and not symptoms.was_removed_by_wdrip(self.memory, instance)) or instance in named:
+            if (
+                recent and not symptoms.was_removed_by_wdrip(self.memory, instance)
+            ) or instance in referenced:
                 yield instance, vars(machine)
 
     def _list_launched(self) -> Iterator[tuple[str, _Facts]]:
@@ -163,8 +166,8 @@ def _fill_in(machine: MachineState, known: Mapping[str, _Facts]) -> MachineState
         machine = machine.model_copy(update={"spec": facts["spec"], "lost_spec": True})
     if facts.get("data_disks") and not machine.data_disks:
         machine = machine.model_copy(update={"data_disks": facts["data_disks"]})
-    missing = not machine.role or (machine.role == names.ROLE_WORKER and not machine.node_pool)
-    if not missing and machine.is_confirmed:
+    lacks_role_or_pool = not machine.role or (machine.role == names.ROLE_WORKER and not machine.node_pool)
+    if not lacks_role_or_pool and machine.is_confirmed:
         return machine
     role = machine.role or facts.get("role", "")
     pool = machine.node_pool or (facts.get("node_pool", "") if role == names.ROLE_WORKER else "")

@@ -54,7 +54,7 @@ class OutdatedMasters:
     @cached_property
     def unchecked(self) -> frozenset[str]:
         """The new masters that have not passed their check. They get no requests, and replace no master."""
-        return frozenset(instance for instance in self._new if not self._has_passed(instance))
+        return frozenset(instance for instance in self._new_ids if not self._has_passed(instance))
 
     @cached_property
     def failed(self) -> dict[str, str]:
@@ -72,9 +72,9 @@ class OutdatedMasters:
     @cached_property
     def failure(self) -> str:
         """Why the replacement of the outdated masters must stop; empty if it may go on."""
-        if reasons := [why for instance, why in self.failed.items() if instance in self._new]:
+        if reasons := [why for instance, why in self.failed.items() if instance in self._new_ids]:
             return reasons[0]
-        replaced = sorted(instance for instance in self._new if self._was_replaced(instance))
+        replaced = sorted(instance for instance in self._new_ids if self._was_replaced(instance))
         if len(replaced) >= MAX_FAILURES:
             return f"the new masters {', '.join(replaced)} became unhealthy and had to be replaced"
         return self._why_not_drained() or self._why_no_launch()
@@ -84,13 +84,13 @@ class OutdatedMasters:
 
         A master whose removal has begun comes first, then the oldest. The etcd leader comes last.
         """
-        if self._began is None or self.failure:
+        if self._rollout_started is None or self.failure:
             return None
         allowed = (master for master in self.voters if master.id in candidates)
         return min(allowed, key=lambda master: (master.is_backend, master.is_leader), default=None)
 
     @cached_property
-    def _began(self) -> datetime | None:
+    def _rollout_started(self) -> datetime | None:
         """The change's start time while it is replacing outdated masters; otherwise None.
 
         Once the last outdated master has left etcd, no master is left to roll back to, so new masters are
@@ -109,9 +109,9 @@ class OutdatedMasters:
         return remembered | {master.id: master.machine.spec for master in self.masters}
 
     @cached_property
-    def _new(self) -> tuple[str, ...]:
+    def _new_ids(self) -> tuple[str, ...]:
         """The up-to-date masters that join, or have joined, during the change."""
-        if self._began is None:
+        if self._rollout_started is None:
             return ()
         # After a long pause the join attempt may have expired, so also check the load balancer.
         waiting = {master.id for master in self.masters if not master.is_backend}
@@ -120,24 +120,28 @@ class OutdatedMasters:
             for instance in self._specs.keys() - self.ids
             if instance in waiting
             or instance not in self.memory.joined
-            or self._tried(instance, StepKind.JOIN_CONTROL_PLANE)
+            or self._attempts(instance, StepKind.JOIN_CONTROL_PLANE)
         )
 
-    def _tried(self, instance_id: str, *steps: StepKind) -> tuple[Attempt, ...]:
-        return self.memory.tried(instance_id, steps, self._began)
+    def _attempts(self, instance_id: str, *steps: StepKind) -> tuple[Attempt, ...]:
+        return self.memory.tried(instance_id, steps, self._rollout_started)
 
     def _failures(self, instance_id: str, *steps: StepKind) -> list[Attempt]:
-        return [attempt for attempt in self._tried(instance_id, *steps) if attempt.outcome is Outcome.FAILED]
+        return [
+            attempt for attempt in self._attempts(instance_id, *steps) if attempt.outcome is Outcome.FAILED
+        ]
 
     def _has_passed(self, instance_id: str) -> bool:
-        return any(check.outcome is Outcome.DONE for check in self._tried(instance_id, StepKind.CHECK_MASTER))
+        return any(
+            check.outcome is Outcome.DONE for check in self._attempts(instance_id, StepKind.CHECK_MASTER)
+        )
 
     def _was_replaced(self, instance_id: str) -> bool:
         """True if healing has begun to replace the new master. Steps before it joined etcd do not count."""
-        joins = self._tried(instance_id, StepKind.JOIN_ETCD)
+        joins = self._attempts(instance_id, StepKind.JOIN_ETCD)
         if not joins and instance_id in self.memory.joined:
             return False
-        since = joins[0].finished if joins else self._began
+        since = joins[0].finished if joins else self._rollout_started
         return any(attempt.group == MASTERS for attempt in self.memory.tried(instance_id, _REMOVALS, since))
 
     def _why_failed(self, instance_id: str) -> str:
@@ -157,20 +161,23 @@ class OutdatedMasters:
 
     def _why_not_drained(self) -> str:
         """Return the drain error of an outdated master that has failed MAX_TRIES drains; else empty."""
-        for master in self.voters if self._began else ():
+        for master in self.voters if self._rollout_started else ():
             # Ignore healing's drains (the attempts with a `group`): their failures block nothing.
-            failed = [one for one in list_failed_drains(self.memory, master.id, self._began) if not one.group]
+            drains = list_failed_drains(self.memory, master.id, self._rollout_started)
+            failed = [drain for drain in drains if not drain.group]
             if len(failed) >= MAX_TRIES:
                 return f"master {master.id} stays: {failed[0].detail}"
         return ""
 
     def _why_no_launch(self) -> str:
         """Return the cloud's errors if the last launches in every zone have failed."""
-        if self._began is None or self.record is None:
+        if self._rollout_started is None or self.record is None:
             return ""
-        launches = [self._tried(zone, StepKind.LAUNCH_MASTER) for zone in self.record.config.iaas.all_zones]
-        recent = [attempts[-MAX_TRIES:] for attempts in launches]
-        if any([attempt.outcome for attempt in last] != [Outcome.FAILED] * MAX_TRIES for last in recent):
-            return ""
-        errors = "; ".join(f"{last[-1].subject}: {last[-1].detail}" for last in recent)
+        launches = [
+            self._attempts(zone, StepKind.LAUNCH_MASTER) for zone in self.record.config.iaas.all_zones
+        ]
+        for attempts in launches:
+            if sum(attempt.outcome is Outcome.FAILED for attempt in attempts[-MAX_TRIES:]) < MAX_TRIES:
+                return ""
+        errors = "; ".join(f"{attempts[-1].subject}: {attempts[-1].detail}" for attempts in launches)
         return f"no zone could provide a new master: {errors}"

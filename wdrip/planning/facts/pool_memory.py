@@ -18,9 +18,9 @@ def update_pools(
         return memory.pools
     before = memory.pools or {}
     counts = Counter(
-        one.node_pool
-        for one in observation.machines
-        if one.instance_id not in memory.held and not one.is_reclaimed
+        machine.node_pool
+        for machine in observation.machines
+        if machine.instance_id not in memory.held and not machine.is_reclaimed
     )
     return {
         pool.name: _pool_memory(
@@ -40,6 +40,7 @@ def _pool_memory(
     limit = pool.spec.autoscaling.max if pool.spec.autoscaling else pool.desired
     # If the autoscaler made no decision, e.g. because pods cannot be listed, the previous list still holds.
     in_vain = before.in_vain if before and before.shape == pool.spec_digest else ()
+    unready_since = (before.unready_since if before else None) or at
     return PoolMemory(
         generation=pool.generation,
         shape=pool.spec_digest,
@@ -56,21 +57,23 @@ def _pool_memory(
         size_limit=limit,
         limit_changed=before.limit_changed if before and before.size_limit == limit else at,
         machines=machines,
-        ordered_removals=_count_ordered_removals(before or PoolMemory(), limit, machines),
-        unready_since=((before.unready_since if before else None) or at) if observed.workload_wait else None,
+        ordered_removals=_count_requested_removals(before or PoolMemory(), limit, machines),
+        unready_since=unready_since if observed.workload_wait else None,
         stall=_update_stall(before.stall if before else None, pool, observed, at),
     )
 
 
-def _count_ordered_removals(before: PoolMemory, limit: int, machines: int) -> int | None:
+def _count_requested_removals(before: PoolMemory, limit: int, machines: int) -> int | None:
     """Count the surplus machines that are due to a user lowering the pool's size; None if unknown."""
     surplus = max(machines - limit, 0)
     if not surplus or not limit:
         return surplus
     if before.size_limit is None or (before.ordered_removals is None and before.size_limit <= limit):
         return None
-    left = max((before.ordered_removals or 0) - max(before.machines - machines, 0), 0)
-    return max(0, min(left + before.size_limit - limit, surplus))
+    removed = max(before.machines - machines, 0)
+    still_pending = max((before.ordered_removals or 0) - removed, 0)
+    lowered_by = before.size_limit - limit
+    return max(0, min(still_pending + lowered_by, surplus))
 
 
 def _update_stall(

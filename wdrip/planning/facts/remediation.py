@@ -64,10 +64,8 @@ def next_remediation(
     """
     tried = memory.tried(instance_id, REMEDIATIONS, memory.not_before_resume(at - RECENT, instance_id))
     strongest = max((REMEDIATIONS.index(attempt.step) for attempt in tried), default=-1)
-    remaining = [
-        kind for kind in REMEDIATIONS[max(strongest + 1, REMEDIATIONS.index(first)) :] if kind not in skipped
-    ]
-    step = remaining[0] if remaining else REMEDIATIONS[-1]
+    start = max(strongest + 1, REMEDIATIONS.index(first))
+    step = next((kind for kind in REMEDIATIONS[start:] if kind not in skipped), REMEDIATIONS[-1])
     if not tried:
         return Remediation(step, at)
     last = tried[-1]

@@ -28,9 +28,10 @@ def why_subscription_holds(machine: MachineState | RetiredMachine) -> str:
 
 def subscription_blockers(observation: ClusterObservation) -> Iterator[Obstacle]:
     """Yield a note that names the machines with subscriptions, for `wdrip status` and the MasterSet."""
-    if found := _list_expiries(observation):
-        machines = abbreviate_list([f"{instance_id} (until {end:%Y-%m-%d})" for end, instance_id in found])
-        soon = found[0][0] - observation.at <= EXPIRY_NOTICE
+    if expiries := _list_expiries(observation):
+        machines = abbreviate_list([f"{instance_id} (until {end:%Y-%m-%d})" for end, instance_id in expiries])
+        first_expiry, _ = expiries[0]
+        soon = first_expiry - observation.at <= EXPIRY_NOTICE
         yield Obstacle(
             reason=Reason.SUBSCRIPTION_EXPIRING if soon else Reason.SUBSCRIBED,
             message=f"wdrip cannot delete or upgrade machines with a subscription: {machines}",
@@ -56,5 +57,7 @@ def find_expiring(observation: ClusterObservation) -> list[Problem]:
 
 def _list_expiries(observation: ClusterObservation) -> list[tuple[datetime, str]]:
     return sorted(
-        (one.subscribed_until, one.instance_id) for one in observation.machines if one.subscribed_until
+        (machine.subscribed_until, machine.instance_id)
+        for machine in observation.machines
+        if machine.subscribed_until
     )

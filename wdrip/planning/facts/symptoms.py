@@ -81,12 +81,15 @@ def refresh_memory(
     machines = _update_machines(memory, observation)
     joined = _update_joined(memory, observation, machines)
     first_seen = _update_first_seen(memory, observation, machines, joined)
-    different, compared = last_comparison(memory, observation.members or ())
-    failed = memory.comparison_failed
+    differing_ids, compared_at = last_comparison(memory, observation.members or ())
+    comparison_failed = memory.comparison_failed
     if observation.different_members is not None:
-        different, compared, failed = observation.different_members, observation.at, False
+        differing_ids, compared_at, comparison_failed = observation.different_members, observation.at, False
     elif observation.comparison_failed:
-        compared, failed = observation.at, True
+        compared_at, comparison_failed = observation.at, True
+    addons = memory.addons
+    if observation.addons is not None:
+        addons = {name: name in observation.addons for name in sorted({*addons, *observation.addons})}
     return memory.at(observation.at).model_copy(
         update={
             "machines": machines,
@@ -100,18 +103,16 @@ def refresh_memory(
             "last_members": observation.members or memory.last_members,
             "members_read": _members_read(memory, observation),
             "split": bool(observation.split) or (memory.split and not _is_one_cluster(observation)),
-            "different_members": different,
-            "data_compared": compared,
-            "comparison_failed": failed,
+            "different_members": differing_ids,
+            "data_compared": compared_at,
+            "comparison_failed": comparison_failed,
             "comparisons": update_comparisons(memory, observation),
             "certificates": {
                 machine: certificate
                 for machine, certificate in {**memory.certificates, **observation.certificates}.items()
                 if machine in machines and machines[machine].seen == observation.at
             },
-            "addons": memory.addons
-            if observation.addons is None
-            else {name: name in observation.addons for name in sorted({*memory.addons, *observation.addons})},
+            "addons": addons,
             "pools": update_pools(memory, observation, pools),
         }
     )
@@ -128,13 +129,16 @@ def _update_first_seen(
     def with_times(keys: Iterable[str]) -> dict[str, datetime]:
         return {key: memory.first_seen.get(key, observation.at) for key in sorted(set(keys))}
 
-    seen, digest = list(leases.lease_symptoms(observation)), _lease_digest_symptom(observation)
-    marked = leases.mark_stopped(observation, with_times([*seen, *digest]))
-    seen += [
+    current = list(leases.lease_symptoms(observation))
+    digest = _lease_digest_symptom(observation)
+    marked = leases.mark_stopped(observation, with_times([*current, *digest]))
+    current += [
         *_find_symptoms(marked, frozenset(joined)),
         *_gone_symptoms(memory, observation, machines, joined),
     ]
-    return with_times([*seen, *digest] if seen or _has_machine_without_node(observation) else seen)
+    if current or _has_machine_without_node(observation):
+        current += digest
+    return with_times(current)
 
 
 def _update_mounted_claims(
@@ -146,7 +150,7 @@ def _update_mounted_claims(
         if not data.unknown
     }
     claims = memory.mounted_claims | observed
-    return {node: found for node, found in claims.items() if found and instance_of(node) in machines}
+    return {node: mounted for node, mounted in claims.items() if mounted and instance_of(node) in machines}
 
 
 def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
@@ -167,10 +171,9 @@ def _update_lost_nodes(memory: Memory, observation: ClusterObservation) -> tuple
     if observation.nodes is None:
         return memory.lost_nodes
     nodes = nodes_by_name(observation)
-    without = (machine.instance_id for machine in observation.machines if machine.node_name not in nodes)
-    return tuple(
-        sorted(one for one in without if one in memory.lost_nodes or memory.last(one, StepKind.DELETE_NODE))
-    )
+    nodeless = (machine.instance_id for machine in observation.machines if machine.node_name not in nodes)
+    lost = (id_ for id_ in nodeless if id_ in memory.lost_nodes or memory.last(id_, StepKind.DELETE_NODE))
+    return tuple(sorted(lost))
 
 
 def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:
@@ -202,8 +205,8 @@ def _drop_future_entries(memory: Memory, at: datetime) -> Memory:
             key: certificate for key, certificate in memory.certificates.items() if certificate.read <= latest
         },
     }
-    wrong = any(len(retained) < len(getattr(memory, name)) for name, retained in changes.items())
-    return memory.model_copy(update=changes) if wrong else memory
+    has_future_entries = any(len(retained) < len(getattr(memory, name)) for name, retained in changes.items())
+    return memory.model_copy(update=changes) if has_future_entries else memory
 
 
 def retain_workers(memory: Memory) -> Memory:
@@ -295,8 +298,8 @@ def _predates_memory(memory: Memory, machine: MachineState, at: datetime) -> boo
     """True if the machine is a worker node that had time to join before the memory was created."""
     is_new_memory = not memory.machines
     launched = memory.last(machine.instance_id, StepKind.GROW_POOLS) is not None
-    in_time = at < machine.created + JOIN_DEADLINE
-    return is_new_memory and machine.role == names.ROLE_WORKER and not launched and not in_time
+    may_be_joining = at < machine.created + JOIN_DEADLINE
+    return is_new_memory and machine.role == names.ROLE_WORKER and not launched and not may_be_joining
 
 
 def _gone_symptoms(

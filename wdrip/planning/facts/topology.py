@@ -199,7 +199,7 @@ def missing_labels(observation: ClusterObservation, region: str) -> dict[str, di
         if machine is None or node.topology_labels is None:
             continue
         wanted = {REGION: region, ZONE: machine.zone_id, INSTANCE_TYPE: machine.instance_type}
-        found = {key: value for key, value in wanted.items() if value and key not in node.topology_labels}
-        if found:
-            missing[node.name] = found
+        labels = {key: value for key, value in wanted.items() if value and key not in node.topology_labels}
+        if labels:
+            missing[node.name] = labels
     return missing

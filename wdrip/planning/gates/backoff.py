@@ -86,11 +86,11 @@ class Pacer:
         if repeat is not None:
             self.pending.add(digest)
         changes_etcd = decision.step.traits.needs_backup and not decision.target.node_pool
-        failure = self._failure(decision)
+        failure = self._last_failure(decision)
         until = max(self._repeat_at(decision, repeat), self._retry_at(decision, failure))
         if until <= self.plane.at:
             return self._unobserved_etcd_change if changes_etcd and self._unobserved_etcd_change else decision
-        wait = _backoff(decision, until, repeat, failure)
+        wait = _wait_for_backoff(decision, until, repeat, failure)
         if changes_etcd and failure is None:
             self._unobserved_etcd_change = self._unobserved_etcd_change or wait
         return wait
@@ -105,17 +105,19 @@ class Pacer:
 
     def _retry_at(self, act: Act, failure: Attempt | None) -> datetime:
         """Return the earliest time at which a failed step may be retried."""
-        target, times = act.target, [self.plane.at]
+        target = act.target
+        times = [self.plane.at]
         # The pool planner counts its own failures and retries the first one at once.
         if not target.node_pool and not target.launches:
             times.append(self.plane.pause_until(target.subject, act.step) or self.plane.at)
-        if failure and target.instance_id and (target.node_pool or act.step is StepKind.DELETE_NODE):
+        is_node_step = target.instance_id and (target.node_pool or act.step is StepKind.DELETE_NODE)
+        if failure and is_node_step:
             last = self.plane.memory.attempts[-1]
             if last.outcome is Outcome.FAILED and last.subject != failure.subject:
                 times.append(last.finished + RETRY_GAP)
         return max(times)
 
-    def _failure(self, act: Act) -> Attempt | None:
+    def _last_failure(self, act: Act) -> Attempt | None:
         """Return the step's last attempt if it failed."""
         subjects = (act.target.subject, *act.target.instance_ids)
         attempts = [
@@ -127,7 +129,7 @@ class Pacer:
         return last if last is not None and last.outcome is Outcome.FAILED else None
 
 
-def _backoff(act: Act, until: datetime, repeat: Repeat | None, failure: Attempt | None) -> Wait:
+def _wait_for_backoff(act: Act, until: datetime, repeat: Repeat | None, failure: Attempt | None) -> Wait:
     subject = act.target.instance_id or (act.target.node_pool and f"pool {act.target.node_pool}")
     step = f"{act.step.value} of {subject}" if subject else act.step.value
     if failure is not None:

@@ -50,14 +50,14 @@ def describe_crd_problem(plane: ControlPlane, pool: NodePoolState | None = None)
     If `pool` is being deleted, that counts as a user's request only if the CRD is established and was created
     before the deletion.
     """
-    observation, deleting = plane.observation, pool is not None and pool.deleting
+    observation = plane.observation
+    deleting = pool is not None and pool.deleting
     if observation.crds is None:
         return f"could not check whether CRD {NODE_POOL_CRD} is being deleted" if deleting else ""
-    crds = [crd for crd in observation.crds if crd.name == NODE_POOL_CRD]
-    unusable = next((_describe_crd(crd) for crd in crds if not crd.is_usable), "")
-    return unusable or (
-        _describe_leftovers([pool]) if pool is not None and _is_leftover(observation, pool) else ""
-    )
+    for crd in observation.crds:
+        if crd.name == NODE_POOL_CRD and not crd.is_usable:
+            return _describe_crd(crd)
+    return _describe_leftovers([pool]) if pool is not None and _is_leftover(observation, pool) else ""
 
 
 def _is_leftover(observation: ClusterObservation, pool: NodePoolState) -> bool:

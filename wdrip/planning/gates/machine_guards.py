@@ -78,23 +78,16 @@ def _guard_destructive(plane: ControlPlane, decision: Act) -> Wait | None:
             until=plane.at + RECHECK_AFTER,
             reason_code=Reason.API_STALE,
         )
-    targets = {decision.target.instance_id, *decision.target.instance_ids}
+    target_ids = {decision.target.instance_id, *decision.target.instance_ids}
+    targets = [machine for machine in plane.observation.machines if machine.instance_id in target_ids]
     # A machine locked for an overdue payment returns with its data, and no replacement could be bought.
-    if locked := [
-        machine.instance_id
-        for machine in plane.observation.machines
-        if machine.instance_id in targets and machine.lock == DEBT
-    ]:
+    if locked := [machine.instance_id for machine in targets if machine.lock == DEBT]:
         return Wait(
             message=f"{decision.step.value} waits: {describe_lock(locked, DEBT)}",
             until=plane.at + RECHECK_AFTER,
             reason_code=Reason.MACHINE_LOCKED,
         )
-    uncertain = [
-        machine
-        for machine in plane.observation.machines
-        if machine.instance_id in targets and not machine.is_confirmed
-    ]
+    uncertain = [machine for machine in targets if not machine.is_confirmed]
     if not uncertain:
         return None
     return Wait(
@@ -140,15 +133,7 @@ def plan_tags(plane: ControlPlane) -> Act | Settled:
 
     If only the spec tag is missing, it is restored at once: backups and plans read the version from it.
     """
-    due = [
-        machine
-        for machine in plane.observation.machines
-        if (
-            (_can_be_tagged(machine) and _retag_time(plane, machine) <= plane.at)
-            or (machine.is_confirmed and machine.lost_spec)
-        )
-        and plane.pause_until(machine.instance_id, StepKind.TAG_MACHINES) is None
-    ]
+    due = [machine for machine in plane.observation.machines if _is_due_for_tags(plane, machine)]
     if not due:
         return Settled()
     pool = due[0].node_pool
@@ -159,6 +144,12 @@ def plan_tags(plane: ControlPlane) -> Act | Settled:
         reason=f"the tags of {describe_machines(batch)} are missing",
         group=pool_group(pool) if pool else MASTERS,
     )
+
+
+def _is_due_for_tags(plane: ControlPlane, machine: MachineState) -> bool:
+    is_long_untagged = _can_be_tagged(machine) and _retag_time(plane, machine) <= plane.at
+    needs_tags = is_long_untagged or (machine.is_confirmed and machine.lost_spec)
+    return needs_tags and plane.pause_until(machine.instance_id, StepKind.TAG_MACHINES) is None
 
 
 def _can_be_tagged(machine: MachineState) -> bool:
@@ -179,14 +170,14 @@ def _reason_code(machines: Sequence[MachineState]) -> str:
 def _describe_uncertain(plane: ControlPlane, machines: Sequence[MachineState]) -> str:
     """Explain why it is uncertain whether these machines belong to the cluster."""
     parts = []
-    known = [machine for machine in machines if _can_be_tagged(machine)]
+    taggable = [machine for machine in machines if _can_be_tagged(machine)]
     unknown_role = [
-        machine for machine in machines if machine.discovery is Discovery.BY_ID and machine not in known
+        machine for machine in machines if machine.discovery is Discovery.BY_ID and machine not in taggable
     ]
     unclear = [machine for machine in machines if machine.discovery is Discovery.UNCLEAR]
-    if known:
+    if taggable:
         parts.append(
-            f"the tags of {describe_machines(known)} are missing in ECS; the machines are left unchanged"
+            f"the tags of {describe_machines(taggable)} are missing in ECS; the machines are left unchanged"
         )
     if unknown_role:
         parts.append(
@@ -257,7 +248,7 @@ def _required_reads(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
 def _depends_on_lease(plane: ControlPlane, instance_id: str) -> bool:
     """True if only the Node's lease can show whether the machine is healthy. The Node may be Unknown just
     because the controller manager cannot read the leases either."""
-    machine = next((found for found in plane.observation.machines if found.instance_id == instance_id), None)
+    machine = next((other for other in plane.observation.machines if other.instance_id == instance_id), None)
     node = plane.nodes.get(machine.node_name) if machine and machine.status == "Running" else None
-    broken = any(master.id == instance_id and not master.etcd_healthy for master in plane.masters)
-    return node is not None and node.ready is Health.UNKNOWN and not broken
+    has_unhealthy_etcd = any(master.id == instance_id and not master.etcd_healthy for master in plane.masters)
+    return node is not None and node.ready is Health.UNKNOWN and not has_unhealthy_etcd

@@ -44,7 +44,8 @@ def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause 
     because wdrip was not allowed to promote it, and a machine that a user has just repaired would get no time
     to become Ready.
     """
-    at, machines = observation.at, _find_paused_machines(memory, observation)
+    at = observation.at
+    machines = _find_paused_machines(memory, observation)
     ended = set(memory.paused_machines) - set(machines)
     if memory.pause is not None and pause is None:
         ended.add("")
@@ -118,14 +119,12 @@ def report_paused_masters(memory: Memory) -> Wait | Settled:
     """Return a wait if an unhealthy master is not healed because its Node is paused. The planners skip such a
     master, so that it does not delay the healing of the others."""
     kinds = (symptoms.STOPPED, symptoms.UNREADY, symptoms.MEMBER_UNHEALTHY)
+    api_down = symptoms.since(memory, symptoms.API_DOWN)
     unhealthy = [
         instance_id
         for instance_id in memory.paused_machines
         if memory.machines[instance_id].role == names.ROLE_MASTER
-        and (
-            symptoms.since(memory, symptoms.API_DOWN)
-            or any(symptoms.since(memory, kind, instance_id) for kind in kinds)
-        )
+        and (api_down or any(symptoms.since(memory, kind, instance_id) for kind in kinds))
     ]
     if not unhealthy:
         return Settled()

@@ -158,10 +158,8 @@ def _prepare_reboot(plane: ControlPlane, master: Master, why: str) -> Act | Wait
     """Return the drain, backup or leader move that must precede a reboot; None if none is needed."""
     if master.node is not None and not plane.was_drained(master.id):
         return master.act(StepKind.DRAIN, why)
-    dead = is_dead(plane, master)
-    return backup_first(plane, master.id, f"rebooting {master.id}", dead=dead) or move_leader(
-        plane, master, why
-    )
+    backup = backup_first(plane, master.id, f"rebooting {master.id}", dead=is_dead(plane, master))
+    return backup or move_leader(plane, master, why)
 
 
 def _throttled_wait(plane: ControlPlane, master: Master, why: str) -> Wait:
@@ -278,11 +276,11 @@ def _next_round(
     plane: ControlPlane, step: StepKind, since: datetime, pauses: Sequence[timedelta]
 ) -> tuple[int, datetime | None]:
     """Return how often the step has run after `since`, and when it may run again; None means now."""
-    tried = [
+    attempts = [
         attempt for attempt in plane.memory.attempts if attempt.step is step and attempt.finished > since
     ]
-    if not tried:
+    if not attempts:
         return 0, None
-    rounds = len({attempt.started for attempt in tried})
-    until = max(attempt.finished for attempt in tried) + pauses[min(rounds, len(pauses)) - 1]
+    rounds = len({attempt.started for attempt in attempts})
+    until = max(attempt.finished for attempt in attempts) + pauses[min(rounds, len(pauses)) - 1]
     return rounds, until if until > plane.at else None

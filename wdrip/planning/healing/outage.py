@@ -115,9 +115,9 @@ class _Outage:
         self._at = plane.at
         self._masters = plane.masters
         self._quorum_holds = quorum_holds
-        self._listed = listed
+        self._members_listed = listed
         """True if a master has just listed the members; otherwise they are the last known ones."""
-        self._since = plane.since(symptoms.API_DOWN) or plane.at
+        self._down_since = plane.since(symptoms.API_DOWN) or plane.at
 
     def start_stopped(self) -> Act | Wait | None:
         """Start stopped machines, one at a time.
@@ -165,15 +165,15 @@ class _Outage:
         if self._quorum_holds:
             return None
         votes = voters(self._plane.members)
-        alive = [member for member in votes if not self._why_lost(member)]
-        enough = len(alive) >= quorum(len(votes)) if votes else bool(self._masters)
-        if enough:
+        survivors = [member for member in votes if not self._why_lost(member)]
+        can_regain_quorum = len(survivors) >= quorum(len(votes)) if votes else bool(self._masters)
+        if can_regain_quorum:
             return None
-        since = max([self._since, *filter(None, map(self._gone_since, votes))])
+        since = max([self._down_since, *filter(None, map(self._gone_since, votes))])
         if self._at - since < LOST_AFTER:
-            message = f"etcd has no quorum: {self._describe_survivors(len(alive), len(votes))}"
+            message = f"etcd has no quorum: {self._describe_survivors(len(survivors), len(votes))}"
             return Wait(message=message, until=since + LOST_AFTER, reason_code=Reason.QUORUM_AT_RISK)
-        return self._quorum_lost(self._describe_survivors(len(alive), len(votes)))
+        return self._quorum_lost(self._describe_survivors(len(survivors), len(votes)))
 
     def correct_backends(self) -> Act | None:
         """Update the load balancer if no backend can serve, or if a backend's etcd member is unhealthy.
@@ -191,9 +191,9 @@ class _Outage:
 
     def wait_if_query_failed(self) -> Wait | None:
         """Wait if wdrip could not even query the API server, unless etcd is known to be unhealthy."""
-        if self._plane.observation.api is not Health.UNKNOWN or (
-            self._find_suspects() and not self._quorum_holds
-        ):
+        if self._plane.observation.api is not Health.UNKNOWN:
+            return None
+        if self._find_suspects() and not self._quorum_holds:
             return None
         why = self._plane.observation.api_failure or "no reason given"
         etcd = "etcd has its quorum" if self._quorum_holds else self._describe_outage()
@@ -206,7 +206,7 @@ class _Outage:
 
     def restart_services(self) -> Act | Wait | None:
         """Restart the services on every master that may be the cause."""
-        until = self._plane.memory.not_before_resume(self._since) + UNHEALTHY_AFTER
+        until = self._plane.memory.not_before_resume(self._down_since) + UNHEALTHY_AFTER
         if self._at < until:
             return Wait(message=self._describe_outage(), until=until, reason_code=Reason.API_UNREACHABLE)
         return self._plan_remediation(StepKind.RESTART_SERVICES)
@@ -220,7 +220,7 @@ class _Outage:
         """When all remediations were tried: wait if etcd has a quorum, else check whether it is lost."""
         if not self._quorum_holds:
             return self._lost_after_remediations()
-        tried = [
+        restart_times = [
             attempt.finished
             for master in self._masters
             for attempt in self._plane.recent_attempts(master.id, StepKind.RESTART_SERVICES)
@@ -228,7 +228,7 @@ class _Outage:
         return Wait(
             message="etcd is healthy, but the API server is still down after a restart of services; check "
             "the load balancer and the kubelet's log on a master, or run `wdrip recover`",
-            until=min(tried, default=self._at) + RECENT,
+            until=min(restart_times, default=self._at) + RECENT,
             reason_code=Reason.API_UNREACHABLE,
         )
 
@@ -253,15 +253,15 @@ class _Outage:
         if until is not None and (remediation is StepKind.REBOOT or not remaining):
             message = f"{self._describe_outage()}; waiting for {remediation.value} to take effect"
             return Wait(message=message, until=until, reason_code=Reason.API_UNREACHABLE)
-        paused: list[Wait] = []
+        backoffs: list[Wait] = []
         for master in remaining:
-            pause = self._find_pause(master, remediation)
-            if pause is None:
+            backoff = self._find_backoff(master, remediation)
+            if backoff is None:
                 return master.act(remediation, self._describe_outage())
-            paused.append(pause)
-        return paused[0] if paused and self._lost_after_remediations() is None else None
+            backoffs.append(backoff)
+        return backoffs[0] if backoffs and self._lost_after_remediations() is None else None
 
-    def _find_pause(self, master: Master, remediation: StepKind) -> Wait | None:
+    def _find_backoff(self, master: Master, remediation: StepKind) -> Wait | None:
         """Return why the remediation must wait on this master; None if it can run."""
         last = self._plane.memory.last(master.id, remediation)
         until = self._plane.pause_until(master.id, remediation)
@@ -285,17 +285,17 @@ class _Outage:
 
     def _grace_until(self, remediation: StepKind) -> datetime | None:
         """Return when the grace period of this remediation on any master ends; None if it has ended."""
-        done = [
+        finish_times = [
             attempt.finished
             for master in self._masters
             for attempt in self._completed_attempts(master, remediation)
         ]
-        until = max(done) + GRACE_PERIODS[remediation] if done else self._at
+        until = max(finish_times) + GRACE_PERIODS[remediation] if finish_times else self._at
         return until if until > self._at else None
 
     def _was_tried_recently(self, master: Master, remediation: StepKind) -> bool:
         """True if the remediation was tried during this outage, within the last hour, and after any pause."""
-        since = self._plane.memory.not_before_resume(max(self._since, self._at - RECENT), master.id)
+        since = self._plane.memory.not_before_resume(max(self._down_since, self._at - RECENT), master.id)
         return self._was_tried(master, remediation, since)
 
     def _was_tried(self, master: Master, remediation: StepKind, since: datetime) -> bool:
@@ -327,18 +327,18 @@ class _Outage:
         steps = " and ".join(step.value for step in _REMEDIATIONS)
         tried = f"; {steps} of {describe_masters(exhausted)} had no effect" if exhausted else ""
         unresponsive = [master.id for master in exhausted if not self._is_confirmed_unhealthy(master)]
-        decisive = remaining + len(unresponsive) >= quorum(self._voter_count)
+        silent_could_form_quorum = remaining + len(unresponsive) >= quorum(self._voter_count)
         lost = self._quorum_lost(self._describe_survivors(remaining, self._voter_count) + tried)
-        return lost.model_copy(update={"silent": tuple(unresponsive)}) if decisive else lost
+        return lost.model_copy(update={"silent": tuple(unresponsive)}) if silent_could_form_quorum else lost
 
     def _possible_voters(self) -> list[Master]:
         """Return the running masters that can restore the quorum: the voters, or all if none is known."""
-        known = bool(self._plane.members)
+        members_known = bool(self._plane.members)
         return [
             master
             for master in self._masters
             if master.running
-            and (master.is_voter or not known)
+            and (master.is_voter or not members_known)
             and (master.member is None or not self._why_lost(master.member))
         ]
 
@@ -359,7 +359,7 @@ class _Outage:
 
     def _reports_own_status(self, master: Master) -> bool:
         """True if the master's etcd reports its own status, so that it only lacks peers."""
-        return self._listed and master.member is not None and master.member.revision is not None
+        return self._members_listed and master.member is not None and master.member.revision is not None
 
     def _may_have_quorum(self) -> bool:
         """True if etcd may have a quorum, counting every voter that is not known to be unhealthy.
@@ -371,9 +371,9 @@ class _Outage:
             return True
         votes = voters(self._plane.members)
         # While no voter is known, a machine that could not be looked up may be another master.
-        is_only_master = len(self._possible_voters()) == 1 == self._voter_count and (
-            votes or not self._plane.observation.lookup_failure
-        )
+        may_have_unknown_masters = not votes and self._plane.observation.lookup_failure
+        has_one_voter = len(self._possible_voters()) == 1 and self._voter_count == 1
+        is_only_master = has_one_voter and not may_have_unknown_masters
         if self._plane.observation.api is Health.UNHEALTHY and is_only_master and not self._command_error:
             return False
         unhealthy = [master for master in self._possible_voters() if self._is_confirmed_unhealthy(master)]
@@ -383,7 +383,7 @@ class _Outage:
     @property
     def _command_error(self) -> str:
         """Why the cloud rejected the commands for the masters; empty if a master listed the members."""
-        return "" if self._listed else self._plane.observation.commands_refused
+        return "" if self._members_listed else self._plane.observation.commands_refused
 
     @property
     def _voter_count(self) -> int:
@@ -394,11 +394,13 @@ class _Outage:
         """True if the machine responds but its etcd does not."""
         if not self._responds(master):
             return False
-        return not self._listed or (master.member is not None and master.member.health is Health.UNHEALTHY)
+        return not self._members_listed or (
+            master.member is not None and master.member.health is Health.UNHEALTHY
+        )
 
     def _has_tried_everything(self, master: Master) -> bool:
         """True if every remediation that preserves the master's data was tried during this outage."""
-        return all(self._was_tried(master, remediation, self._since) for remediation in _REMEDIATIONS)
+        return all(self._was_tried(master, remediation, self._down_since) for remediation in _REMEDIATIONS)
 
     def _describe_outage(self) -> str:
         if self._quorum_holds:
@@ -411,10 +413,10 @@ class _Outage:
         down = [] if self._plane.observation.api is Health.HEALTHY else ["the API server"]
         if unresponsive:
             down.append(f"Cloud Assistant and etcd of {', '.join(unresponsive)}")
-        if responding and not self._listed:
+        if responding and not self._members_listed:
             down.append(f"etcd of {', '.join(responding)}")
         parts = [f"no response from {'; '.join(down)}"] if down else []
-        if self._listed:
+        if self._members_listed:
             parts.insert(0, f"etcd has no quorum: {describe_quorum(self._plane.members)}")
         return "; ".join(parts) or "no master is running"
 
@@ -470,7 +472,7 @@ class _Outage:
 
     def _describe_health(self, master: Master) -> str:
         health = master.member.health if master.member is not None else Health.UNKNOWN
-        tried = describe_remediations(self._plane.memory, master.id, self._at, self._since)
+        tried = describe_remediations(self._plane.memory, master.id, self._at, self._down_since)
         state = f"{_HEALTH[health]}, machine {master.machine.status} {tried}".rstrip()
         restart = self._plane.memory.last(master.id, StepKind.RESTART_SERVICES)
         # The detail may name a cause that no remediation fixes, such as a full disk.

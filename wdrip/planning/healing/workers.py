@@ -43,16 +43,15 @@ def record_held(plane: ControlPlane) -> Memory:
     subscribed = any(machine.subscribed_until for machine in plane.observation.machines)
     if not plane.nodes_readable or not (memory.held or plane.observation.node_data or subscribed):
         return memory
-    broken = {
-        machine.instance_id
-        for machine in plane.observation.machines
-        if machine.status != "Running"
-        or not ((node := plane.nodes.get(machine.node_name)) and is_node_healthy(node, plane.at))
-    }
-    new = [step.subject for step in _plan_steps(plane) if isinstance(step, Wait) and _is_hold(step)]
-    return memory.model_copy(
-        update={"held": tuple(one for one in dict.fromkeys((*memory.held, *new)) if one in broken)}
-    )
+
+    def is_healthy(machine: MachineState) -> bool:
+        node = plane.nodes.get(machine.node_name)
+        return machine.status == "Running" and node is not None and is_node_healthy(node, plane.at)
+
+    broken = {machine.instance_id for machine in plane.observation.machines if not is_healthy(machine)}
+    newly_held = [step.subject for step in _plan_steps(plane) if isinstance(step, Wait) and _is_hold(step)]
+    held = dict.fromkeys((*memory.held, *newly_held))
+    return memory.model_copy(update={"held": tuple(instance for instance in held if instance in broken)})
 
 
 def _is_hold(step: Act | Wait) -> bool:
@@ -95,8 +94,12 @@ class _CircuitBreakers:
     def _find_tripped(self, kinds: Collection[str]) -> dict[str, str]:
         """Return, by pool, why these symptoms trip the pool's or the cluster's circuit breaker."""
         workers = {pool: self._list_workers(pool) for pool in self.pools}
-        cluster = self._check("the cluster", [worker for ids in workers.values() for worker in ids], kinds)
-        messages = {pool: self._check(f"pool {pool}", ids, kinds) or cluster for pool, ids in workers.items()}
+        cluster = self._why_tripped(
+            "the cluster", [worker for ids in workers.values() for worker in ids], kinds
+        )
+        messages = {
+            pool: self._why_tripped(f"pool {pool}", ids, kinds) or cluster for pool, ids in workers.items()
+        }
         return {pool: message for pool, message in messages.items() if message}
 
     def _list_workers(self, pool: str) -> list[str]:
@@ -109,7 +112,7 @@ class _CircuitBreakers:
             and machine.instance_id not in self.plane.memory.held
         ]
 
-    def _check(self, scope: str, workers: list[str], kinds: Collection[str]) -> str:
+    def _why_tripped(self, scope: str, workers: list[str], kinds: Collection[str]) -> str:
         """Return a message if so many workers have these symptoms that the breaker trips; else empty."""
         unhealthy = len(find_affected(self.plane.memory, workers, kinds, self.plane.at))
         if not is_tripped(unhealthy, len(workers)):
@@ -127,7 +130,9 @@ class _PoolHealer:
     def plan_steps(self) -> Iterator[Act | Wait]:
         """Yield a step for each machine that needs one, oldest machine first."""
         for machine in sorted(self._machines, key=lambda machine: (machine.created, machine.instance_id)):
-            plan = self._release if machine.instance_id in self.plane.memory.held else self._plan_step
+            plan = (
+                self._delete_if_released if machine.instance_id in self.plane.memory.held else self._plan_step
+            )
             step = plan(machine, self.plane.nodes.get(machine.node_name))
             if step is not None:
                 yield step
@@ -151,7 +156,7 @@ class _PoolHealer:
             return self._uncordon(machine, node)
         return self._handle_not_ready(machine, node)
 
-    def _release(self, machine: MachineState, node: NodeState | None) -> Act | Wait | None:
+    def _delete_if_released(self, machine: MachineState, node: NodeState | None) -> Act | Wait | None:
         """Delete a held machine once nothing holds it any more. Until then, a user can repair it."""
         if not self.plane.nodes_readable or not machine.is_confirmed or self.plane.why_held(machine):
             return None
@@ -191,15 +196,15 @@ class _PoolHealer:
     def _register_again(self, machine: MachineState) -> Act | Wait | None:
         """Restart the kubelet if wdrip, not a user, deleted the Node because the machine seemed gone."""
         subject = machine.instance_id
-        deleted = self.plane.memory.last(subject, StepKind.DELETE_NODE)
-        if deleted is None or deleted.finished < self.plane.at - RECENT:
+        deletion = self.plane.memory.last(subject, StepKind.DELETE_NODE)
+        if deletion is None or deletion.finished < self.plane.at - RECENT:
             return None
-        restarted = self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), deleted.finished)
-        if not restarted:
+        restarts = self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), deletion.finished)
+        if not restarts:
             return self._act(
                 StepKind.RESTART_SERVICES, machine, f"{subject} exists again, but its Node does not"
             )
-        until = restarted[-1].finished + GRACE_PERIODS[StepKind.RESTART_SERVICES]
+        until = restarts[-1].finished + GRACE_PERIODS[StepKind.RESTART_SERVICES]
         if self.plane.at >= until:
             return None
         return Wait(message=f"{subject} has not registered its Node again yet", until=until)
@@ -238,8 +243,10 @@ class _PoolHealer:
 
         On a hung machine each restart blocks all other steps for a minute, and hundreds of machines may hang.
         """
-        key = pool_group(self.name), StepKind.RESTART_SERVICES
-        latest = [item for item in self.plane.memory.attempts if (item.group, item.step) == key][-MAX_TRIES:]
+        restarts = (
+            attempt for attempt in self.plane.memory.attempts if attempt.step is StepKind.RESTART_SERVICES
+        )
+        latest = [attempt for attempt in restarts if attempt.group == pool_group(self.name)][-MAX_TRIES:]
         failed = len(latest) == MAX_TRIES and all(attempt.outcome is Outcome.FAILED for attempt in latest)
         return failed and self.plane.at < latest[-1].finished + MAX_PAUSE
 
@@ -279,7 +286,9 @@ class _PoolHealer:
         last = self.plane.memory.last(subject, StepKind.REPLACE_SYSTEM_DISK, StepKind.JOIN_WORKER)
         if last is None or self.plane.has_given_up(subject, StepKind.JOIN_WORKER):
             return False
-        return last.outcome is (Outcome.DONE if last.step is StepKind.REPLACE_SYSTEM_DISK else Outcome.FAILED)
+        if last.step is StepKind.REPLACE_SYSTEM_DISK:
+            return last.outcome is Outcome.DONE
+        return last.outcome is Outcome.FAILED
 
     def _act_with_backoff(self, machine: MachineState, step: StepKind, why: str) -> Act | Wait:
         until = self.plane.pause_until(machine.instance_id, step)

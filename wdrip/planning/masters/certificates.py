@@ -63,9 +63,8 @@ def plan_urgent_renewal(plane: "ControlPlane") -> Act | Settled:
     """
 
     def is_urgent(_: "Master", certificate: CertificateEnd) -> bool:
-        return certificate.ends <= plane.at or (
-            plane.nodes_readable and certificate.ends - URGENT <= plane.at
-        )
+        has_expired = certificate.ends <= plane.at
+        return has_expired or (plane.nodes_readable and certificate.ends - URGENT <= plane.at)
 
     return _renew(plane, is_urgent)
 
@@ -85,10 +84,11 @@ def _is_renewal_requested(plane: "ControlPlane", master: "Master", certificate: 
 
     The second check keeps a machine whose clock is behind from being renewed endlessly.
     """
-    after = plane.config.certificates_after
-    if after is None or after > plane.at or certificate.written is None or certificate.written >= after:
+    requested_at = plane.config.certificates_after
+    if requested_at is None or requested_at > plane.at:
         return False
-    return not _was_renewed_since(plane.memory, master.id, after)
+    predates_request = certificate.written is not None and certificate.written < requested_at
+    return predates_request and not _was_renewed_since(plane.memory, master.id, requested_at)
 
 
 def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bool]") -> Act | Settled:
@@ -117,11 +117,12 @@ def _may_be_renewed(plane: "ControlPlane", master: "Master", certificate: Certif
 
     It may if another master is serving, if it is the only master, or if its certificate has expired.
     """
-    others = [other for other in plane.serving_masters if other.id != master.id]
+    another_serves = any(other.id != master.id for other in plane.serving_masters)
     # An urgent renewal does not wait for joining masters, because they need this API server to join.
     is_urgent = certificate.ends - URGENT <= plane.at
     peers = [other for other in plane.masters if not is_urgent or other.id in plane.memory.joined]
-    may_restart = all(peer.id == master.id for peer in peers) or certificate.ends <= plane.at or bool(others)
+    is_only_master = all(peer.id == master.id for peer in peers)
+    may_restart = is_only_master or certificate.ends <= plane.at or another_serves
     return master.running and master.machine.is_confirmed and may_restart and not plane.is_paused(master.id)
 
 
@@ -150,8 +151,8 @@ def describe_expiry(certificates: Mapping[str, CertificateEnd], now: datetime) -
 
 def find_ca_expiry(certificates: Mapping[str, CertificateEnd]) -> datetime | None:
     """Return when the first non-renewable certificate expires; None if none is known."""
-    every = (item for certificate in certificates.values() for item in certificate.every.items())
-    return min((ends for path, ends in every if _NOT_RENEWABLE.fullmatch(path)), default=None)
+    expiries = (item for certificate in certificates.values() for item in certificate.every.items())
+    return min((ends for path, ends in expiries if _NOT_RENEWABLE.fullmatch(path)), default=None)
 
 
 def _describe_ca_expiry(certificates: Mapping[str, CertificateEnd], now: datetime) -> str:

@@ -35,11 +35,11 @@ def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
     if not plane.nodes_readable:
         return
     ids = [master.id for master in plane.remaining_masters]
-    maintained = {event.instance_id for event in system_events.find_near(plane.memory, ids, plane.at)}
+    near_maintenance = {event.instance_id for event in system_events.find_near(plane.memory, ids, plane.at)}
     master_set = plane.observation.master_set
-    stops_early = master_set is not None and master_set.replicas != plane.desired_masters
+    blocks_scale_down = master_set is not None and master_set.replicas != plane.desired_masters
     for master in plane.remaining_masters:
-        is_due = stops_early or master.id in maintained or plane.outdated.choose([master.id])
+        is_due = blocks_scale_down or master.id in near_maintenance or plane.outdated.choose([master.id])
         if is_due and (why := plane.why_master_held(master)):
             yield _notice(master.id, why)
     for machine in plane.observation.retired:
@@ -73,8 +73,8 @@ def with_tagged_volumes(data: NodeData, hold: str, volumes: Iterable[VolumeState
     A `hostPath` volume can be located only through its pod, and deleting the pod must not end the hold.
     """
     missing = set(hold.split(".")) - {_digest(volume.name) for volume in data.volumes}
-    more = (LocalVolume(name=one.name, claim=one.claim) for one in volumes if _digest(one.name) in missing)
-    return data.model_copy(update={"volumes": (*data.volumes, *more)})
+    tagged = (LocalVolume(name=pv.name, claim=pv.claim) for pv in volumes if _digest(pv.name) in missing)
+    return data.model_copy(update={"volumes": (*data.volumes, *tagged)})
 
 
 def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
@@ -88,15 +88,15 @@ def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
         cause = "its Node was deleted"
     elif node is not None and node.delete_local_volumes:
         cause = f"its Node has the annotation {names.ANNOTATION_DELETE_LOCAL_VOLUMES}"
+    elif machine.hold == SUBSCRIPTION:
+        cause = "it has no subscription any more"
     else:
-        cause = (
-            "it has no subscription any more" if machine.hold == SUBSCRIPTION else "it has no local volumes"
-        )
+        cause = "it has no local volumes"
     # A missing Node counts as consent unless wdrip deleted it, as it does if ECS omits a machine for a while.
-    ordered = not machine.has_node and plane.memory.last(instance_id, StepKind.DELETE_NODE) is None
+    by_user = not machine.has_node and plane.memory.last(instance_id, StepKind.DELETE_NODE) is None
     return Act(
         step=StepKind.DELETE_MACHINE,
-        target=Target(instance_id=instance_id, node_name=machine.node_name, ordered=ordered),
+        target=Target(instance_id=instance_id, node_name=machine.node_name, ordered=by_user),
         reason=f"the former master {instance_id} is no longer held: {cause}",
     )
 

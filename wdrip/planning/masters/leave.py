@@ -33,8 +33,9 @@ def plan_leave(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
     until = plane.pause_until(leaving.id, StepKind.DELETE_MACHINE)
     if until is not None:
         return Wait(message=f"{leaving.id} could not be deleted; the deletion will be retried", until=until)
-    target = leaving.target.model_copy(update={"ordered": plane.is_removal_ordered(leaving)})
-    data, title = plane.node_data(leaving.machine), ""
+    target = leaving.target.model_copy(update={"ordered": plane.is_removal_requested(leaving)})
+    data = plane.node_data(leaving.machine)
+    title = ""
     if data.volumes and not target.ordered and plane.why_data_held(leaving.machine):
         target = target.model_copy(update={"held_for": make_hold_tag(data)})
         title = f"Hold {leaving.id} for its local volumes"
@@ -64,19 +65,18 @@ def move_leader(plane: ControlPlane, leaving: Master, why: str) -> Act | None:
         return None
     if plane.count_failures(leaving.id, StepKind.MOVE_LEADER) >= MAX_LEADER_MOVES:
         return None
-    # An outdated master would have to hand the leadership over again.
-    others = [
-        (
-            (not plane.has_different_data(master), master.running, master.id not in plane.outdated.ids),
-            (member.revision or 0, master.id),
-            member.id,
-        )
-        for master in plane.masters
-        if master.id != leaving.id and master.is_voter and master.etcd_healthy and (member := master.member)
-    ]
-    if not others:
+
+    def rank(master: Master) -> tuple[bool, bool, bool, int, str]:
+        # An outdated master would have to hand the leadership over again.
+        is_up_to_date = master.id not in plane.outdated.ids
+        revision = master.member.revision if master.member else None
+        return not plane.has_different_data(master), master.running, is_up_to_date, revision or 0, master.id
+
+    healthy = (master for master in plane.masters if master.is_voter and master.etcd_healthy)
+    successor = max((master for master in healthy if master.id != leaving.id), key=rank, default=None)
+    if successor is None:
         return None
-    target = leaving.target.model_copy(update={"to_member_id": max(others)[-1]})
+    target = leaving.target.model_copy(update={"to_member_id": successor.target.member_id})
     return Act(step=StepKind.MOVE_LEADER, target=target, reason=f"{leaving.id} is the etcd leader; {why}")
 
 
@@ -90,7 +90,8 @@ def _plan_drain(plane: ControlPlane, leaving: Master) -> Target | None:
     """
     if leaving.node is None:
         return None
-    is_healthy, is_planned = leaving in plane.healthy_masters, plane.is_replacement_planned(leaving)
+    is_healthy = leaving in plane.healthy_masters
+    is_planned = plane.is_replacement_planned(leaving)
     is_surplus = is_healthy and leaving.id not in plane.to_replace and not plane.is_scaling_down
     failures = len(list_failed_drains(plane.memory, leaving.id))
     has_new_pods = (is_healthy or is_planned) and not plane.is_left_cordoned(leaving.id)
@@ -100,7 +101,7 @@ def _plan_drain(plane: ControlPlane, leaving: Master) -> Target | None:
     changes = {
         "heirs": _find_replacement_node(plane, leaving),
         "watched": is_planned or (is_surplus and not failures),
-        "ordered": plane.is_removal_ordered(leaving),
+        "ordered": plane.is_removal_requested(leaving),
     }
     return leaving.target.model_copy(update=changes)
 
@@ -208,8 +209,8 @@ def _wait_before_deleting(plane: ControlPlane, node: NodeState) -> Wait | None:
     """Return why the Node cannot be deleted yet; None if it can."""
     instance = instance_of(node.name)
     since = plane.since(symptoms.NODE_WITHOUT_MACHINE, node.name) or plane.at
-    deleted = plane.memory.last(instance, StepKind.DELETE_MACHINE)
-    by_wdrip = deleted is not None and deleted.outcome is Outcome.DONE
+    deletion = plane.memory.last(instance, StepKind.DELETE_MACHINE)
+    by_wdrip = deletion is not None and deletion.outcome is Outcome.DONE
     if not by_wdrip and plane.at - since < CONFIRM_AFTER:
         return Wait(message=f"ECS does not list the machine of Node {node.name}", until=since + CONFIRM_AFTER)
     tripped = None if by_wdrip else plane.circuit_breaker_for_gone(_pool_of(plane, node))

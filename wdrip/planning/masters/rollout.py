@@ -25,14 +25,15 @@ def masters_rollout(plane: ControlPlane) -> RolloutStatus:
     outdated, masters = plane.outdated, plane.masters
     desired = plane.desired_masters or 0
     # A member without a machine may be an outdated master that ECS does not list.
-    complete = not plane.orphaned_members and 0 < len(plane.serving_masters) == len(masters) <= desired
-    held = [plane.why_master_held(master) for master in outdated.voters]
+    all_serve = bool(masters) and len(plane.serving_masters) == len(masters)
+    complete = not plane.orphaned_members and all_serve and len(masters) <= desired
+    hold_reasons = [plane.why_master_held(master) for master in outdated.voters]
     return RolloutStatus(
         outdated=tuple(master.id for master in outdated.voters),
         total=desired or len(masters),
         done=complete and not outdated.voters,
         failure="" if any(master.id in outdated.failed for master in masters) else outdated.failure,
-        held=held[0] if held and all(held) else "",
+        held=hold_reasons[0] if hold_reasons and all(hold_reasons) else "",
     )
 
 
@@ -41,12 +42,13 @@ def plan_master_evictions(workload: Workload, node: str, target: Target) -> Evic
     cost = assess_removal(workload, [node])
     # A workload with one pod on each master may have more replicas than there are masters. A replica that was
     # pending has then started on the new master, so the replica on the old master needs no other Node.
-    joined = {one.name: one.created for one in workload.nodes if one.name in target.heirs and one.created}
-    grown = {
-        pod.workload for pod in workload.pods if is_serving(pod, joined) and pod.created < joined[pod.node]
-    }
-    spare = {one.pod.full_name for one in cost.stranded if one.pod.workload in grown - {""}}
-    others = tuple(pod for pod in workload.pods if pod.full_name not in spare)
+    replacements = (new for new in workload.nodes if new.name in target.heirs)
+    joined_at = {new.name: new.created for new in replacements if new.created}
+    on_new_master = (pod for pod in workload.pods if is_serving(pod, joined_at))
+    with_spare_replica = {pod.workload for pod in on_new_master if pod.created < joined_at[pod.node]} - {""}
+    stranded = (entry.pod for entry in cost.stranded)
+    spare_pods = {pod.full_name for pod in stranded if pod.workload in with_spare_replica}
+    others = tuple(pod for pod in workload.pods if pod.full_name not in spare_pods)
     plan = plan_evictions(workload.model_copy(update={"pods": others}), [node], ordered=target.ordered)
     return replace(
         plan, ready={name: count for name, count in plan.ready.items() if name not in plan.delayed}
@@ -59,10 +61,13 @@ def count_required_ready(workload: Workload, node: str) -> dict[str, int]:
     A workload whose last Ready replica is on the Node needs two Ready pods. A workload that loses a local
     volume needs all of its replicas to be Ready.
     """
-    cost, replicas = assess_removal(workload, [node]), count_replicas(workload.pods)
+    cost = assess_removal(workload, [node])
+    replicas = count_replicas(workload.pods)
     ready = count_ready(workload.pods, list_ready_nodes(workload))
-    tied = (pod.workload for pod in cost.evicted if pod.full_name in cost.pods_with_volumes)
-    needed = {pod.workload: 2 for pod in cost.last_replicas} | {name: replicas[name] for name in tied}
+    losing_volumes = (pod.workload for pod in cost.evicted if pod.full_name in cost.pods_with_volumes)
+    needed = {pod.workload: 2 for pod in cost.last_replicas} | {
+        name: replicas[name] for name in losing_volumes
+    }
     return {name: count for name, count in needed.items() if ready[name] < count}
 
 

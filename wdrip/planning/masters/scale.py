@@ -95,13 +95,13 @@ def _repair_load_balancer(plane: ControlPlane) -> Act | None:
     """Update the stack again if its last update failed halfway. Until then the backends are unknown, and no
     master may be removed."""
     healthy = tuple(master.id for master in _eligible_backends(plane))
-    failed = plane.observation.stack_failed
-    if not failed or not healthy or plane.pause_until("", StepKind.SET_BACKENDS) is not None:
+    failed_status = plane.observation.stack_failed
+    if not failed_status or not healthy or plane.pause_until("", StepKind.SET_BACKENDS) is not None:
         return None
     return Act(
         step=StepKind.SET_BACKENDS,
         target=Target(instance_ids=healthy),
-        reason=f"the load balancer's stack is {failed}, so its backends are set again",
+        reason=f"the load balancer's stack is {failed_status}, so its backends are set again",
     )
 
 
@@ -134,9 +134,9 @@ def _remove_master(plane: ControlPlane) -> Act | Wait | None:
 
 def _wait_for_paused_surplus(plane: ControlPlane) -> Wait | None:
     """Return a wait if a surplus master that never served is paused, so that no serving master is removed."""
-    doubtful = plane.outdated.ids | plane.outdated.unchecked
+    outdated_or_unchecked = plane.outdated.ids | plane.outdated.unchecked
     for master in plane.masters:
-        if plane.is_paused(master.id) and master.id in doubtful and not master.is_backend:
+        if plane.is_paused(master.id) and master.id in outdated_or_unchecked and not master.is_backend:
             return wait_for_annotation(f"the removal of the surplus master {master.id} is held")
     return None
 
@@ -174,8 +174,8 @@ def _is_needed_by_workloads(plane: ControlPlane, master: Master) -> bool:
     if plane.is_scaling_down:
         return bool(plane.why_held(master.machine))
     newest = plane.masters[-1]
-    blocked = list_failed_drains(plane.memory, master.id, newest.machine.created)
-    return master is not newest and bool(blocked or plane.why_master_held(master))
+    failed_drains = list_failed_drains(plane.memory, master.id, newest.machine.created)
+    return master is not newest and bool(failed_drains or plane.why_master_held(master))
 
 
 def _is_being_removed(plane: ControlPlane, master: Master) -> bool:
@@ -338,7 +338,8 @@ def _count_missing(plane: ControlPlane) -> int:
 def _describe_scaling(plane: ControlPlane) -> str:
     if outdated := [master.id for master in plane.masters if plane.is_replaced_as_outdated(master)]:
         return f"replacing the outdated master {outdated[0]}"
-    count, direction = len(plane.remaining_masters), "up" if _count_missing(plane) > 0 else "down"
+    count = len(plane.remaining_masters)
+    direction = "up" if _count_missing(plane) > 0 else "down"
     return f"scaling {direction}: {count} master{'' if count == 1 else 's'}, {plane.desired_masters} desired"
 
 

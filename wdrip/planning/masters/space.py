@@ -27,11 +27,11 @@ def plan_full(plane: ControlPlane) -> Act | Wait | None:
     """
     if not plane.is_etcd_full:
         return None
-    last = {master.id: plane.memory.last(master.id, StepKind.DEFRAGMENT) for master in plane.masters}
+    last_attempts = {master.id: plane.memory.last(master.id, StepKind.DEFRAGMENT) for master in plane.masters}
     recent = {
-        machine: tried.finished
-        for machine, tried in last.items()
-        if tried is not None and plane.at - tried.finished < FULL_RETRY_INTERVAL
+        machine: attempt.finished
+        for machine, attempt in last_attempts.items()
+        if attempt is not None and plane.at - attempt.finished < FULL_RETRY_INTERVAL
     }
     why = f"etcd is full and rejects writes: {describe_database_size(plane.members) or 'alarm NOSPACE'}"
     if (removal := _remove_learner(plane, why)) is not None:

@@ -153,8 +153,9 @@ def _component_conditions(plane: ControlPlane) -> Iterator[Condition]:
 def _etcd_conditions(plane: ControlPlane) -> Iterator[Condition]:
     members = plane.members
     if size := describe_database_size(members):
-        enough = not any(map(is_nearly_full, members))
-        reason = Reason.FULL if plane.is_etcd_full else Reason.ENOUGH if enough else Reason.NEARLY_FULL
+        reason = Reason.NEARLY_FULL if any(map(is_nearly_full, members)) else Reason.ENOUGH
+        if plane.is_etcd_full:
+            reason = Reason.FULL
         yield _condition(Type.ETCD_HAS_SPACE, reason == Reason.ENOUGH, reason, f"the database size is {size}")
     if difference := describe_data_difference(members, plane.memory.different_members):
         yield _condition(Type.ETCD_CONSISTENT, False, Reason.DATA_DIFFERS, difference)

@@ -37,9 +37,8 @@ def is_installation(owner: Owner, installation: str) -> bool:
 
 def has_address(owner: Owner, installation: str) -> bool:
     """True if the owner uses the installation's Temporal address. `localhost` equals 127.0.0.1."""
-    return _LOOPBACK.sub(" at localhost:", owner.installation) == _LOOPBACK.sub(
-        " at localhost:", installation
-    )
+    owner_address = _LOOPBACK.sub(" at localhost:", owner.installation)
+    return owner_address == _LOOPBACK.sub(" at localhost:", installation)
 
 
 def require_installation(name: str, owner: Owner, installation: str) -> None:

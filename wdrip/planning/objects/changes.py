@@ -59,11 +59,10 @@ class Pattern:
     name: str = ""
 
     def matches(self, ref: Ref) -> bool:
-        within = ref.name if ref.resource == kinds.NAMESPACES else ref.namespace
+        namespace = ref.name if ref.resource == kinds.NAMESPACES else ref.namespace
         # As in a restore, a cluster-scoped kind can be named beside a namespace.
-        if self.name not in ("", ref.name) or (
-            self.namespace not in ("", within) and (within or not self.kind)
-        ):
+        is_in_scope = self.namespace in ("", namespace) or (self.kind and not namespace)
+        if not is_in_scope or self.name not in ("", ref.name):
             return False
         if isinstance(self.kind, ApiResource):
             return is_stored_as(self.kind, ref.resource)
@@ -123,8 +122,8 @@ def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -
     An object that went with its namespace or CRD began to be deleted with that. Returns None unless every
     target is deleted or terminating at the end of the changes.
     """
-    running: dict[Ref, ObjectChange] = {}
-    found: dict[Pattern, Deletion] = {}
+    begun: dict[Ref, ObjectChange] = {}
+    deletions: dict[Pattern, Deletion] = {}
     recent = deque[ObjectChange](maxlen=_MAX_RELATED)
     namespaces = {target.namespace for target in targets} - {""}
     for change in changes:
@@ -134,21 +133,23 @@ def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -
         matching = [target for target in targets if target.matches(ref)]
         if change.verb is Verb.CREATED:
             for target in matching:
-                found.pop(target, None)
+                deletions.pop(target, None)
             continue
-        if ref not in running:
-            containers = Ref(kinds.NAMESPACES, "", ref.namespace), Ref(kinds.CRDS, "", ref.resource)
-            first = running[ref] = min([change, *(running[one] for one in containers if one in running)])
+        if ref not in begun:
+            parents = Ref(kinds.NAMESPACES, "", ref.namespace), Ref(kinds.CRDS, "", ref.resource)
+            first = begun[ref] = min([change, *(begun[parent] for parent in parents if parent in begun)])
             for target in matching:
-                related = (one for one in recent if first.time - LOOKBACK <= one.time and one < first)
-                found[target] = Deletion(first, tuple(related) if ref.resource == kinds.NAMESPACES else ())
+                related = (other for other in recent if first.time - LOOKBACK <= other.time and other < first)
+                deletions[target] = Deletion(
+                    first, tuple(related) if ref.resource == kinds.NAMESPACES else ()
+                )
             if ref.namespace in namespaces and ref.resource not in _ROUTINE:
                 recent.append(first._replace(ref=ref))
         if change.verb is Verb.DELETED:
-            del running[ref]
-    if not found or found.keys() != set(targets):
+            del begun[ref]
+    if not deletions or deletions.keys() != set(targets):
         return None
-    return min(found.values(), key=lambda deletion: deletion.first.revision)
+    return min(deletions.values(), key=lambda deletion: deletion.first.revision)
 
 
 def add_undo_point(
@@ -158,7 +159,8 @@ def add_undo_point(
 
     Snapshots beyond the end of the chain are opened before it: the objects may have been created again.
     """
-    first, covered = deletion.first, {base.date for base in chain.bases}
+    first = deletion.first
+    covered = {base.date for base in chain.bases}
     newer = [date for date in search.dates if date > point.date]
     notes = [
         f"backup {date} is not used: it was taken after the deletion began"

@@ -11,7 +11,7 @@ from wdrip.planning.objects.content import clean, without_last_applied
 from wdrip.planning.objects.kinds import Json, Key
 from wdrip.planning.objects.rules.state import is_lease
 from wdrip.planning.objects.selection import NEVER, NODES, describe_controller
-from wdrip.planning.objects.services import give_up, list_allocations
+from wdrip.planning.objects.services import give_up, list_cluster_ips
 
 _DIGEST_BYTES = 8
 
@@ -31,7 +31,7 @@ def digest(resource: str, cleaned: Json) -> str:
     if resource in (kinds.CLAIMS, kinds.VOLUMES):
         del content["spec"]
     elif resource == kinds.SERVICES:
-        content = give_up(content, [found for found in list_allocations(content) if isinstance(found, str)])
+        content = give_up(content, list_cluster_ips(content))
     return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:32]
 
 
@@ -49,7 +49,7 @@ class Comparison:
 
     def compare(self, live: Iterable[Json]) -> list[ChangedObject]:
         """Return the differences, sorted by namespace and name."""
-        return sorted(self._list_changes(live), key=lambda found: (found.namespace, found.name))
+        return sorted(self._list_changes(live), key=lambda change: (change.namespace, change.name))
 
     def _list_changes(self, live: Iterable[Json]) -> Iterator[ChangedObject]:
         unseen = set(self._old)
@@ -68,8 +68,9 @@ class Comparison:
         yield from (self._describe(key, Change.DELETED) for key in unseen if self._old[key])
 
     def _is_in_scope(self, item: Json) -> bool:
-        is_namespace = self._resource.name == kinds.NAMESPACES
-        return not (is_namespace and self._namespace) or item["metadata"]["name"] == self._namespace
+        if self._namespace and self._resource.name == kinds.NAMESPACES:
+            return bool(item["metadata"]["name"] == self._namespace)
+        return True
 
     def _fingerprint(self, item: Json) -> Fingerprint | None:
         """Return the object's fingerprint; None for leases and generated objects, which are not compared."""
@@ -80,7 +81,7 @@ class Comparison:
         content = without_last_applied(clean(self._resource.name, item))
         if owners := kinds.owners_of(item):
             content["metadata"]["ownerReferences"] = sorted(
-                (found["kind"], found["name"]) for found in owners
+                (owner["kind"], owner["name"]) for owner in owners
             )
         del content["apiVersion"], content["kind"]
         fields = sorted(_list_fields(content))

@@ -120,22 +120,25 @@ def plan_owner_patch(
     owners: the live objects of `step.owners`. An owner that is missing or terminating is left out, because
     the garbage collector would delete the object.
     """
-    references, notes = list(kinds.owners_of(live)), []
-    for owner, found in zip(step.owners, owners, strict=True):
-        if found is None or kinds.is_terminating(found):
+    references = list(kinds.owners_of(live))
+    notes = []
+    for owner, live_owner in zip(step.owners, owners, strict=True):
+        if live_owner is None or kinds.is_terminating(live_owner):
             notes.append(f"without its owner {_describe_owner(owner)}, which is gone")
-        elif all(reference["uid"] != found["metadata"]["uid"] for reference in references):
-            references.append(owner.reference | {"uid": found["metadata"]["uid"]})
+        elif all(reference["uid"] != live_owner["metadata"]["uid"] for reference in references):
+            references.append(owner.reference | {"uid": live_owner["metadata"]["uid"]})
     changes: Json = {"ownerReferences": references} if references != kinds.owners_of(live) else {}
     # While an owner is missing, keep the restore's managedFields entry: the next restore looks for it.
     if step.managed_fields and not notes:
         changes["managedFields"] = [*step.managed_fields, *_list_later_managers(step, live)]
-    return {"metadata": changes | pick(live["metadata"], "resourceVersion")} if changes else None, notes
+    patch = {"metadata": changes | pick(live["metadata"], "resourceVersion")} if changes else None
+    return patch, notes
 
 
 def _list_later_managers(step: RestoreStep, live: Json) -> list[Json]:
     """Return the managedFields entries of the controllers that write the object's status or scale."""
-    known = {FIELD_MANAGER, *(one.get("manager") for one in step.managed_fields if one.get("subresource"))}
+    restored = (entry.get("manager") for entry in step.managed_fields if entry.get("subresource"))
+    known = {FIELD_MANAGER, *restored}
     entries = live["metadata"].get("managedFields") or ()
     return [entry for entry in entries if entry.get("subresource") and entry.get("manager") not in known]
 
@@ -158,5 +161,5 @@ def hide_values(step: RestoreStep, message: str) -> str:
 
 def truncate_before_values(message: str) -> str:
     """Cut an API error off before it may quote the object, keeping the field or webhook that it names."""
-    found = _QUOTE_FOLLOWS.search(message)
-    return f"{message[: found.end()]} …" if found and message[found.end() :] else message
+    match = _QUOTE_FOLLOWS.search(message)
+    return f"{message[: match.end()]} …" if match and message[match.end() :] else message

@@ -119,7 +119,7 @@ def conditions_of(item: Json) -> list[Json]:
 
 
 def true_conditions(item: Json) -> set[str]:
-    return {str(found.get("type")) for found in conditions_of(item) if str(found.get("status")) == "True"}
+    return {str(entry.get("type")) for entry in conditions_of(item) if str(entry.get("status")) == "True"}
 
 
 def is_observed(workload: Json) -> bool:
@@ -147,9 +147,9 @@ def is_terminating(item: Json) -> bool:
 
 def collection_path(resource: ApiResource, namespace: str = "") -> str:
     """Return the API path of a resource's objects; of all namespaces if none is given."""
-    served = f"/{'apis' if resource.group else 'api'}/{resource.api_version}"
-    within = f"/namespaces/{namespace}" if namespace and resource.namespaced else ""
-    return f"{served}{within}/{resource.plural}"
+    prefix = f"/{'apis' if resource.group else 'api'}/{resource.api_version}"
+    scope = f"/namespaces/{namespace}" if namespace and resource.namespaced else ""
+    return f"{prefix}{scope}/{resource.plural}"
 
 
 def object_path(resource: ApiResource, key: Key) -> str:

@@ -90,9 +90,9 @@ class Planner:
         self._cluster, self._other_cluster = cluster, other_cluster
         self._by_kind = {(resource.group, resource.kind): resource for resource in served}
         claims_by_volume = {
-            volume: self._move(key)
+            volume: self._in_target_namespace(key)
             for key, volume in scan.claims.items()
-            if volume and self._move(key) not in cluster.claims
+            if volume and self._in_target_namespace(key) not in cluster.claims
         }
         is_moved = request.target_namespace != request.namespace
         self._context = Context(
@@ -118,12 +118,10 @@ class Planner:
 
     def target_key(self, resource: ApiResource, item: Json) -> Key:
         """Return the namespace and name that the object will have in the cluster."""
-        key = kinds.key_of(item)
-        return (
-            ("", self._request.to_namespace or key[1])
-            if resource.name == kinds.NAMESPACES
-            else self._move(key)
-        )
+        namespace, name = kinds.key_of(item)
+        if resource.name == kinds.NAMESPACES:
+            return "", self._request.to_namespace or name
+        return self._in_target_namespace((namespace, name))
 
     def decide(
         self, resource: ApiResource, item: Json, live: LiveObject | None, unknown: str = ""
@@ -133,24 +131,20 @@ class Planner:
         unknown: the error message, if the live object could not be read.
         """
         key = self.target_key(resource, item)
-        if live and not live.terminating and not self._selection.includes(resource, item):
+        is_selected = self._selection.includes(resource, item)
+        if live and not live.terminating and not is_selected:
             return None
         controller = describe_controller(resource.name, item)
         if controller and (live or not self._is_needed(resource, item)):
             return _omit(resource, key, Action.SKIP, controller, routine=True)
         if reason := self._describe_exclusion(resource, item, live):
             # An unselected volume is not listed, because its claim reports what happened to it.
-            return (
-                _omit(resource, key, Action.SKIP, reason)
-                if self._selection.includes(resource, item)
-                else None
-            )
+            return _omit(resource, key, Action.SKIP, reason) if is_selected else None
         if unknown or key[0] in self._cluster.terminating_namespaces:
             return _omit(resource, key, Action.REFUSE, unknown or "its namespace is still Terminating")
         content = clean(resource.name, item)
         if self._request.to_namespace:
             content = move(resource.name, content, self._request.namespace, self._request.to_namespace)
-        is_selected = self._selection.includes(resource, item)
         is_named = self._selection.is_named(resource.name, item)
         draft = Draft(resource.name, item, content, is_selected=is_selected, is_named=is_named)
         if live is None or live.is_placeholder or self._is_unfinished(draft, live):
@@ -175,7 +169,8 @@ class Planner:
             self._context.has_data.setdefault(key[0], False)
         # An autoscaler does not scale up from zero.
         if (resource.kind, key) in self._cluster.autoscaled and (replicas := live.spec.get("replicas")):
-            draft.content, draft.step["is_autoscaled"] = kinds.with_replicas(draft.content, replicas), True
+            draft.content = kinds.with_replicas(draft.content, replicas)
+            draft.step["is_autoscaled"] = True
             draft.notes.append("its replica count is left to its HorizontalPodAutoscaler")
         differs = digest(resource.name, draft.content) != live.digest
         if differs and self._request.overwrite:
@@ -220,13 +215,14 @@ class Planner:
     def _apply_rule(self, draft: Draft, live: LiveObject | None) -> None:
         """Let the kind's rule adjust the draft. Skip a risky object unless the user named its kind."""
         rule = rule_for(draft.resource)
-        harm = "" if live else rule.describe_rerun_risk(draft.item, self._scan.backup)
+        risk = "" if live else rule.describe_rerun_risk(draft.item, self._scan.backup)
         if self._context.is_copy and draft.key[0]:
-            harm = harm or rule.describe_copy_conflict(draft.item)
-        if harm and draft.resource not in self._selection.resources:
-            draft.omission = Action.SKIP, f"{harm}; name it to restore it"
+            risk = risk or rule.describe_copy_conflict(draft.item)
+        if risk and draft.resource not in self._selection.resources:
+            draft.omission = Action.SKIP, f"{risk}; name it to restore it"
             return
-        draft.warnings += filter(None, [harm])
+        if risk:
+            draft.warnings.append(risk)
         if live:
             rule.overwrite(draft, live.spec, self._context)
         else:
@@ -278,9 +274,10 @@ class Planner:
             owners.append(Owner(reference=reference, path=path))
         return tuple(owners)
 
-    def _move(self, key: Key) -> Key:
+    def _in_target_namespace(self, key: Key) -> Key:
         """Return the key in the target namespace. A cluster-scoped object keeps its key."""
-        return (key[0] and (self._request.to_namespace or key[0])), key[1]
+        namespace, name = key
+        return (self._request.to_namespace or namespace, name) if namespace else key
 
 
 def describe_object(

@@ -69,8 +69,10 @@ def _describe_replicas(resource: str, expected: Expectation, live: Json) -> str:
         and nested(spec, "updateStrategy").get("type") != "OnDelete"
     )
     # After an overwrite, the pods that are Ready may still be those of the replaced template.
-    due = total - kinds.partition_of(live) if rolls_out else 0
-    return _describe_count(ready, wanted, "are Ready") or _describe_count(updated, due, "are up to date")
+    to_update = total - kinds.partition_of(live) if rolls_out else 0
+    return _describe_count(ready, wanted, "are Ready") or _describe_count(
+        updated, to_update, "are up to date"
+    )
 
 
 def _describe_count(count: int, wanted: int, state: str) -> str:
@@ -84,7 +86,9 @@ def _select_pods(workload: Json, pods: Sequence[Json]) -> Iterator[Json]:
             replica_set = f"{name}-{kinds.labels_of(pod).get('pod-template-hash')}"
             is_own = kinds.controller_of(pod).get("name") == replica_set
         else:
-            is_own = any(found["uid"] == uid for found in (pod["metadata"], *kinds.owners_of(pod)))
+            is_own = pod["metadata"]["uid"] == uid or any(
+                owner["uid"] == uid for owner in kinds.owners_of(pod)
+            )
         if is_own and not kinds.is_terminating(pod):
             yield pod
 

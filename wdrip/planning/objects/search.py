@@ -134,7 +134,7 @@ def list_missing_resources(
     """Return the selected cluster-scoped resources that the dump of a namespace does not have."""
     if not selection.namespace:
         return ()
-    wanted = {found.name for found in served if not found.namespaced} & selection.resources
+    wanted = {resource.name for resource in served if not resource.namespaced} & selection.resources
     return tuple(sorted(wanted - set(dumped)))
 
 

@@ -71,6 +71,7 @@ _ONLY_WHEN_NAMED = frozenset(
         "servicecidrs.networking.k8s.io",
     }
 )
+_ACME = "acme.cert-manager.io/"
 _ADMISSION = ".admissionregistration.k8s.io"
 
 _REPLICATED = frozenset(
@@ -130,13 +131,14 @@ class Selection:
 
     def matches(self, resource: ApiResource, item: Json) -> bool:
         namespace, name = kinds.key_of(item)
-        within = name if resource.name == kinds.NAMESPACES else namespace
-        return (
-            self.covers(resource)
-            and not (self.namespace and within and within != self.namespace)
-            and (not self.resources or resource.name in self.whole or (resource.name, name) in self.named)
-            and selects(self.selector, kinds.labels_of(item))
+        if resource.name == kinds.NAMESPACES:
+            namespace = name
+        if self.namespace and namespace not in ("", self.namespace):
+            return False
+        is_requested = (
+            not self.resources or resource.name in self.whole or (resource.name, name) in self.named
         )
+        return self.covers(resource) and is_requested and selects(self.selector, kinds.labels_of(item))
 
     def includes(self, resource: ApiResource, item: Json) -> bool:
         return self.matches(resource, item) and not self.withholds(resource, item)
@@ -152,9 +154,8 @@ class Selection:
         within = name if resource.name == kinds.NAMESPACES else namespace
         if within in _SYSTEM_NAMESPACES:
             return within != self.namespace
-        return _must_be_named(resource.name, name) and (
-            resource.name not in self.whole or resource.name == kinds.CRDS
-        )
+        is_selected_by_kind = resource.name in self.whole and resource.name != kinds.CRDS
+        return _must_be_named(resource.name, name) and not is_selected_by_kind
 
 
 def check_request(request: FindRequest) -> None:
@@ -212,19 +213,19 @@ def parse_selector(text: str) -> Selector:
 
 
 def _parse_requirement(text: str) -> Requirement:
-    found = _REQUIREMENT.fullmatch(text)
-    if found is None:
+    match = _REQUIREMENT.fullmatch(text)
+    if match is None:
         remedy = "write e.g. app=web, tier!=db, 'env in (a,b)' or '!canary'"
         raise InvalidInput("--selector", f"`{text}` is not a valid label selector", remedy)
-    key = found["key"]
-    if found["sign"]:
+    key = match["key"]
+    if match["sign"]:
         return Requirement(
-            key=key, operator="NotIn" if found["sign"] == "!=" else "In", values=(found["value"],)
+            key=key, operator="NotIn" if match["sign"] == "!=" else "In", values=(match["value"],)
         )
-    if found["set"]:
-        values = tuple(value.strip() for value in found["values"].split(","))
-        return Requirement(key=key, operator="In" if found["set"] == "in" else "NotIn", values=values)
-    return Requirement(key=key, operator="DoesNotExist" if found["absent"] else "Exists")
+    if match["set"]:
+        values = tuple(value.strip() for value in match["values"].split(","))
+        return Requirement(key=key, operator="In" if match["set"] == "in" else "NotIn", values=values)
+    return Requirement(key=key, operator="DoesNotExist" if match["absent"] else "Exists")
 
 
 def resolve_selection(request: FindRequest, served: Sequence[ApiResource]) -> Selection:
@@ -248,9 +249,9 @@ def resolve_selection(request: FindRequest, served: Sequence[ApiResource]) -> Se
 def resolve_kind(written: str, served: Sequence[ApiResource]) -> str:
     """Return the name of the resource that a user's word means. Raises like `resolve_selection`."""
     # Like kubectl, prefer Kubernetes' own resource to a custom one of the same name.
-    current = (found for found in served if found.name != kinds.OLD_INGRESSES)
-    ranked = sorted(current, key=lambda found: (bool(found.group), "." in found.group, found.group))
-    spellings = {spelling: found.name for found in reversed(ranked) for spelling in _list_spellings(found)}
+    current = (api for api in served if api.name != kinds.OLD_INGRESSES)
+    ranked = sorted(current, key=lambda api: (bool(api.group), "." in api.group, api.group))
+    spellings = {spelling: api.name for api in reversed(ranked) for spelling in _list_spellings(api)}
     resource = spellings.get(written.lower())
     if resource is None:
         near = get_close_matches(written.lower(), spellings, n=1, cutoff=0.8)
@@ -280,16 +281,12 @@ def describe_controller(resource: str, item: Json) -> str:
     """Return `left to CONTROLLER` if a controller recreates this object, or else an empty string."""
     for owner in owners_of(item):
         # An ACME challenge owns the Service and the Ingress that answer it.
-        is_transient = owner["kind"] in ("Pod", "Node") or owner["apiVersion"].startswith(
-            "acme.cert-manager.io/"
-        )
+        is_transient = owner["kind"] in ("Pod", "Node") or owner["apiVersion"].startswith(_ACME)
         if is_transient or (resource in _REPLICATED and owner.get("controller")):
             return f"left to {owner['kind']} {owner['name']}"
-    controller = (
-        "Kubernetes"
-        if (resource, key_of(item)) in _PUBLISHED
-        else rule_for(resource).describe_controller(item)
-    )
+    if (resource, key_of(item)) in _PUBLISHED:
+        return "left to Kubernetes"
+    controller = rule_for(resource).describe_controller(item)
     return controller and f"left to {controller}"
 
 

@@ -21,13 +21,17 @@ def list_allocations(service: Json) -> list[Allocation]:
     addresses = spec.get("clusterIPs") or [spec.get("clusterIP")]
     ports = [*(port.get("nodePort") for port in spec.get("ports") or ()), spec.get(_HEALTH_PORT)]
     # TCP and UDP can share a port.
-    return [found for found in dict.fromkeys([*addresses, *ports]) if found and found != "None"]
+    return [value for value in dict.fromkeys([*addresses, *ports]) if value and value != "None"]
+
+
+def list_cluster_ips(service: Json) -> list[Allocation]:
+    return [allocation for allocation in list_allocations(service) if isinstance(allocation, str)]
 
 
 def give_up(service: Json, taken: Collection[Allocation]) -> Json:
     """Return the Service without these allocations, so that the API server chooses others."""
     spec = dict(service["spec"])
-    if any(isinstance(found, str) and found in taken for found in list_allocations(service)):
+    if any(address in taken for address in list_cluster_ips(service)):
         spec = {field: value for field, value in spec.items() if field not in _ADDRESS_FIELDS}
     if spec.get(_HEALTH_PORT) in taken:
         del spec[_HEALTH_PORT]
@@ -41,21 +45,22 @@ def give_up(service: Json, taken: Collection[Allocation]) -> Json:
 
 def find_rejected(service: Json, fields: Iterable[str], message: str) -> list[Allocation]:
     """Return the IPs and ports that the API server rejected. fields: the invalid fields in its error."""
-    spec, allocations, rejected = service["spec"], list_allocations(service), set[Allocation | None]()
+    spec = service["spec"]
+    rejected: set[Allocation | None] = set()
     for field in fields:
         if re.match(r"spec\.clusterIP", field, re.IGNORECASE):
-            rejected.update(found for found in allocations if isinstance(found, str))
+            rejected.update(list_cluster_ips(service))
         elif port := re.fullmatch(r"spec\.ports\[(\d+)\]\.nodePort", field):
             rejected.add(spec["ports"][int(port[1])].get("nodePort"))
     # A health check port that is in use is reported as an internal error, without a field.
     if "HealthCheck NodePort" in message:
         rejected.add(spec.get(_HEALTH_PORT))
-    return [found for found in allocations if found in rejected]
+    return [allocation for allocation in list_allocations(service) if allocation in rejected]
 
 
 def keep_addresses(service: Json, live: Json) -> Json:
     """Return the Service with the cluster IPs of the existing one, since they cannot be changed."""
-    spec = give_up(service, [found for found in list_allocations(service) if isinstance(found, str)])["spec"]
+    spec = give_up(service, list_cluster_ips(service))["spec"]
     if spec.get("clusterIP") != "None" and spec.get("type") != "ExternalName":
         spec |= {field: live["spec"][field] for field in _ADDRESS_FIELDS if field in live["spec"]}
     return service | {"spec": spec}
@@ -63,12 +68,12 @@ def keep_addresses(service: Json, live: Json) -> Json:
 
 def describe_given_up(allocations: Iterable[Allocation], live: Json) -> list[str]:
     """Return a note for each cluster IP and node port that the restored Service did not get back."""
-    now = list_allocations(live)
+    current = list_allocations(live)
     notes = []
-    for found in allocations:
-        if found not in now:
-            others = [str(other) for other in now if type(other) is type(found)]
-            notes.append(f"{describe_allocation(found)} was given up; it has {', '.join(others) or 'none'}")
+    for old in allocations:
+        if old not in current:
+            others = [str(other) for other in current if type(other) is type(old)]
+            notes.append(f"{describe_allocation(old)} was given up; it has {', '.join(others) or 'none'}")
     return notes
 
 

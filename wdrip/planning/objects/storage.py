@@ -58,18 +58,19 @@ _SHORT_NAMES = {
 }
 
 _PROTOBUF = b"k8s\0"
+_LENGTH_DELIMITED = 2
 _DELETION_SECONDS = (2, 1, 9, 1)
 """The field numbers of `Unknown.raw`, `metadata`, `deletionTimestamp` and `seconds`."""
 
 
 def parse_key(key: bytes) -> Ref | None:
     """Return the object that an etcd key stores, or None. The key of a built-in resource has no group."""
-    found = _KEY.fullmatch(key.decode(errors="replace"))
-    if found is None or (found["folder"] == _ALLOCATORS and not found["group"]):
+    match = _KEY.fullmatch(key.decode(errors="replace"))
+    if match is None or (match["folder"] == _ALLOCATORS and not match["group"]):
         return None
-    folder = found["folder"]
-    resource = f"{folder}.{found['group']}" if found["group"] else _FOLDERS.get(folder, folder)
-    return Ref(resource, found["namespace"] or "", found["name"])
+    folder = match["folder"]
+    resource = f"{folder}.{match['group']}" if match["group"] else _FOLDERS.get(folder, folder)
+    return Ref(resource, match["namespace"] or "", match["name"])
 
 
 def is_stored_as(resource: ApiResource, stored: str) -> bool:
@@ -107,9 +108,10 @@ def _find_field(message: memoryview, number: int) -> memoryview:
         tag, start = _read_varint(message)
         length, message = _read_varint(start)
         field = start
-        if tag & 7 == 2:
+        field_number, wire_type = divmod(tag, 8)
+        if wire_type == _LENGTH_DELIMITED:
             field, message = message[:length], message[length:]
-        if tag >> 3 == number:
+        if field_number == number:
             return field
     raise LookupError(number)
 

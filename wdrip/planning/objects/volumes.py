@@ -63,7 +63,8 @@ def describe_lost_storage(old: Volume, live: Mapping[str, Volume], *, other_clus
     """Return why a deleted PersistentVolume cannot be recreated; empty if it can."""
     if other_cluster and old.is_local:
         return f"volume {old.name} is on a machine of the other cluster"
-    if not other_cluster and (old.terminating or (old.policy != _RETAIN and old.was_bound)):
+    is_storage_deleted = old.terminating or (old.policy != _RETAIN and old.was_bound)
+    if is_storage_deleted and not other_cluster:
         return f"volume {old.name} is gone (its reclaim policy was {old.policy})"
     twin = next((other for other in live.values() if other.storage == old.storage), None)
     return f"volume {old.name} is gone, and {twin.name} has its storage now" if twin else ""
@@ -77,9 +78,11 @@ def describe_unavailable(live: Volume, storage: str, old_claim: Key, new_claim: 
     is_released = live.phase in ("Released", "Failed")
     if live.storage != storage:
         return f"volume {live.name} is gone, and a different volume now has its name"
-    if live.claim not in (None, new_claim) and not (live.claim == old_claim and is_released):
+    is_free = live.claim in (None, new_claim) or (live.claim == old_claim and is_released)
+    if not is_free:
         return f"volume {live.name} belongs to claim {'/'.join(live.claim or ())}"
-    if live.terminating or (live.was_bound and live.policy != _RETAIN and live.phase != "Failed"):
+    will_be_reclaimed = live.was_bound and live.policy != _RETAIN and live.phase != "Failed"
+    if live.terminating or will_be_reclaimed:
         return f"volume {live.name} is being deleted (its reclaim policy is {live.policy})"
     return ""
 
@@ -96,9 +99,8 @@ def reserve(volume: Json, claim: Key) -> Json:
 def prepare_volume(volume: Json, claim: Key | None) -> Json:
     """Return a cleaned volume, reserved for the claim and with reclaim policy Retain. The policy is forced
     because the storage may belong to another cluster."""
-    return volume | {
-        "spec": volume["spec"] | {_POLICY: _RETAIN} | ({"claimRef": _refer_to(claim)} if claim else {})
-    }
+    reservation = {"claimRef": _refer_to(claim)} if claim else {}
+    return volume | {"spec": volume["spec"] | {_POLICY: _RETAIN} | reservation}
 
 
 def _refer_to(claim: Key) -> Json:

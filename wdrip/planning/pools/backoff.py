@@ -94,10 +94,10 @@ def why_zone_is_unavailable(
 
 def why_zonal_launch_failed(plane: ControlPlane, pool: NodePoolState) -> str:
     """Return the last launch's error if it was restricted to one zone. A later resize clears the error."""
-    steps, group = (StepKind.GROW_POOLS, StepKind.SET_DESIRED), pool_group(pool.name)
-    own = [attempt for attempt in plane.memory.attempts if attempt.group == group and attempt.step in steps]
-    last = max((attempt.started for attempt in own), default=None)
-    return next((attempt.detail for attempt in own if attempt.only_in and attempt.started == last), "")
+    attempts = (attempt for attempt in plane.memory.attempts if attempt.group == pool_group(pool.name))
+    resizes = [attempt for attempt in attempts if attempt.step in (StepKind.GROW_POOLS, StepKind.SET_DESIRED)]
+    last_start = max((resize.started for resize in resizes), default=None)
+    return next((resize.detail for resize in resizes if resize.only_in and resize.started == last_start), "")
 
 
 def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone: str = "") -> LaunchFailures:

@@ -62,23 +62,26 @@ def plan_batch(
     ordered, replicated: see `plan_evictions`.
     """
     cordoned = {node.name for node in workload.nodes if node.unschedulable}
-    begun = [name for name in nodes if earlier and name in earlier.nodes and name in cordoned]
+    draining = [name for name in nodes if earlier and name in earlier.nodes and name in cordoned]
 
     def plan(names: Sequence[str]) -> EvictionPlan:
-        room = [coming[name] for name in names if name in coming]
+        replacements = [coming[name] for name in names if name in coming]
         return plan_evictions(
-            workload, names, room, ordered=ordered, replicated=replicated, resumed=bool(begun)
+            workload, names, replacements, ordered=ordered, replicated=replicated, resumed=bool(draining)
         )
 
-    chosen, blocked, accepted = list[str](), {}, EvictionPlan()
-    for name in begun or nodes:
-        together = plan([*chosen, name])
-        if together.blocker and not chosen:
-            blocked[name] = f"{together.blocker}; see drain.workloadTimeoutSeconds"
-        elif not chosen or not (together.blocker or together.keep):
-            chosen, accepted = [*chosen, name], together
+    chosen: list[str] = []
+    blocked = {}
+    accepted = EvictionPlan()
+    for name in draining or nodes:
+        trial = plan([*chosen, name])
+        if trial.blocker and not chosen:
+            blocked[name] = f"{trial.blocker}; see drain.workloadTimeoutSeconds"
+        elif not chosen or not (trial.blocker or trial.keep):
+            chosen.append(name)
+            accepted = trial
     ready, after_deletion = dict(accepted.ready), accepted.after_deletion
-    if earlier and begun and chosen:
+    if earlier and draining and chosen:
         ready = merge_ready_counts(ready, earlier.ready)
         after_deletion |= earlier.after_deletion and not accepted.keep
     evicted = EvictedWorkloads(since=now, nodes=tuple(chosen), ready=ready, after_deletion=after_deletion)
@@ -102,10 +105,15 @@ def predict_replacement(
 
     other_type: the new instance type and its allocatable resources; None if the type stays.
     """
-    name, zone = f"the replacement of {old.name}", old.labels.get(ZONE, "")
+    name = f"the replacement of {old.name}"
+    zone = old.labels.get(ZONE, "")
     zones = zones_for(spec, (zone,))
-    changed = {old.name: name} | ({} if zone in zones or not zone else {zone: zones[0]})
-    labels = {key: changed.get(value, value) for key, value in old.labels.items() if key not in user_labels}
+    new_values = {old.name: name}
+    if zone and zone not in zones:
+        new_values[zone] = zones[0]
+    labels = {
+        key: new_values.get(value, value) for key, value in old.labels.items() if key not in user_labels
+    }
     allocatable = dict(old.allocatable)
     if other_type is not None:
         labels[INSTANCE_TYPE], allocatable = other_type[0], dict(other_type[1])
@@ -122,9 +130,8 @@ def predict_replacement(
 
 def is_draining(plane: ControlPlane, evicted: EvictedWorkloads) -> bool:
     """True while one of the drained Nodes is still cordoned and its machine exists."""
-    nodes = (
-        plane.nodes.get(one.node_name) for one in plane.observation.machines if one.node_name in evicted.nodes
-    )
+    drained = (machine for machine in plane.observation.machines if machine.node_name in evicted.nodes)
+    nodes = (plane.nodes.get(machine.node_name) for machine in drained)
     return any(node is not None and node.unschedulable for node in nodes)
 
 
@@ -142,14 +149,15 @@ def with_deadline(
     plane: ControlPlane, pool: NodePoolState, evicted: EvictedWorkloads, unready: UnreadyWorkload
 ) -> WorkloadWait:
     """Return the wait for an unready workload. The timeout starts once its new pod and machine both exist."""
-    known = (plane.memory.pools or {}).get(pool.name, PoolMemory())
+    policy = pool.spec.drain
+    pool_memory = (plane.memory.pools or {}).get(pool.name, PoolMemory())
     # A replica that fails late in a long drain also gets the full timeout.
-    policy, starts = pool.spec.drain, [evicted.since, known.unready_since or plane.at]
+    starts = [evicted.since, pool_memory.unready_since or plane.at]
     # A pod that is recreated again and again must not extend the deadline forever.
     latest = evicted.since + timedelta(seconds=policy.timeout_seconds)
     starts.append(latest if unready.terminating else min(unready.pod_created or evicted.since, latest))
     if evicted.after_deletion:
-        launched = [
+        launch_times = [
             attempt.finished
             for attempt in plane.memory.attempts
             if (attempt.group, attempt.step, attempt.outcome)
@@ -157,12 +165,10 @@ def with_deadline(
             and attempt.finished > evicted.since
         ][: len(evicted.nodes)]
         machines = classify_machines(plane, pool.name)
-        if (
-            len(launched) < len(evicted.nodes)
-            and len(machines.ready) + len(machines.unhealthy) < pool.desired
-        ):
+        is_below_size = len(machines.ready) + len(machines.unhealthy) < pool.desired
+        if is_below_size and len(launch_times) < len(evicted.nodes):
             return WorkloadWait(message=unready.message, until=None)
-        starts += launched
+        starts += launch_times
     until = max(starts) + timedelta(seconds=policy.workload_timeout_seconds)
     return WorkloadWait(message=unready.message, until=until)
 

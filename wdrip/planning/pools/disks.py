@@ -82,7 +82,7 @@ def _check_use(disk: DataDisk, earlier: Sequence[DataDisk], field: str) -> Itera
 
 def _find_overlap(path: str, others: Sequence[str]) -> str:
     """Return the first of `others` that is at, above or below the path; empty if there is none."""
-    own = PurePosixPath(path)
-    return next(
-        (one for one in others if own.is_relative_to(one) or PurePosixPath(one).is_relative_to(own)), ""
-    )
+    for other in others:
+        if PurePosixPath(path).is_relative_to(other) or PurePosixPath(other).is_relative_to(path):
+            return other
+    return ""

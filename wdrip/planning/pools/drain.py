@@ -115,15 +115,16 @@ def plan_drain(
     remaining = [pod for pod in pods if needs_eviction(pod, cordoned_at)]
     terminating = sorted(pod.full_name for pod in remaining if pod.deleting)
     running = [pod for pod in remaining if not pod.deleting]
-    if not running and (not terminating or not kubelet_answers):
+    awaits_termination = bool(terminating) and kubelet_answers
+    if not running and not awaits_termination:
         return DrainRound(DrainOutcome.EMPTY, message="no pods are left to evict")
     allowed, blocked = order_evictions(running, budgets)
     enforced = [budget for budget in budgets if budget.full_name not in policy.ignore_budgets]
-    if not allowed and not any(_covers(budget, pod) for pod in running for budget in enforced):
-        # Delete the pods of ignored budgets last: they often serve the volumes of the other pods.
-        delete = () if terminating and kubelet_answers else tuple(running[:MAX_EVICTIONS])
-    else:
-        delete = ()
+    only_ignored_left = not allowed and not any(
+        _covers(budget, pod) for pod in running for budget in enforced
+    )
+    # Delete the pods of ignored budgets last: they often serve the volumes of the other pods.
+    delete = tuple(running[:MAX_EVICTIONS]) if only_ignored_left and not awaits_termination else ()
     denied = [rejected[pod.full_name] for pod in (*allowed, *delete) if pod.full_name in rejected]
     blockers = _describe_blockers(terminating, blocked, denied)
     until = cordoned_at + timedelta(seconds=policy.timeout_seconds)

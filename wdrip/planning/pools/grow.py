@@ -41,11 +41,10 @@ def plan_growth(context: PoolContext, replaced: Sequence[MachineState] = ()) -> 
     if slots <= 0 and not interrupted:
         return wait_for_joins(machines.joining)
     missing = min(pool.desired - len(machines.active), max(slots, 0))
-    new = _place_replacements(context, replaced[:missing]) if replaced else _place(context, missing)
+    new = _place_replacements(context, replaced[:missing]) if replaced else _place_launches(context, missing)
     # The autoscaler has its own backoff for the zones that it requires.
-    zones = {one.zone_id for one in new if one.only_here} - set(
-        context.scaling.required_zones if context.scaling else ()
-    )
+    autoscaler_zones = context.scaling.required_zones if context.scaling else ()
+    zones = {launch.zone_id for launch in new if launch.only_here} - set(autoscaler_zones)
     since = context.facts.spec_changed
     waits = {
         zone: wait
@@ -103,26 +102,32 @@ def _launch_backoff(context: PoolContext, failures: LaunchFailures) -> Wait | No
     return Wait(message=message, until=until, reason_code=reason_code)
 
 
-def _place(context: PoolContext, number: int) -> list[Launch]:
+def _place_launches(context: PoolContext, number: int) -> list[Launch]:
     """Choose the zones of new machines: first those that pods need, then the emptiest."""
-    name, (zones, healthy) = context.pool.name, _list_zones(context)
+    name = context.pool.name
+    zones, healthy = _list_zones(context)
     needed = list(context.scaling.required_zones if context.scaling else ())
     needed += (Counter(find_vacated_zones(name, context.plane.memory)) - Counter(needed)).elements()
     required = [zone for zone in needed if zone in zones][:number]
     count = Counter([*(machine.zone_id for machine in context.machines.active), *required])
     return [
         *(Launch(node_pool=name, zone_id=zone, only_here=True) for zone in required),
-        *(Launch(node_pool=name, zone_id=zone) for zone in _spread(healthy, count, number - len(required))),
+        *(
+            Launch(node_pool=name, zone_id=zone)
+            for zone in _spread_over_zones(healthy, count, number - len(required))
+        ),
     ]
 
 
 def _place_replacements(context: PoolContext, machines: Sequence[MachineState]) -> list[Launch]:
     """Choose each replacement's zone. Prefer the old machine's zone, and require it for zonal volumes."""
     zones, healthy = _list_zones(context)
-    count, launches = Counter(machine.zone_id for machine in context.machines.active), []
+    count = Counter(machine.zone_id for machine in context.machines.active)
+    launches = []
     for machine in machines:
         only_here = context.plane.node_data(machine).zonal and machine.zone_id in zones
-        zone = machine.zone_id if only_here or machine.zone_id in healthy else _spread(healthy, count, 1)[0]
+        keeps_zone = only_here or machine.zone_id in healthy
+        zone = machine.zone_id if keeps_zone else _spread_over_zones(healthy, count, 1)[0]
         count[zone] += 1
         launches.append(
             Launch(
@@ -151,7 +156,7 @@ def _resume_launches(pool: str, machines: Sequence[MachineState]) -> tuple[Launc
     )
 
 
-def _spread(zones: Sequence[str], existing: Mapping[str, int], number: int) -> list[str]:
+def _spread_over_zones(zones: Sequence[str], existing: Mapping[str, int], number: int) -> list[str]:
     """Choose a zone for each new machine: the one with the fewest machines, or the first of several."""
     count = Counter(existing)
     chosen = []

@@ -95,31 +95,31 @@ def choose_types(
 
     Raises InvalidInput with the nearest sizes if no type is suitable. It becomes the pool's condition.
     """
-    known = {offer.type_id: offer for offer in type_offers}
-    sold = {offer.zone_id: offer.instance_types for offer in zone_offers}
-    _require_zones(zones, sold)
+    offers_by_id = {offer.type_id: offer for offer in type_offers}
+    stock = {offer.zone_id: offer.instance_types for offer in zone_offers}
+    _require_zones(zones, stock)
     if infra.instance_type or not (infra.cpu or infra.memory):
         named = infra.instance_type or default_type
-        if named not in known:
+        if named not in offers_by_id:
             supported = [offer.type_id for offer in type_offers if offer.architecture in _ARCHITECTURES]
-            available = [type_id for type_id in supported if _zones_selling(type_id, zones, sold)]
+            available = [type_id for type_id in supported if _zones_selling(type_id, zones, stock)]
             remedy = (
                 f"choose one of {suggest_alternatives(named, available)}"
                 if available
                 else "choose other zones"
             )
             raise InvalidInput("spec.infra.instanceType", f"there is no instance type {named}", remedy)
-        return (_check_named_type(known[named], infra, zones, sold),)
+        return (_check_named_type(offers_by_id[named], infra, zones, stock),)
     eligible = list(filter(_is_eligible, type_offers))
     fitting = [offer for offer in eligible if _has_requested_size(offer, infra)]
     fitting.sort(key=lambda offer: (offer.cpu, offer.memory, _rank(offer.type_id)))
     choices = [
         TypeChoice(offer.type_id, selling, grade=_grade(offer))
         for offer in fitting
-        if (selling := _zones_selling(offer.type_id, zones, sold))
+        if (selling := _zones_selling(offer.type_id, zones, stock))
     ]
     if not choices:
-        raise _no_match_error(infra, zones, sold, eligible)
+        raise _no_match_error(infra, zones, stock, eligible)
     return tuple(sorted(choices, key=lambda choice: -len(choice.zones)))
 
 
@@ -183,14 +183,14 @@ def _check_named_type(
             f"{type_id} has an {offer.architecture} processor; the cluster's software is for {ARCHITECTURE}",
             f"choose an instance type for {ARCHITECTURE}",
         )
-    where = _zones_selling(type_id, zones, sold)
-    if not where:
+    selling_zones = _zones_selling(type_id, zones, sold)
+    if not selling_zones:
         raise InvalidInput(
             field,
             f"{type_id} is not sold in {', '.join(zones)}",
             "choose another type or other zones, or leave instanceType out and give cpu and memory",
         )
-    return TypeChoice(type_id, where, offer.gpus)
+    return TypeChoice(type_id, selling_zones, offer.gpus)
 
 
 def _no_match_error(
@@ -202,11 +202,11 @@ def _no_match_error(
         if _zones_selling(offer.type_id, zones, sold)
     }
     nearest = sorted(available, key=lambda size: (_distance(infra, *size), size))[:_MAX_SUGGESTIONS]
-    named = "; ".join(f"{_describe_size(*size)} ({available[size]})" for size in nearest)
+    suggestions = "; ".join(f"{_describe_size(*size)} ({available[size]})" for size in nearest)
     return InvalidInput(
         "spec.infra",
         f"no instance type with {_describe_request(infra)} is sold in {', '.join(zones)}",
-        f"the nearest are {named}" if named else "choose other zones, or name an instanceType",
+        f"the nearest are {suggestions}" if suggestions else "choose other zones, or name an instanceType",
     )
 
 

@@ -81,12 +81,12 @@ def find_refused_join(plane: ControlPlane, machine: MachineState) -> Attempt | N
     refused = next((join for join in reversed(joins) if join.refusal), None)
     if refused is None or refused is joins[-1]:
         return refused
-    obsolete = plane.at >= refused.finished + REFUSAL_TTL or any(
+    another_has_joined = any(
         (other.group, other.step, other.outcome) == (refused.group, StepKind.GROW_POOLS, Outcome.DONE)
         and other.started > refused.started
         for other in plane.memory.attempts
     )
-    return None if obsolete else refused
+    return None if another_has_joined or plane.at >= refused.finished + REFUSAL_TTL else refused
 
 
 def has_failed_rollout(plane: ControlPlane, machine: MachineState) -> bool:

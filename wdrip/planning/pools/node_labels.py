@@ -36,10 +36,12 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
     """
     if plane.memory.pause is not None:
         return {}
-    stale, config = {}, plane.config
+    config = plane.config
+    stale = {}
     for pool in plane.observation.node_pools or ():
-        known, desired = (plane.memory.pools or {}).get(pool.name), pool.spec.marks.text
-        if known is None or not known.first_marks or pool.deleting:
+        pool_memory = (plane.memory.pools or {}).get(pool.name)
+        desired = pool.spec.marks.text
+        if pool_memory is None or not pool_memory.first_marks or pool.deleting:
             continue
         if find_spec_problems(pool.spec, tuple(config.iaas.all_zones), config.kubernetes.version):
             continue
@@ -50,7 +52,7 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
                 continue
             # Skip a joining Node: the join step writes its annotation.
             joining = not node.last_applied and not launch and plane.at < machine.created + JOIN_DEADLINE
-            if not joining and (applied := node.last_applied or known.first_marks) != desired:
+            if not joining and (applied := node.last_applied or pool_memory.first_marks) != desired:
                 stale[node.name] = applied, desired
     return stale
 
@@ -60,7 +62,8 @@ def find_outdated_taint_changes(plane: ControlPlane) -> dict[str, bool]:
     if plane.memory.pause is not None or plane.observation.node_pools is None:
         return {}
     rollouts = [find_rollout(plane, pool) for pool in plane.observation.node_pools]
-    outdated = [one.node_name for rollout in rollouts if rollout.is_active for one in rollout.replaceable]
+    active = (rollout for rollout in rollouts if rollout.is_active)
+    outdated = [machine.node_name for rollout in active for machine in rollout.replaceable]
     marked = {node.name for node in plane.nodes.values() if node.marked_outdated}
     missing = (name for name in outdated if name in plane.nodes and name not in marked)
     return dict.fromkeys(sorted(marked.difference(outdated)), False) | dict.fromkeys(missing, True)
@@ -74,8 +77,9 @@ def find_stale_exclusions(plane: ControlPlane) -> list[str]:
 def plan_outdated_taint(node: _Json, *, outdated: bool) -> _Json:
     """Return the merge patch that adds or removes `names.TAINT_OUTDATED`."""
     taints = [taint for taint in _taints(node) if taint["key"] != names.TAINT_OUTDATED]
-    own = [{"key": names.TAINT_OUTDATED, "effect": "PreferNoSchedule"}] if outdated else []
-    patch = _patch(node, {}, [*taints, *own])
+    if outdated:
+        taints.append({"key": names.TAINT_OUTDATED, "effect": "PreferNoSchedule"})
+    patch = _patch(node, {}, taints)
     patch["metadata"]["annotations"] = {names.TAINT_OUTDATED: "true" if outdated else None}
     return patch
 
@@ -86,8 +90,8 @@ def plan_update(node: _Json, applied: str, desired: str) -> _Json:
     labels: dict[str, str | None] = {key: None for key in old.labels if key not in new.labels}
     labels |= {key: value for key, value in new.labels.items() if old.labels.get(key) != value}
     added = [taint for taint in new.taints if taint not in old.taints]
-    dropped = {(taint.key, taint.effect) for taint in (*old.taints, *added) if taint not in new.taints}
-    dropped |= {(taint.key, taint.effect) for taint in added}
+    removed = [taint for taint in old.taints if taint not in new.taints]
+    dropped = {(taint.key, taint.effect) for taint in (*removed, *added)}
     taints = [taint for taint in _taints(node) if _identity(taint) not in dropped]
     patch = _patch(node, labels, [*taints, *(taint.model_dump(exclude_defaults=True) for taint in added)])
     patch["metadata"]["annotations"] = {names.ANNOTATION_LAST_APPLIED: desired}
@@ -100,18 +104,18 @@ def plan_carry_over(old: _Json, new: _Json) -> _Json | None:
     Those are the labels that kubectl wrote, and the taints that neither Kubernetes nor the pool's spec gave.
     Controllers label each Node themselves, and the API server does not record who added a single taint.
     """
-    present, own = new["metadata"].get("labels") or {}, find_user_labels(old)
+    new_labels = new["metadata"].get("labels") or {}
+    user_labels = find_user_labels(old)
     labels = {
         key: value
         for key, value in (old["metadata"].get("labels") or {}).items()
-        if key in own and key not in present and not key.startswith(_SYSTEM_PREFIXES)
+        if key in user_labels and key not in new_labels and not key.startswith(_SYSTEM_PREFIXES)
     }
-    known = set(map(_identity, _taints(new)))
+    new_taints = set(map(_identity, _taints(new)))
     # A user may have untainted a master to run pods on it.
     removed = _MASTER_TAINTS - {taint["key"] for taint in _taints(old)}
-    taints = [taint for taint in _taints(new) if taint["key"] not in removed] + [
-        taint for taint in _find_user_taints(old, new) if _identity(taint) not in known
-    ]
+    taints = [taint for taint in _taints(new) if taint["key"] not in removed]
+    taints += [taint for taint in _find_user_taints(old, new) if _identity(taint) not in new_taints]
     if not labels and taints == _taints(new):
         return None
     patch = _patch(new, labels, taints)
@@ -125,11 +129,12 @@ def plan_undo_carry_over(old: _Json, new: _Json) -> _Json | None:
     """Return the merge patch that removes what `plan_carry_over` has copied, if anything."""
     copied = _find_user_taints(old, new)
     taints = [taint for taint in _taints(new) if taint not in copied]
-    carried, present = _annotation(new, _CARRIED_LABELS).split(","), new["metadata"].get("labels") or {}
+    carried = _annotation(new, _CARRIED_LABELS).split(",")
+    new_labels = new["metadata"].get("labels") or {}
     labels = {
         key: None
         for key, value in (old["metadata"].get("labels") or {}).items()
-        if key in carried and present.get(key) == value
+        if key in carried and new_labels.get(key) == value
     }
     return _patch(new, labels, taints) if labels or taints != _taints(new) else None
 

@@ -61,17 +61,19 @@ class Rollout:
 
 
 def select_outdated(
-    machines: Iterable[_Machine], spec: NodePoolSpec, known: PoolMemory, specs: DesiredSpecs | None
+    machines: Iterable[_Machine], spec: NodePoolSpec, pool_memory: PoolMemory, specs: DesiredSpecs | None
 ) -> list[_Machine]:
     """Return the machines whose spec is outdated. If `specs` is None, compare only the pool's fields."""
-    desired, zones = pool_digest(spec), spec.infra.zones
-    return [
-        machine
-        for machine in machines
-        if (machine.spec.partition(".")[2] or known.first_spec or desired) != desired
-        or (zones and machine.zone_id not in zones)
-        or (specs and specs.is_behind_cluster(machine.spec, spec))
-    ]
+    desired_digest = pool_digest(spec)
+
+    def is_outdated(machine: MachineState | KnownMachine) -> bool:
+        digest = machine.spec.partition(".")[2] or pool_memory.first_spec or desired_digest
+        is_in_removed_zone = spec.infra.zones and machine.zone_id not in spec.infra.zones
+        if digest != desired_digest or is_in_removed_zone:
+            return True
+        return specs is not None and specs.is_behind_cluster(machine.spec, spec)
+
+    return [machine for machine in machines if is_outdated(machine)]
 
 
 def is_upgrade_stage(stage: ChangeStage | None) -> bool:
@@ -82,7 +84,7 @@ def is_upgrade_stage(stage: ChangeStage | None) -> bool:
 def select_replaced(
     machines: Iterable[MachineState],
     spec: NodePoolSpec,
-    known: PoolMemory,
+    pool_memory: PoolMemory,
     specs: DesiredSpecs,
     stage: ChangeStage | None,
 ) -> list[MachineState]:
@@ -94,8 +96,10 @@ def select_replaced(
         # The control plane is not ready for new worker nodes yet.
         return []
     if spec.strategy is not None:
-        return select_outdated(machines, spec, known, specs)
-    return [one for one in machines if is_upgrade_stage(stage) and specs.is_behind_version(one.spec)]
+        return select_outdated(machines, spec, pool_memory, specs)
+    if not is_upgrade_stage(stage):
+        return []
+    return [machine for machine in machines if specs.is_behind_version(machine.spec)]
 
 
 def find_outdated(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
@@ -107,12 +111,13 @@ def find_outdated(plane: ControlPlane, pool: NodePoolState) -> list[MachineState
 def count_outdated(record: ClusterRecord, memory: Memory, pool: StoredObject) -> int:
     """Count a pool's outdated machines from the bucket's documents; 0 if its spec cannot be parsed."""
     machines = (memory.machines.get(machine.instance_id) for machine in record.machines)
-    own = [machine for machine in machines if machine and machine.node_pool == pool.name]
+    pool_machines = [machine for machine in machines if machine and machine.node_pool == pool.name]
     try:
-        spec, known = NodePoolSpec.read(pool.spec), (memory.pools or {}).get(pool.name, PoolMemory())
+        spec = NodePoolSpec.read(pool.spec)
     except InvalidInput:
         return 0
-    return len(select_outdated(own, spec, known, DesiredSpecs.of(record)))
+    pool_memory = (memory.pools or {}).get(pool.name, PoolMemory())
+    return len(select_outdated(pool_machines, spec, pool_memory, DesiredSpecs.of(record)))
 
 
 def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
@@ -130,11 +135,13 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
     def order(machine: MachineState) -> tuple[bool, bool, bool, int, datetime, str]:
         node = plane.nodes.get(machine.node_name)
         ready, cordoned = (node.is_ready, node.unschedulable) if node else (False, False)
-        unsafe, failures = plane.node_data(machine).unsafe_to_evict, len(failed[machine.instance_id])
+        unsafe = plane.node_data(machine).unsafe_to_evict
+        failures = len(failed[machine.instance_id])
         return ready, not cordoned, unsafe, failures, machine.created, machine.instance_id
 
     # While volumes cannot be read, the rollout waits and keeps its surge machines.
-    held = tuple(one for one in due if plane.has_cause_for_hold(one) and plane.why_held(one, planned=True))
+    with_cause = filter(plane.has_cause_for_hold, due)
+    held = tuple(machine for machine in with_cause if plane.why_held(machine, planned=True))
     skipped = {*plane.memory.paused_machines, *(machine.instance_id for machine in held)}
     replaceable = tuple(
         machine
@@ -152,8 +159,9 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
 
 def why_stalled(plane: ControlPlane, pool: NodePoolState) -> str:
     """Describe the evicted pod that was not Ready in time; empty if there is none since the last retry."""
-    stall, since = _read_memory(plane, pool).stall, _retried_at(plane, pool)
-    return stall.message if stall is not None and (since is None or stall.at > since) else ""
+    stall = _read_memory(plane, pool).stall
+    retried_at = _retried_at(plane, pool)
+    return stall.message if stall is not None and (retried_at is None or stall.at > retried_at) else ""
 
 
 def why_no_spec_tag(pool: NodePoolState) -> Finding | None:
@@ -170,11 +178,12 @@ def _find_due(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
     record, specs = plane.record, plane.specs
     if record is None or specs is None or pool.deleting:
         return []
-    machines, known = plane.machines_by_pool.get(pool.name, ()), _read_memory(plane, pool)
+    machines = plane.machines_by_pool.get(pool.name, ())
+    memory = _read_memory(plane, pool)
     if pool.spec.strategy and record.change and record.change.phase is ChangePhase.STOPPED:
         # Only edits of the pool count: the user decides whether to resume the change or to roll it back.
-        return select_outdated(machines, pool.spec, known, None)
-    return select_replaced(machines, pool.spec, known, specs, record.change.stage if record.change else None)
+        return select_outdated(machines, pool.spec, memory, None)
+    return select_replaced(machines, pool.spec, memory, specs, record.change.stage if record.change else None)
 
 
 def _lacks_last_machine(plane: ControlPlane, pool: NodePoolState) -> bool:
@@ -183,11 +192,12 @@ def _lacks_last_machine(plane: ControlPlane, pool: NodePoolState) -> bool:
         return False
     if pool.spec.strategy is None or pool.deleting:
         return False
-    machines, bounds = classify_machines(plane, pool.name), pool.spec.autoscaling
+    machines = classify_machines(plane, pool.name)
+    bounds = pool.spec.autoscaling
     size = min(pool.desired, bounds.max) if bounds else pool.desired
-    return len(machines.ready) + len(machines.unhealthy) < size and any(
-        attempt.step is StepKind.SHRINK_POOL for attempt in _list_attempts(plane, pool)
-    )
+    if len(machines.ready) + len(machines.unhealthy) >= size:
+        return False
+    return any(attempt.step is StepKind.SHRINK_POOL for attempt in _list_attempts(plane, pool))
 
 
 def _retried_at(plane: ControlPlane, pool: NodePoolState) -> datetime | None:
@@ -210,7 +220,8 @@ def _list_attempts(plane: ControlPlane, pool: NodePoolState) -> list[Attempt]:
 def _has_last_launch_failed(attempts: Sequence[Attempt]) -> bool:
     """True if any launch of the latest batch failed. A batch's launches share their start time."""
     launches = [attempt for attempt in attempts if attempt.step is StepKind.GROW_POOLS]
-    return any(one.outcome is Outcome.FAILED and one.started == launches[-1].started for one in launches)
+    last_batch = (launch for launch in launches if launch.started == launches[-1].started)
+    return any(launch.outcome is Outcome.FAILED for launch in last_batch)
 
 
 def _why_launches_fail(attempts: Sequence[Attempt]) -> str:
@@ -221,11 +232,13 @@ def _why_launches_fail(attempts: Sequence[Attempt]) -> str:
         for attempt in attempts
         if attempt.step is StepKind.GROW_POOLS and (attempt.rollout or not attempt.subject)
     ]
-    succeeded = max((launch.started for launch in launches if launch.outcome is Outcome.DONE), default=None)
+    last_success = max(
+        (launch.started for launch in launches if launch.outcome is Outcome.DONE), default=None
+    )
     failures = [
         launch
         for launch in launches
-        if (succeeded is None or launch.started > succeeded) and launch.refusal is None
+        if (last_success is None or launch.started > last_success) and launch.refusal is None
     ]
     with_machine = [launch for launch in failures if launch.subject.startswith("i-")]
     for failed, limit in ((with_machine, MAX_FAILED_BATCHES), (failures, MAX_EMPTY_BATCHES)):

@@ -38,8 +38,8 @@ def list_unhandled(memory: Memory) -> dict[str, str]:
 
 def plan_during_reclaims(context: PoolContext) -> Decision | None:
     """Return what the pool does while its reclaimed machines are being replaced; None if there are none."""
-    pool, machines = context.pool, context.machines
-    ids = [one for one, name in list_unhandled(context.plane.memory).items() if name == pool.name]
+    plane, pool, machines = context.plane, context.pool, context.machines
+    ids = [instance for instance, name in list_unhandled(plane.memory).items() if name == pool.name]
     if not ids:
         return None
     message = (
@@ -51,9 +51,7 @@ def plan_during_reclaims(context: PoolContext) -> Decision | None:
         return wait
     # The joining machines may be the replacements, whose joins were not interrupted.
     others = replace(machines, joining=(), unhealthy=(*machines.unhealthy, *machines.joining))
-    breaker = context.plane.wait_to_confirm_gone(pool.name) or context.plane.circuit_breaker_for_gone(
-        pool.name
-    )
+    breaker = plane.wait_to_confirm_gone(pool.name) or plane.circuit_breaker_for_gone(pool.name)
     return first_of((breaker or grow.plan_growth(replace(context, machines=others).with_size(size)), wait))
 
 
@@ -70,11 +68,10 @@ def count_replacements(plane: ControlPlane, pool: NodePoolState) -> int:
     """Return how many machines the pool lacks without its reclaimed ones. A shrinking pool may lack none."""
     size, bounds = pool.desired, pool.spec.autoscaling
     if bounds is not None:
-        known = (plane.memory.pools or {}).get(pool.name, PoolMemory())
-        size = min(max(size, known.size or 0), bounds.max)
-    staying = sum(
-        one.instance_id not in plane.memory.held for one in plane.machines_by_pool.get(pool.name, ())
-    )
+        pool_memory = (plane.memory.pools or {}).get(pool.name, PoolMemory())
+        size = min(max(size, pool_memory.size or 0), bounds.max)
+    machines = plane.machines_by_pool.get(pool.name, ())
+    staying = sum(machine.instance_id not in plane.memory.held for machine in machines)
     return 0 if pool.deleting else max(size - staying, 0)
 
 

@@ -32,9 +32,13 @@ def pools_rollout(plane: ControlPlane, pools: Mapping[str, PoolObservation]) -> 
     """Return the state of the stage that replaces the worker nodes. pools: by name."""
     if not plane.nodes_readable or plane.observation.node_pools is None:
         return RolloutStatus(outdated=(), total=0, done=False)
-    outdated, total, done, failure, held = list[str](), 0, True, "", ""
+    outdated: list[str] = []
+    total = 0
+    done = True
+    failure = held = ""
     for pool in plane.observation.node_pools:
-        rollout, facts = find_rollout(plane, pool), pools.get(pool.name, PoolObservation())
+        rollout = find_rollout(plane, pool)
+        facts = pools.get(pool.name, PoolObservation())
         failed = classify_machines(plane, pool.name).failed
         removing = any(
             removal_backoff(plane, machine, facts) is None and not plane.why_held(machine)
@@ -42,9 +46,8 @@ def pools_rollout(plane: ControlPlane, pools: Mapping[str, PoolObservation]) -> 
         )
         outdated += [machine.instance_id for machine in rollout.due]
         total += 0 if pool.deleting else effective_size(plane, pool)
-        done = (
-            done and not rollout.due and not rollout.lacks_last and not wait_for_workloads(plane, pool, facts)
-        )
+        if rollout.due or rollout.lacks_last or wait_for_workloads(plane, pool, facts):
+            done = False
         if rollout.held and not rollout.replaceable:
             held = held or plane.why_held(rollout.held[0])
         if (why := _why_stopped(plane, pool, rollout, facts)) and not removing and not failure:
@@ -54,13 +57,14 @@ def pools_rollout(plane: ControlPlane, pools: Mapping[str, PoolObservation]) -> 
 
 def check_new_machines(context: PoolContext) -> Act | None:
     """Return the step that tests Service connectivity on new machines that were not tested at launch."""
-    memory, (_, unavailable) = context.plane.memory, context.limits
-    unchecked = [
-        machine
-        for machine in _list_newest(context, context.surplus + unavailable)
-        if (last := memory.last(machine.instance_id, StepKind.GROW_POOLS)) is None
-        or not (last.rollout and last.outcome is Outcome.DONE)
-    ]
+
+    def was_checked(machine: MachineState) -> bool:
+        launch = context.plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
+        return launch is not None and launch.rollout and launch.outcome is Outcome.DONE
+
+    _, unavailable = context.limits
+    newest = _list_newest(context, context.surplus + unavailable)
+    unchecked = [machine for machine in newest if not was_checked(machine)]
     if not unchecked:
         return None
     reason = f"a pod on {describe_machines(unchecked)} must reach a Service before the next drain"
@@ -72,7 +76,8 @@ def replace_next(context: PoolContext) -> Decision:
     rollout, name, due = context.rollout, context.pool.name, context.rollout.due
     if not rollout.replaceable:
         return Settled()
-    healing = (one for one in context.machines.unhealthy if one.instance_id not in context.plane.memory.held)
+    held = context.plane.memory.held
+    healing = (machine for machine in context.machines.unhealthy if machine.instance_id not in held)
     if unhealthy := select_staying(context, healing):
         message = f"the rollout of pool {name} waits until {describe_machines(unhealthy)} is Ready"
         return Wait(message=message, reason_code=Reason.NOT_READY)
@@ -85,23 +90,24 @@ def replace_next(context: PoolContext) -> Decision:
 
 def _plan_batch(context: PoolContext, reason: str) -> Decision:
     """Launch surge machines or, once they exist, remove the ones they replace plus `maxUnavailable`."""
-    plane, facts, (surge, unavailable) = context.plane, context.facts, context.limits
+    plane, facts = context.plane, context.facts
+    surge, unavailable = context.limits
     if surge and not context.surplus:
         wait = wait_for_workloads(plane, context.pool, facts)
         return wait or grow.launch_replacements(context, context.rollout.replaceable[:surge], reason)
     pairs = pair_replacements(context)
-    heirs = {old.instance_id: new.node_name for old, new in pairs}
-    others = [one for one in context.rollout.replaceable if one.instance_id not in heirs]
+    new_nodes = {old.instance_id: new.node_name for old, new in pairs}
+    unpaired = [machine for machine in context.rollout.replaceable if machine.instance_id not in new_nodes]
     # A machine whose drain will be retried keeps its surge machine reserved.
     usable = sum(
         not removal_backoff(plane, old, facts) or is_undeletable(plane, old, facts) for old, _ in pairs
     )
     decision = shrink.remove_some(
-        context, [*(old for old, _ in pairs), *others], usable + unavailable, reason
+        context, [*(old for old, _ in pairs), *unpaired], usable + unavailable, reason
     )
     if not isinstance(decision, Act):
         return decision
-    chosen = tuple(heirs[old] for old in decision.target.instance_ids if old in heirs)
+    chosen = tuple(new_nodes[old] for old in decision.target.instance_ids if old in new_nodes)
     decision = shrink.with_target(decision, heirs=chosen, rollout=True, ordered=plane.change_ignores_nodes)
     return shrink.watch_workloads(context, decision)
 
@@ -157,10 +163,12 @@ def replace_for_maintenance(context: PoolContext) -> Act | None:
     plane, pool, machines = context.plane, context.pool, context.machines
     ready = {machine.instance_id: machine for machine in machines.ready if machine.is_confirmed}
     # An autoscaled pool that is above its `desiredCapacity` would keep the additional machine.
-    written = {state.desired for state in plane.observation.node_pools or () if state.name == pool.name}
-    if {len(ready), len(machines.all) - len(machines.held)} != written:
+    desired = next(
+        (state.desired for state in plane.observation.node_pools or () if state.name == pool.name), None
+    )
+    if len(ready) != desired or len(machines.all) - len(machines.held) != desired:
         return None
-    launched_for = {one.replaces for one in plane.memory.attempts if one.outcome is Outcome.DONE}
+    launched_for = {attempt.replaces for attempt in plane.memory.attempts if attempt.outcome is Outcome.DONE}
     for event in find_due(plane.memory, ready, plane.config.maintenance_windows, plane.at):
         # Skip a machine whose drain failed, or each pass would launch another replacement.
         if plane.memory.last(event.instance_id, StepKind.SHRINK_POOL) or event.instance_id in launched_for:

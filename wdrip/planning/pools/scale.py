@@ -67,9 +67,8 @@ def plan_pools(
     decisions = []
     for pool in sorted(plane.observation.node_pools, key=lambda pool: pool.name):
         facts = pools.get(pool.name, PoolObservation())
-        decisions.append(
-            gate(guard_step(plane, plan_pool(plane, pool, facts, cluster_zones, scaling.get(pool.name))))
-        )
+        decision = plan_pool(plane, pool, facts, cluster_zones, scaling.get(pool.name))
+        decisions.append(gate(guard_step(plane, decision)))
         decisions += map(gate, list_held(plane, pool))
     decisions.append(gate(_report_strays(plane)))
     acts = [decision for decision in decisions if isinstance(decision, Act)]
@@ -181,7 +180,8 @@ def _plan_machines(context: PoolContext) -> Decision:
 
 def _plan_rollout(context: PoolContext) -> Decision | None:
     """Return the rollout's next step; None if the pool must first shrink to a lower size."""
-    machines, (surge, _) = context.machines, context.limits
+    machines = context.machines
+    surge, _ = context.limits
     if context.is_shrink_ordered:
         return None
     if (check := rollout.check_new_machines(context)) is not None:
@@ -240,9 +240,8 @@ def _plan_uncordon(context: PoolContext) -> Decision:
     for machine in context.machines.ready:
         if machine.instance_id in outdated or (context.surplus > 0 and not plane.why_held(machine)):
             continue
-        if plane.nodes[machine.node_name].cordoned_by_wdrip and not plane.is_left_cordoned(
-            machine.instance_id
-        ):
+        node = plane.nodes[machine.node_name]
+        if node.cordoned_by_wdrip and not plane.is_left_cordoned(machine.instance_id):
             target = Target(instance_id=machine.instance_id, node_name=machine.node_name, node_pool=pool.name)
             return context.act(StepKind.UNCORDON, target, f"{machine.node_name} no longer has to be removed")
     return Settled()
@@ -302,10 +301,8 @@ def why_drain_is_preempted(plane: ControlPlane, running: Act, chosen: Decision) 
     if running.step is not StepKind.SHRINK_POOL or not isinstance(chosen, Act):
         return ""
     ids = set(running.target.instance_ids)
-    if (
-        ids & {chosen.target.instance_id, *chosen.target.instance_ids}
-        and chosen.step is not StepKind.UNCORDON
-    ):
+    targets_same_machine = not ids.isdisjoint({chosen.target.instance_id, *chosen.target.instance_ids})
+    if targets_same_machine and chosen.step is not StepKind.UNCORDON:
         return ""
     nodes = [
         plane.nodes.get(machine.node_name)
@@ -329,14 +326,15 @@ def _choose_step(plane: ControlPlane, acts: Sequence[Act]) -> Act:
     interrupted drain is resumed only when there is nothing else to do.
     acts: at least one, at most one per pool, sorted by pool name.
     """
-    new = [act for act in acts if not _resumes_drain(plane, act)]
-    if not new:
-        return acts[int(plane.at.timestamp() // DRAIN_TIME_SLICE.total_seconds()) % len(acts)]
+    new_acts = [act for act in acts if not _resumes_drain(plane, act)]
+    if not new_acts:
+        turn = int(plane.at.timestamp() // DRAIN_TIME_SLICE.total_seconds())
+        return acts[turn % len(acts)]
     last_run = {attempt.group: attempt.finished.timestamp() for attempt in plane.memory.attempts}
-    new.sort(key=lambda act: last_run.get(act.group, 0))
-    if new[0].step is not StepKind.GROW_POOLS:
-        return new[0]
-    return _merge_launches([act for act in new if act.step is StepKind.GROW_POOLS])
+    new_acts.sort(key=lambda act: last_run.get(act.group, 0))
+    if new_acts[0].step is not StepKind.GROW_POOLS:
+        return new_acts[0]
+    return _merge_launches([act for act in new_acts if act.step is StepKind.GROW_POOLS])
 
 
 def _resumes_drain(plane: ControlPlane, act: Act) -> bool:

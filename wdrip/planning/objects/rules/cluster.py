@@ -33,8 +33,9 @@ class Class(Rule):
 class ServiceAccount(Rule):
     def clean(self, content: Json) -> None:
         """Remove the name of the token that a controller added before Kubernetes 1.24."""
-        token, secrets = f"{content['metadata']['name']}-token-", content.pop("secrets", None) or ()
-        if remaining := [found for found in secrets if not found.get("name", "").startswith(token)]:
+        token_prefix = f"{content['metadata']['name']}-token-"
+        secrets = content.pop("secrets", None) or ()
+        if remaining := [secret for secret in secrets if not secret.get("name", "").startswith(token_prefix)]:
             content["secrets"] = remaining
 
     def describe_controller(self, item: Json) -> str:
@@ -87,7 +88,8 @@ def warn_of_lost_bindings(draft: Draft, account: str, context: Context) -> None:
     They are restored only if selected, because they may have been revoked on purpose.
     """
     for ref in context.backup.cluster_bindings.get((kinds.key_of(draft.item)[0], account), ()):
-        live, binding = context.cluster.related.get(ref), f"clusterrolebinding/{ref.name}"
+        live = context.cluster.related.get(ref)
+        binding = f"clusterrolebinding/{ref.name}"
         if context.cluster.lacks(ref) and ref not in context.selected:
             draft.warnings.append(f"the cluster lacks {binding} of account {account}; name it to restore it")
         elif live and (draft.key[0], account) not in _list_accounts(live):
@@ -105,5 +107,5 @@ def is_plain_default_account(resource: str, item: Json) -> bool:
 
 
 def _list_accounts(binding: Json) -> set[Key]:
-    subjects = binding.get("subjects") or ()
-    return {(one.get("namespace", ""), one["name"]) for one in subjects if one["kind"] == "ServiceAccount"}
+    accounts = (subject for subject in binding.get("subjects") or () if subject["kind"] == "ServiceAccount")
+    return {(account.get("namespace", ""), account["name"]) for account in accounts}

@@ -16,6 +16,7 @@ from wdrip.planning.objects.services import (
     is_balancer,
     keep_addresses,
     list_allocations,
+    list_cluster_ips,
 )
 
 _BALANCER_LABELS = ("service.beta.kubernetes.io/hash", "service.k8s.alibaba/loadbalancer-id")
@@ -38,24 +39,21 @@ class Service(Rule):
 
     def create(self, draft: Draft, context: Context) -> None:
         _give_up_taken(draft, list_allocations(draft.content), context)
-        if _has_address(draft.item) and not any(
-            map(_BALANCER_ID.fullmatch, kinds.annotations_of(draft.item))
-        ):
+        reuses_balancer = any(map(_BALANCER_ID.fullmatch, kinds.annotations_of(draft.item)))
+        if _has_address(draft.item) and not reuses_balancer:
             draft.warnings.append("it gets a new load balancer, whose address may differ")
 
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
-        ports: list[Allocation] = [one for one in list_allocations(draft.content) if isinstance(one, int)]
+        ports: list[Allocation] = [port for port in list_allocations(draft.content) if isinstance(port, int)]
         _give_up_taken(draft, ports, context)
         if is_balancer(live_spec) and not is_balancer(draft.content["spec"]):
             draft.warnings.append("it loses its load balancer and its external address")
 
     def export(self, draft: Draft, context: Context) -> None:
         # Keep node ports that a user chose. Ports that the API server allocated are not in managedFields.
-        is_chosen = 'nodeport"' in json.dumps(draft.item["metadata"].get("managedFields")).lower()
-        own = list_allocations(draft.content)
-        draft.content = give_up(
-            draft.content, [one for one in own if not (is_chosen and isinstance(one, int))]
-        )
+        has_chosen_ports = 'nodeport"' in json.dumps(draft.item["metadata"].get("managedFields")).lower()
+        dropped = list_cluster_ips(draft.content) if has_chosen_ports else list_allocations(draft.content)
+        draft.content = give_up(draft.content, dropped)
 
     def keep(self, replacement: Json, live: Json) -> Json:
         return keep_addresses(replacement, live)
@@ -100,9 +98,12 @@ def _has_address(service: Json) -> bool:
     return is_balancer(service["spec"]) and "ingress" in kinds.nested(service, "status", "loadBalancer")
 
 
-def _give_up_taken(draft: Draft, own: list[Allocation], context: Context) -> None:
+def _give_up_taken(draft: Draft, allocations: list[Allocation], context: Context) -> None:
     """Remove the cluster IPs and node ports that another Service uses, with a warning for each."""
-    users = context.cluster.allocations
-    taken = [found for found in own if users.get(found, draft.key) != draft.key]
-    draft.warnings += [f"gives up {describe_allocation(one)}: {'/'.join(users[one])} has it" for one in taken]
-    draft.content, draft.step["allocations"] = give_up(draft.content, taken), own
+    owners = context.cluster.allocations
+    taken = [allocation for allocation in allocations if owners.get(allocation, draft.key) != draft.key]
+    for allocation in taken:
+        owner = "/".join(owners[allocation])
+        draft.warnings.append(f"gives up {describe_allocation(allocation)}: {owner} has it")
+    draft.content = give_up(draft.content, taken)
+    draft.step["allocations"] = allocations

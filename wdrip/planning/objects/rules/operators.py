@@ -20,7 +20,8 @@ _RUNS_AGAIN = "it had finished, and its operator may run it again"
 class Definition(Rule):
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
         """Note the CRD if any of its versions has a status subresource."""
-        if any("status" in nested(one, "subresources") for one in nested(item, "spec").get("versions") or ()):
+        versions = nested(item, "spec").get("versions") or ()
+        if any("status" in nested(version, "subresources") for version in versions):
             backup.status_subresources.add(item["metadata"]["name"])
 
 
@@ -104,5 +105,7 @@ def _as_unobserved(status: Json) -> Json:
     """Reset `observedGeneration`. A new object starts at generation 1, which its operator must not skip."""
     reset: Json = {"observedGeneration": 0} if isinstance(status.get("observedGeneration"), int) else {}
     if isinstance(conditions := status.get("conditions"), list):
-        reset["conditions"] = [_as_unobserved(one) if isinstance(one, dict) else one for one in conditions]
+        reset["conditions"] = [
+            _as_unobserved(entry) if isinstance(entry, dict) else entry for entry in conditions
+        ]
     return status | reset

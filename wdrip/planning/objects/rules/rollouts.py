@@ -107,8 +107,10 @@ class StatefulSet(Workload):
         spec = draft.content["spec"]
         ordinals = _list_ordinals(spec)
         removed = sum(ordinal not in ordinals for ordinal in _list_ordinals(live_spec))
-        deletes = spec.get("volumeClaimTemplates") and nested(spec, _RETENTION).get("whenScaled") == "Delete"
-        if removed and deletes:
+        deletes_claims = (
+            spec.get("volumeClaimTemplates") and nested(spec, _RETENTION).get("whenScaled") == "Delete"
+        )
+        if removed and deletes_claims:
             problem = (
                 f"it would delete the claims of {removed} of its pods (whenScaled: Delete), and no backup "
                 f"has their data; scale it to {len(ordinals)} first"
@@ -195,5 +197,5 @@ def _list_pods(stateful_set: Json) -> list[Ref]:
 
 
 def _is_gone(pod: Ref, context: Context) -> bool:
-    found = context.cluster.related.get(pod)
-    return kinds.is_terminating(found) if found else context.cluster.lacks(pod)
+    live_pod = context.cluster.related.get(pod)
+    return kinds.is_terminating(live_pod) if live_pod else context.cluster.lacks(pod)

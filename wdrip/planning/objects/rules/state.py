@@ -150,22 +150,22 @@ def find_release(item: Json) -> tuple[Key, int] | None:
 
 def _check_release(draft: Draft, context: Context) -> None:
     """Skip the backup's deployed Helm revision if newer revisions exist: only one can be deployed."""
-    found = find_release(draft.content)
-    if found is None or labels_of(draft.item).get("status") != "deployed":
+    recorded = find_release(draft.content)
+    if recorded is None or labels_of(draft.item).get("status") != "deployed":
         return
-    release, revision = found
-    revisions = context.cluster.releases.get(release, ())
+    (namespace, name), revision = recorded
+    revisions = context.cluster.releases.get((namespace, name), ())
     if newer := [str(number) for number in sorted(revisions) if number > revision]:
-        command = f"helm rollback {release[1]} {revision}" if revision in revisions else "helm upgrade"
+        command = f"helm rollback {name} {revision}" if revision in revisions else "helm upgrade"
         draft.warnings.append(
-            f"Helm has newer revisions of {release[1]} ({abbreviate_list(newer)}) than the restored objects; "
+            f"Helm has newer revisions of {name} ({abbreviate_list(newer)}) than the restored objects; "
             f"run `{command}` afterwards"
         )
         draft.skip_unless_named("the release would have two deployed revisions")
     elif revisions and revision not in revisions:
         draft.warnings.append(
-            f"Helm has other revisions of {release[1]}, perhaps of a new installation; check that "
-            f"`helm history {release[1]}` shows only one as deployed"
+            f"Helm has other revisions of {name}, perhaps of a new installation; check that "
+            f"`helm history {name}` shows only one as deployed"
         )
 
 
@@ -199,6 +199,6 @@ def _refers_to_pods(item: Json) -> bool:
     """True if an address of the Endpoints or EndpointSlice refers to a pod."""
     addresses = list(item.get("endpoints") or ())
     for subset in item.get("subsets") or ():
-        for found in pick(kinds.nested(subset), "addresses", "notReadyAddresses").values():
-            addresses += found
+        for entries in pick(kinds.nested(subset), "addresses", "notReadyAddresses").values():
+            addresses += entries
     return any(kinds.nested(address, "targetRef").get("kind") == "Pod" for address in addresses)

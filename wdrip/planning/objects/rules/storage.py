@@ -23,11 +23,12 @@ class Claim(Rule):
 
     def create(self, draft: Draft, context: Context) -> None:
         """Bind the claim to its old volume if possible. Otherwise report that it starts without its data."""
-        name, source = draft.item["spec"].get("volumeName"), _find_source(draft.item, context.backup)
-        if not name:
+        volume_name = draft.item["spec"].get("volumeName")
+        source = _find_source(draft.item, context.backup)
+        if not volume_name:
             if source and context.cluster.lacks(source):
                 draft.warnings.append(f"it stays Pending until its data source {source} exists")
-        elif problem := _bind(draft, name, context):
+        elif problem := _bind(draft, volume_name, context):
             context.has_data.setdefault(draft.key[0], False)
             draft.notes.append(f"without its data: {problem}")
             has_source = source is not None and not context.cluster.lacks(source)

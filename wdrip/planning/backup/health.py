@@ -37,20 +37,23 @@ def evaluate_backup_health(
     recording: see `assess_recording`.
     """
     recording = recording or Recording()
-    good = next((entry for entry in index.entries if entry.good), None)
+    last_good = next((entry for entry in index.entries if entry.good), None)
     # A backup dated in the future by a wrong clock must not hide that new ones are missing.
     past = [entry for entry in index.entries if entry.taken_at <= now + _GRACE]
     newest = max((entry.taken_at for entry in past), default=since)
     missed = _count_missed(policy, max(newest, since), now)
     age = now - next((entry.taken_at for entry in past if entry.good), since)
-    bad = index.entries[0].rejection if index.entries and not index.entries[0].good else ""
-    drilled = _find_last_drill(index, since, now)
+    rejection = index.entries[0].rejection if index.entries and not index.entries[0].good else ""
+    last_drill = _find_last_drill(index, since, now)
+    max_drill_age = max(
+        2 * timedelta(seconds=policy.drill_every_seconds), _age_after_two_missed_backups(policy, now)
+    )
     uncopied = _describe_overdue_copy(index, policy, now)
     problems = (
         (bool(exposed), Reason.BACKUPS_PUBLIC, exposed),
         (not scheduled, Reason.BACKUPS_UNSCHEDULED, "there is no schedule"),
         (paused, Reason.BACKUPS_PAUSED, "the schedule is paused"),
-        (bool(bad), Reason.BACKUP_BAD, f"the newest backup is bad: {bad}"),
+        (bool(rejection), Reason.BACKUP_BAD, f"the newest backup is bad: {rejection}"),
         (
             age > _max_age(policy, now),
             Reason.BACKUP_TOO_OLD,
@@ -61,12 +64,9 @@ def evaluate_backup_health(
         (bool(recording.reason), recording.reason, recording.message),
         (bool(uncopied), Reason.BACKUP_NOT_COPIED, uncopied),
         (
-            now - drilled
-            > max(
-                2 * timedelta(seconds=policy.drill_every_seconds), _age_after_two_missed_backups(policy, now)
-            ),
+            now - last_drill > max_drill_age,
             Reason.DRILL_MISSED,
-            f"no backup was restored in a drill since {drilled:{DATE_FORMAT}}",
+            f"no backup was restored in a drill since {last_drill:{DATE_FORMAT}}",
         ),
         (
             bool(index.not_understood),
@@ -77,8 +77,8 @@ def evaluate_backup_health(
         ),
     )
     reason, message = next(
-        ((reason, message) for found, reason, message in problems if found),
-        (Reason.BACKUP_RECENT, "") if good else (Reason.BACKUP_EXPECTED, "no backup was due yet"),
+        ((reason, message) for applies, reason, message in problems if applies),
+        (Reason.BACKUP_RECENT, "") if last_good else (Reason.BACKUP_EXPECTED, "no backup was due yet"),
     )
     if reason == Reason.BACKUP_TOO_OLD and failure:
         message += f"; the latest attempt failed: {failure}"
@@ -86,8 +86,8 @@ def evaluate_backup_health(
     return BackupHealth(
         ok=ok,
         reason=reason,
-        message=message if ok else f"{message}; {_describe_last_good(good)}",
-        last_good=good.taken_at if good is not None else None,
+        message=message if ok else f"{message}; {_describe_last_good(last_good)}",
+        last_good=last_good.taken_at if last_good is not None else None,
         scheduled=scheduled,
     )
 
@@ -109,12 +109,12 @@ def find_due_backup(
 
 def uncopied_since(index: BackupIndex) -> datetime | None:
     """Return the time since which no backup was copied to the second bucket; None if no copy is pending."""
-    wanted = [(entry, entry.second_copy) for entry in index.entries if entry.second_copy is not None]
-    waiting = list(takewhile(lambda pair: pair[1].copied_at is None, wanted))
-    if not waiting:
+    copies = [(entry, entry.second_copy) for entry in index.entries if entry.second_copy is not None]
+    pending = list(takewhile(lambda pair: pair[1].copied_at is None, copies))
+    if not pending:
         return None
-    entry, copy = waiting[-1]
-    return entry.taken_at if len(waiting) < len(wanted) else copy.due_since
+    entry, copy = pending[-1]
+    return entry.taken_at if len(pending) < len(copies) else copy.due_since
 
 
 def find_public_access(bucket: str, acl: str) -> Finding | None:

@@ -52,9 +52,9 @@ def plan_retention(
     """
     readable = [entry for entry in index.entries if entry.date not in unread]
     lost = tuple(entry for entry in readable if entry.path not in keys and not entry.is_copied)
-    own = [entry for entry in readable if entry not in lost and entry.cluster_uid == cluster_uid]
-    wanted = _select_retained(own, policy) | set(in_flight)
-    removed = tuple(entry for entry in own if entry.date not in wanted)
+    own_backups = [entry for entry in readable if entry not in lost and entry.cluster_uid == cluster_uid]
+    retained = _select_retained(own_backups, policy) | set(in_flight)
+    removed = tuple(entry for entry in own_backups if entry.date not in retained)
     dropped = {entry.date for entry in (*lost, *removed)}
     remaining = index.without(dropped)
     dates = {date for date in (names.backup_date(cluster, key) for key in keys) if date}

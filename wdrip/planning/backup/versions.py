@@ -40,8 +40,9 @@ class Minors(NamedTuple):
 
 def can_read(version: str, written_by: str) -> bool:
     """True if `version` can read data from `written_by`, which must be the same or the previous minor."""
-    (major, own), (other_major, other) = minor(version), minor(written_by)
-    return major == other_major and own - other in (0, 1)
+    reader_major, reader_minor = minor(version)
+    writer_major, writer_minor = minor(written_by)
+    return reader_major == writer_major and reader_minor - writer_minor in (0, 1)
 
 
 def changes_format(rollback: WayBack) -> bool:
@@ -56,10 +57,10 @@ def runs(record: ClusterRecord, machine: MachineState, release: Release) -> bool
 
 def are_workers_old(record: ClusterRecord, rollback: WayBack, machines: Iterable[MachineState]) -> bool:
     """True if no worker node has the new package, and none would be launched with it."""
+    if (record.worker_software or record.software) == rollback.new.software:
+        return False
     workers = (machine for machine in machines if machine.role == names.ROLE_WORKER)
-    return (record.worker_software or record.software) != rollback.new.software and not any(
-        runs(record, worker, rollback.new) and not runs(record, worker, rollback.old) for worker in workers
-    )
+    return all(runs(record, worker, rollback.old) for worker in workers if runs(record, worker, rollback.new))
 
 
 def template_of(record: ClusterRecord, rollback: WayBack, release: Release) -> Template:
@@ -76,14 +77,15 @@ def template_of(record: ClusterRecord, rollback: WayBack, release: Release) -> T
 
 def record_of_master(record: ClusterRecord, spec: str) -> ClusterRecord:
     """Return the record with the package and configuration of the master that has this `names.TAG_SPEC`."""
-    found, rollback = made_from(record, spec), record.way_back
+    at_launch = made_from(record, spec)
+    rollback = record.way_back
     if rollback is None:
-        return found
+        return at_launch
     for release in (rollback.old, rollback.new):
         if runs_package(record, spec, names.ROLE_MASTER, release.software):
-            is_known = found.software == release.software
-            return found if is_known else record.with_template(template_of(record, rollback, release))
-    return found
+            is_known = at_launch.software == release.software
+            return at_launch if is_known else record.with_template(template_of(record, rollback, release))
+    return at_launch
 
 
 def list_old_members(record: ClusterRecord, machines: Iterable[MachineState]) -> set[str]:
@@ -97,8 +99,9 @@ def list_held_backups(record: ClusterRecord, index: BackupIndex, now: datetime) 
     rollback = record.way_back
     if rollback is None or not rollback.is_open(now) or not changes_format(rollback):
         return []
-    old, own = Minors.of_package(rollback.old.software), index.of_cluster(record.uid).entries
-    return [entry for entry in own if entry.good and Minors.of_backup(entry) == old][:_HELD_BACKUPS]
+    old = Minors.of_package(rollback.old.software)
+    backups = index.of_cluster(record.uid).entries
+    return [entry for entry in backups if entry.good and Minors.of_backup(entry) == old][:_HELD_BACKUPS]
 
 
 def _merge(present: Any, start: Any, end: Any) -> Any:

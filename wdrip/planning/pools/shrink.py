@@ -40,26 +40,30 @@ UNREADABLE_VOLUMES_GRACE = timedelta(minutes=10)
 def plan_shrinking(context: PoolContext) -> Decision:
     """Remove the machines above the desired size."""
     plane, pool, machines = context.plane, context.pool, context.machines
-    excess, bounds = len(machines.confirmed) - pool.desired, pool.spec.autoscaling
+    excess = len(machines.confirmed) - pool.desired
+    bounds = pool.spec.autoscaling
     reason = f"pool {pool.name} scales down from {len(machines.active)} to {pool.desired}"
-    begun = [machine for machine in machines.confirmed if is_being_removed(plane, machine)][
-        : min(excess, MAX_REMOVALS)
-    ]
-    watched = pool.evicted is not None and any(machine.node_name in pool.evicted.nodes for machine in begun)
-    if bounds is not None and begun and not watched and len(machines.confirmed) <= bounds.max:
+    draining = [machine for machine in machines.confirmed if is_being_removed(plane, machine)]
+    draining = draining[: min(excess, MAX_REMOVALS)]
+    watched = pool.evicted is not None and any(
+        machine.node_name in pool.evicted.nodes for machine in draining
+    )
+    if bounds is not None and draining and not watched and len(machines.confirmed) <= bounds.max:
         # The autoscaler chose these machines. Passing a size makes the step recheck the autoscaler's rules.
-        return _wait_if_unreadable(context, begun) or _remove(context, begun, reason, pool.desired)
+        return _wait_if_unreadable(context, draining) or _remove(context, draining, reason, pool.desired)
     candidates = _sort_for_removal(context)
     if context.is_shrink_ordered:
-        return _remove_ordered(context, candidates, min(excess, context.memory.ordered_removals or 0), reason)
-    free = [machine for machine in candidates if not plane.why_held(machine)]
-    if not free:
+        return _remove_requested(
+            context, candidates, min(excess, context.memory.ordered_removals or 0), reason
+        )
+    removable = [machine for machine in candidates if not plane.why_held(machine)]
+    if not removable:
         return report_held(plane, candidates[0])
-    decision = remove_some(context, free, excess, reason)
+    decision = remove_some(context, removable, excess, reason)
     return watch_workloads(context, decision) if context.memory.ordered_removals == 0 else decision
 
 
-def _remove_ordered(
+def _remove_requested(
     context: PoolContext, candidates: Sequence[MachineState], number: int, reason: str
 ) -> Decision:
     """Remove machines after a user lowered the size.
@@ -68,27 +72,27 @@ def _remove_ordered(
     """
     plane = context.plane
     until = (context.memory.limit_changed or plane.at) + UNREADABLE_VOLUMES_GRACE
-    error = next(
-        filter(None, (plane.node_data(one).unknown for one in candidates if plane.why_held(one))), ""
-    )
+    read_errors = (plane.node_data(machine).unknown for machine in candidates if plane.why_held(machine))
+    error = next(filter(None, read_errors), "")
     if error and number < len(candidates) and plane.at < until:
         prefix = f"pool {context.pool.name} shrinks once volumes are readable, or at {until:%H:%M:%S} UTC: "
         return Wait(
             message=describe_failure(prefix, error), until=until, reason_code=Reason.WORKLOAD_UNREADABLE
         )
-    others = [
-        one for one in candidates[number:] if not (plane.node_data(one).volumes and plane.why_held(one))
+    fallbacks = [
+        machine
+        for machine in candidates[number:]
+        if not (plane.node_data(machine).volumes and plane.why_held(machine))
     ]
-    return with_target(remove_some(context, [*candidates[:number], *others], number, reason), ordered=True)
+    return with_target(remove_some(context, [*candidates[:number], *fallbacks], number, reason), ordered=True)
 
 
 def watch_workloads(context: PoolContext, decision: Decision) -> Decision:
     """Delay a removal until previously evicted workloads are Ready, then set `Target.watched` on it."""
     if not isinstance(decision, Act) or not context.pool.spec.drain.workload_timeout_seconds:
         return decision
-    return wait_for_workloads(context.plane, context.pool, context.facts) or with_target(
-        decision, watched=True
-    )
+    wait = wait_for_workloads(context.plane, context.pool, context.facts)
+    return wait or with_target(decision, watched=True)
 
 
 def remove_held(context: PoolContext) -> Decision | None:
@@ -104,9 +108,8 @@ def remove_some(
     context: PoolContext, candidates: Sequence[MachineState], number: int, reason: str
 ) -> Decision:
     """Remove the first `number` candidates. A machine whose deletion was rejected counts towards `number`."""
-    undeletable = sum(
-        is_undeletable(context.plane, one, context.facts) for one in candidates if not one.subscribed_until
-    )
+    pay_as_you_go = (machine for machine in candidates if not machine.subscribed_until)
+    undeletable = sum(is_undeletable(context.plane, machine, context.facts) for machine in pay_as_you_go)
     return _remove_first(context, candidates, min(max(0, number - undeletable), MAX_REMOVALS), reason)
 
 
@@ -140,8 +143,7 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
     tripped = is_tripped(len(had_node), len(machines.all) - len(machines.held))
     if removable := [machine for machine in failed if not tripped or machine not in had_node][:MAX_LAUNCHES]:
         minutes = JOIN_DEADLINE.total_seconds() / 60
-        problem = f"failed, or had no Node {minutes:g} minutes after the launch"
-        problem += "; being replaced"
+        problem = f"failed, or had no Node {minutes:g} minutes after the launch; being replaced"
         if attempt := find_failed_setup(plane, removable[0]):
             problem = f"failed in the set-up: {attempt.detail}"
         elif has_failed_rollout(plane, removable[0]):
@@ -194,7 +196,8 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
         failed += [machine.instance_id for machine in machines.held]
     rollout = find_rollout(plane, state)
     if rollout.is_active and active.intersection(planned) <= {machine.instance_id for machine in rollout.due}:
-        size -= (state.spec.strategy or Strategy()).limits(size)[1]
+        _, max_unavailable = (state.spec.strategy or Strategy()).limits(size)
+        size -= max_unavailable
     excess = len(active) if state.deleting else max(0, len(machines.confirmed) - size)
     # The Node may have been annotated during the drain, which no pass has seen yet.
     paused = {instance_of(node.name) for node in plane.observation.nodes if node.paused}
@@ -220,7 +223,8 @@ def list_held(plane: ControlPlane, pool: NodePoolState) -> list[Wait]:
     events = find_due(plane.memory, ready, plane.config.maintenance_windows, plane.at)
     due = {*plane.memory.held, *(event.instance_id for event in events)}
     due |= {machine.instance_id for machine in (*machines.failed, *find_rollout(plane, pool).held)}
-    return [report_held(plane, one) for one in machines.all if one.instance_id in due and plane.why_held(one)]
+    held = (machine for machine in machines.all if machine.instance_id in due and plane.why_held(machine))
+    return [report_held(plane, machine) for machine in held]
 
 
 def report_held(plane: ControlPlane, machine: MachineState) -> Wait:
@@ -237,8 +241,8 @@ def _sort_for_removal(context: PoolContext) -> list[MachineState]:
     """
     cordoned = {node.name for node in context.plane.observation.nodes or () if node.unschedulable}
     ready = frozenset(machine.instance_id for machine in context.machines.ready)
-    near = find_near(context.plane.memory, ready, context.plane.at)
-    due = {event.instance_id: rank for rank, event in reversed(list(enumerate(near)))}
+    events = find_near(context.plane.memory, ready, context.plane.at)
+    maintenance_rank = {event.instance_id: rank for rank, event in reversed(list(enumerate(events)))}
     outdated = {machine.instance_id for machine in context.rollout.due if context.rollout.is_active}
     empty = NodeLoad(pods=0, bare=0)
 
@@ -251,7 +255,7 @@ def _sort_for_removal(context: PoolContext) -> list[MachineState]:
             bool(context.plane.node_data(machine).volumes),
             machine.instance_id in ready,
             machine.instance_id not in outdated,
-            due.get(machine.instance_id, len(near)),
+            maintenance_rank.get(machine.instance_id, len(events)),
             machine.node_name not in cordoned,
             load.pods > 0,
             load.bare > 0,
@@ -276,16 +280,17 @@ def _remove_first(
     backoffs = [(removal_backoff(plane, machine, facts), machine) for machine in confirmed]
     if chosen := [machine for backoff, machine in backoffs if backoff is None][:limit]:
         return _wait_if_unreadable(context, chosen) or _remove(context, chosen, reason)
-    until, last, machine = min(
+    until, failure, machine = min(
         ((*backoff, machine) for backoff, machine in backoffs if backoff), key=lambda entry: entry[0]
     )
-    if last.refusal is not None:
+    if failure.refusal is not None:
         prefix = f"{machine.instance_id} of pool {context.pool.name} stays until {until:%H:%M:%S} UTC: "
-        message, rejected = last.describe_failure(prefix), Reason.REQUEST_REFUSED
+        message = failure.describe_failure(prefix)
     else:
-        message = f"{reason}, but {machine.instance_id} stays: {last.detail or 'its drain timed out'}"
-        message, rejected = f"{message}; next try at {until:%H:%M:%S} UTC", Reason.NOT_DELETABLE
-    reason_code = rejected if is_undeletable(plane, machine, facts) else Reason.DRAIN_BLOCKED
+        message = f"{reason}, but {machine.instance_id} stays: {failure.detail or 'its drain timed out'}"
+        message += f"; next try at {until:%H:%M:%S} UTC"
+    undeletable_reason = Reason.NOT_DELETABLE if failure.refusal is None else Reason.REQUEST_REFUSED
+    reason_code = undeletable_reason if is_undeletable(plane, machine, facts) else Reason.DRAIN_BLOCKED
     return Wait(message=message, until=until, reason_code=reason_code)
 
 

@@ -28,18 +28,17 @@ def effective_size(plane: ControlPlane, pool: NodePoolState, removing: Collectio
     bounds = pool.spec.autoscaling
     if bounds is None:
         return pool.desired
-    known = (plane.memory.pools or {}).get(pool.name)
-    if known is not None and known.size is not None and find_rollout(plane, pool).is_active:
+    pool_memory = (plane.memory.pools or {}).get(pool.name)
+    if pool_memory is not None and pool_memory.size is not None and find_rollout(plane, pool).is_active:
         # Use the remembered size, because the number of machines varies during a rollout.
-        return max(pool.desired, min(known.size, bounds.max))
+        return max(pool.desired, min(pool_memory.size, bounds.max))
     classified = classify_machines(plane, pool.name)
     machines = classified.confirmed
     staying = sum(
         not is_being_removed(plane, machine) and machine.instance_id not in removing for machine in machines
     )
-    if staying == pool.desired + 1 and find_near(
-        plane.memory, [machine.instance_id for machine in machines], plane.at
-    ):
+    instance_ids = [machine.instance_id for machine in machines]
+    if staying == pool.desired + 1 and find_near(plane.memory, instance_ids, plane.at):
         # The machine above the size replaces one that is due for the cloud's maintenance.
         return pool.desired
     # A surge machine becomes part of the size only if it could not be drained, and so is in use.
@@ -72,16 +71,16 @@ def contested_until(plane: ControlPlane, pool: NodePoolState) -> datetime | None
     if pool.spec.autoscaling is None:
         return None
     current, group = pool.spec.infra.desired_capacity, pool_group(pool.name)
-    written, overwritten = -1, None
+    last_written, overwritten_at = -1, None
     for attempt in plane.memory.attempts:
         if attempt.group == group and attempt.resize is not None:
             # If the autoscaler wrote the current value itself, no other writer has reset it.
-            if attempt.resize.before == current and written != current:
-                overwritten = attempt.finished
-            written = attempt.resize.after
-    if overwritten is None or written == current or plane.at >= overwritten + CONTESTED_FOR:
+            if attempt.resize.before == current and last_written != current:
+                overwritten_at = attempt.finished
+            last_written = attempt.resize.after
+    if overwritten_at is None or last_written == current or plane.at >= overwritten_at + CONTESTED_FOR:
         return None
-    return overwritten + CONTESTED_FOR
+    return overwritten_at + CONTESTED_FOR
 
 
 def effective_bounds(

@@ -62,7 +62,8 @@ def find_name_problems(name: str) -> tuple[Finding, ...]:
 def find_tag_count_problems(spec: NodePoolSpec, cluster_tags: Collection[str]) -> tuple[Finding, ...]:
     """Check that a machine has room for the tags of its pool, of the cluster and of wdrip."""
     # A machine with data disks also has the tag that counts them.
-    count, room = len({*spec.infra.tags, *cluster_tags}), MAX_TAGS_BESIDE_SPEC - bool(spec.infra.data_disks)
+    room = MAX_TAGS_BESIDE_SPEC - (1 if spec.infra.data_disks else 0)
+    count = len({*spec.infra.tags, *cluster_tags})
     if count <= room or not (cluster_tags or spec.infra.data_disks):
         return ()
     problem = f"the pool and iaas.tags have {count} tags together, and a machine has room for {room}"

@@ -17,18 +17,23 @@ def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineS
     An interrupted launch records no pair. Its machine is paired with the next outdated machine in its zone.
     """
     due = {machine.instance_id for machine in context.rollout.due}
-    waiting = {machine.instance_id: machine for machine in context.rollout.replaceable}
-    new = {one.instance_id: one for one in context.machines.ready if one.instance_id not in due}
+    unpaired = {machine.instance_id: machine for machine in context.rollout.replaceable}
+    new = {
+        machine.instance_id: machine for machine in context.machines.ready if machine.instance_id not in due
+    }
     pairs = [
-        (waiting.pop(old), new.pop(machine.instance_id))
+        (unpaired.pop(old), new.pop(machine.instance_id))
         for old, machine in find_replacements(context.plane, context.machines).items()
-        if old in waiting and machine.instance_id in new
+        if old in unpaired and machine.instance_id in new
     ]
-    for machine in sorted(new.values(), key=lambda one: (one.created, one.instance_id), reverse=True):
-        if len(pairs) >= context.surplus or not waiting:
+    newest_first = sorted(
+        new.values(), key=lambda machine: (machine.created, machine.instance_id), reverse=True
+    )
+    for machine in newest_first:
+        if len(pairs) >= context.surplus or not unpaired:
             break
-        same_zone = [old for old, other in waiting.items() if other.zone_id == machine.zone_id]
-        pairs.append((waiting.pop(next(iter(same_zone or waiting))), machine))
+        same_zone = [old for old, other in unpaired.items() if other.zone_id == machine.zone_id]
+        pairs.append((unpaired.pop(next(iter(same_zone or unpaired))), machine))
     return pairs[: max(context.surplus, 0)]
 
 
@@ -42,27 +47,27 @@ def remove_unused_surge(context: PoolContext) -> Decision | None:
         if old in unused and plane.nodes[machine.node_name].cordoned_by_wdrip and not plane.is_paused(old):
             target = Target(instance_id=old, node_name=machine.node_name, node_pool=pool.name)
             return context.act(StepKind.UNCORDON, target, f"{machine.node_name} is no longer being replaced")
-    if free := [machine for machine in unused.values() if not plane.why_held(machine)]:
-        reason = f"pool {pool.name} no longer needs the surge machine {describe_machines(free)}"
+    if removable := [machine for machine in unused.values() if not plane.why_held(machine)]:
+        reason = f"pool {pool.name} no longer needs the surge machine {describe_machines(removable)}"
         # Do not wait for the pods evicted from the old machine: they may be failing on the surge machine.
         watched = bool(pool.spec.drain.workload_timeout_seconds)
-        removal = shrink.remove_some(context, free, context.surplus, reason)
-        if pool.evicted and any(machine.node_name in pool.evicted.nodes for machine in free):
+        removal = shrink.remove_some(context, removable, context.surplus, reason)
+        if pool.evicted and any(machine.node_name in pool.evicted.nodes for machine in removable):
             return shrink.watch_workloads(context, removal)
         return shrink.with_target(removal, watched=watched)
     # If the rollout continues, a surge machine that now has local data replaces another machine instead.
-    return (
-        report_held(plane, next(iter(unused.values()))) if unused and not context.rollout.is_active else None
-    )
+    if unused and not context.rollout.is_active:
+        return report_held(plane, next(iter(unused.values())))
+    return None
 
 
 def _find_unused(context: PoolContext) -> dict[str, MachineState]:
     """Return the surge machines that will replace nothing, by the instance id of the machine that stays."""
     plane, rollout, stall = context.plane, context.rollout, context.memory.stall
-    launched = find_replacements(plane, context.machines) or _guess_replacements(context)
+    replacements = find_replacements(plane, context.machines) or _guess_replacements(context)
     due = {machine.instance_id for machine in rollout.due}
     being_replaced = {machine.instance_id for machine in rollout.replaceable if rollout.is_active}
-    maintained = {event.instance_id for event in find_near(plane.memory, launched, plane.at)}
+    near_maintenance = {event.instance_id for event in find_near(plane.memory, replacements, plane.at)}
     held = {machine.instance_id for machine in context.machines.active if plane.why_held(machine)}
 
     def is_used(old: str, new: MachineState) -> bool:
@@ -70,11 +75,10 @@ def _find_unused(context: PoolContext) -> dict[str, MachineState]:
         if old in being_replaced:
             return new.instance_id not in due
         has_stalled = stall is not None and stall.at > new.created
-        return (
-            old in maintained - held and not has_stalled and not plane.memory.last(old, StepKind.SHRINK_POOL)
-        )
+        was_removal_tried = plane.memory.last(old, StepKind.SHRINK_POOL) is not None
+        return old in near_maintenance and not (old in held or has_stalled or was_removal_tried)
 
-    return {old: new for old, new in launched.items() if not is_used(old, new)}
+    return {old: new for old, new in replacements.items() if not is_used(old, new)}
 
 
 def _guess_replacements(context: PoolContext) -> dict[str, MachineState]:
@@ -89,5 +93,6 @@ def _guess_replacements(context: PoolContext) -> dict[str, MachineState]:
         new = [machine for machine in new if change.started <= machine.created <= (change.ended or plane.at)]
     else:
         return {}
-    old = sorted(ready[: -context.surplus], key=lambda one: not plane.nodes[one.node_name].cordoned_by_wdrip)
+    old = ready[: -context.surplus]
+    old.sort(key=lambda machine: not plane.nodes[machine.node_name].cordoned_by_wdrip)
     return {machine.instance_id: surge for machine, surge in zip(old, new, strict=False)}

@@ -103,7 +103,8 @@ def _choose(
     scaling: Mapping[str, ScalingDecision],
 ) -> Plan:
     """Run the planners through the gates, and choose among their decisions by priority."""
-    pacer, gated = Pacer(plane, released), list[Decision]()
+    pacer = Pacer(plane, released)
+    gated: list[Decision] = []
     admit = _make_gate(pacer)
 
     def gate(decision: Decision) -> Decision:
@@ -119,7 +120,7 @@ def _choose(
         chosen = first_of((*urgent, gate(plan_control_plane(plane)), gate(alarm)))
         return Plan(chosen, chosen, frozenset(pacer.pending), scaling)
     control_plane, workers = _heal(plane, gate)
-    growth = plan_masters(plane, gate)
+    master_scaling = plan_masters(plane, gate)
     maintenance = Maintenance(plane.config.maintenance_windows, plane.at)
     stage = gate(guard_step(plane, plan_roll_forward(plane) or plan_stage(plane, observed.pools)))
     decisions = (
@@ -129,7 +130,7 @@ def _choose(
         *workers,
         wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET, ApiRead.NODE_POOLS),
         gate(plan_crds(plane, stored)),
-        growth,
+        master_scaling,
         gate(maintenance.admit(plan_certificates(plane), plan_certificates(plane, RENEW_OUTSIDE_WINDOW))),
         gate(maintenance.admit(plan_defragmentation(plane), plan_defragmentation(plane, urgent=True))),
         # Gated once more as a whole, because growing several pools is one step.
@@ -139,7 +140,9 @@ def _choose(
     # A Node that cannot be deleted may stay for days, and must not hide the other waits.
     chosen = first_of(sorted(decisions, key=lambda decision: decision in workers and _has_failed(decision)))
     # Problems of worker nodes do not belong in the MasterSet's status.
-    masters = first_of((control_plane, wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET), growth))
+    masters = first_of(
+        (control_plane, wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET), master_scaling)
+    )
     waits = tuple(decision for decision in (*decisions, *gated) if isinstance(decision, Wait))
     pending, deferred = frozenset(pacer.pending), tuple(maintenance.deferred)
     complete = plane.nodes_readable and plane.observation.node_pools is not None
@@ -166,7 +169,8 @@ def _heal(plane: ControlPlane, gate: Gate) -> tuple[Decision, tuple[Decision, ..
     def guard(decision: Decision) -> Decision:
         return gate(guard_step(plane, decision))
 
-    outage, paused = plan_control_plane(plane), report_paused_masters(plane.memory)
+    outage = plan_control_plane(plane)
+    paused = report_paused_masters(plane.memory)
     if not isinstance(outage, Settled):
         return first_of((paused, guard(outage))), ()
     masters = first_of([guard(plan_orphaned_member(plane) or Settled()), heal_masters(plane, gate), paused])

@@ -20,25 +20,26 @@ def list_candidates(plane: ControlPlane, observed: Observed) -> list[Sequence[Ma
     plane: with the memory of the previous pass.
     """
     ids = [machine.instance_id for machine in plane.observation.machines]
-    maintained = {event.instance_id for event in find_near(plane.memory, ids, plane.at)}
-    suspects = {*maintained, *plane.memory.held}
+    near_maintenance = {event.instance_id for event in find_near(plane.memory, ids, plane.at)}
+    suspects = {*near_maintenance, *plane.memory.held}
     groups: list[Sequence[MachineState]] = []
     if _may_remove_master(plane) or any(master.id in suspects for master in plane.masters):
         groups.append([master.machine for master in plane.masters])
-    failed_removals, scaled_down = find_failed_removals(plane.memory), _find_scaled_down(plane, observed)
+    failed_removals = find_failed_removals(plane.memory)
+    scaled_down = _find_scaled_down(plane, observed)
     for pool in plane.observation.node_pools or ():
         machines = classify_machines(plane, pool.name)
         stable = {machine.instance_id for machine in machines.ready if _is_stable(plane, machine)} - suspects
-        queue = _list_surplus(plane, pool, machines.active, scaled_down=pool.name in scaled_down)
+        surplus = _list_surplus(plane, pool, machines.active, scaled_down=pool.name in scaled_down)
         rollout = find_rollout(plane, pool)
         urgent = [machine for machine in machines.all if machine.instance_id not in stable]
-        urgent += [machine for machine in (*queue, *rollout.due) if machine.instance_id in failed_removals]
-        groups += [*([machine] for machine in urgent), () if rollout.failure else rollout.replaceable, queue]
-    had_node = {
-        *plane.memory.joined,
-        *(m.instance_id for m in plane.observation.machines if m.node_name in plane.nodes),
-    }
-    return [joined for group in groups if (joined := [one for one in group if one.instance_id in had_node])]
+        urgent += [machine for machine in (*surplus, *rollout.due) if machine.instance_id in failed_removals]
+        groups += [[machine] for machine in urgent]
+        groups += [() if rollout.failure else rollout.replaceable, surplus]
+    with_node = (machine for machine in plane.observation.machines if machine.node_name in plane.nodes)
+    joined = {*plane.memory.joined, *(machine.instance_id for machine in with_node)}
+    groups = [[machine for machine in group if machine.instance_id in joined] for group in groups]
+    return [group for group in groups if group]
 
 
 def _is_stable(plane: ControlPlane, machine: MachineState) -> bool:

@@ -65,14 +65,16 @@ class Deadlock:
 
 def list_webhooks(kind: str, configurations: Iterable[Mapping[str, Any]]) -> list[Webhook]:
     """List the webhooks in configurations (JSON) of one kind."""
-    found = []
+    webhooks = []
     for configuration in configurations:
         for webhook in configuration.get("webhooks") or ():
             service = webhook.get("clientConfig", {}).get("service") or {}
-            closed = webhook.get("failurePolicy") != "Ignore"
-            where = service.get("namespace", ""), service.get("name", "")
-            found.append(Webhook(webhook["name"], kind, configuration["metadata"]["name"], closed, *where))
-    return found
+            fails_closed = webhook.get("failurePolicy") != "Ignore"
+            service_key = service.get("namespace", ""), service.get("name", "")
+            webhooks.append(
+                Webhook(webhook["name"], kind, configuration["metadata"]["name"], fails_closed, *service_key)
+            )
+    return webhooks
 
 
 def find_worst_deadlock(
@@ -82,15 +84,15 @@ def find_worst_deadlock(
 
     essential: namespaces of the pods that every Node needs.
     """
-    by_name = {webhook.name: webhook for webhook in webhooks if webhook.fails_closed}
-    by_name = {webhook.name: webhook for webhook in webhooks} | by_name
+    by_name = {webhook.name: webhook for webhook in webhooks}
+    by_name |= {webhook.name: webhook for webhook in webhooks if webhook.fails_closed}
     refused = [(dry_run, by_name.get(dry_run.refusal.name)) for dry_run in dry_runs]
     waits_for = {
         dry_run.namespace: webhook.namespace
         for dry_run, webhook in refused
         if webhook and dry_run.blocked is BlockedKind.POD and dry_run.refusal.unreachable
     }
-    described = [_describe(dry_run, webhook, waits_for, essential) for dry_run, webhook in refused]
+    described = [_find_deadlock(dry_run, webhook, waits_for, essential) for dry_run, webhook in refused]
     return min(filter(None, described), default=None)
 
 
@@ -107,7 +109,7 @@ def _is_in_cycle(namespace: str, waits_for: Mapping[str, str]) -> bool:
     return False
 
 
-def _describe(
+def _find_deadlock(
     dry_run: RefusedDryRun, webhook: Webhook | None, waits_for: Mapping[str, str], essential: Collection[str]
 ) -> Deadlock | None:
     """Return the blocker that a rejected dry run reveals; None if it does not deadlock the cluster.

@@ -72,19 +72,20 @@ def resolve_source(
     """
     if not request.source:
         return RecoverySource(target.name, uid, key_id)
-    named = index.find_entry(request.date) if request.date else None
-    itself = request.source == target.name
-    if itself and (request.date is None or (named is not None and named.cluster_uid == target.uid)):
+    backup = index.find_entry(request.date) if request.date else None
+    has_target_name = request.source == target.name
+    is_own_backup = request.date is None or (backup is not None and backup.cluster_uid == target.uid)
+    if has_target_name and is_own_backup:
         raise InvalidInput(
             "--from",
             f"is {target.name} itself",
             f"leave it out to recover {target.name} in place, or add --backup with a backup of an earlier "
             f"{target.name}",
         )
-    if named is None:
-        return RecoverySource(request.source, uid, key_id, earlier=itself)
-    earlier = itself or (bool(uid) and named.cluster_uid != uid)
-    return RecoverySource(request.source, named.cluster_uid, key_id, earlier)
+    if backup is None:
+        return RecoverySource(request.source, uid, key_id, earlier=has_target_name)
+    earlier = has_target_name or (bool(uid) and backup.cluster_uid != uid)
+    return RecoverySource(request.source, backup.cluster_uid, key_id, earlier)
 
 
 def plan_recovery(
@@ -118,11 +119,11 @@ def plan_recovery(
         raise _no_backup_error(source, target, index, rejections)
     in_place = source.name == target.name and not source.earlier
     # A user who chooses an older backup knows that the newer ones are good.
-    known = {entry.date for entry in usable} if date else ()
+    known_good = {entry.date for entry in usable} if date else ()
     unused = [
         other
         for other in sorted([*rejections, *index.not_understood], reverse=True)
-        if other > chosen.date and other not in known
+        if other > chosen.date and other not in known_good
     ]
     return RecoveryPlan(
         target=target.name,
@@ -176,7 +177,7 @@ def describe_unusable(
             f"it is from etcd {entry.etcd_version}, which etcd {target.etcd_version} does not read",
         ),
     )
-    return next((message for found, message in problems if found), "")
+    return next((message for applies, message in problems if applies), "")
 
 
 def require_usable_base(
@@ -243,7 +244,8 @@ def plan_pool_rebinding(
     It removes zones that the target lacks, and an image from another region. For a removed field (None), the
     target's configuration applies.
     """
-    infra, changes = pool.get("infra") or {}, dict[str, list[str] | None]()
+    infra = pool.get("infra") or {}
+    changes: dict[str, list[str] | None] = {}
     zones = infra.get("zones") or []
     available = [zone for zone in zones if zone in target.config.iaas.all_zones]
     if zones and available != zones:
@@ -293,13 +295,13 @@ def with_local_volumes(
     held: the instance ids of the held machines.
     """
     known = volumes or {}
-    found = [f"the data of the held machine {machine}" for machine in sorted(held) if machine not in known]
-    found += [f"{volume.describe()} on {machine}" for machine in sorted(known) for volume in known[machine]]
-    if more := len(found[MAX_LISTED_VOLUMES:]):
-        found[MAX_LISTED_VOLUMES:] = [f"{more} more volumes"]
+    losses = [f"the data of the held machine {machine}" for machine in sorted(held) if machine not in known]
+    losses += [f"{volume.describe()} on {machine}" for machine in sorted(known) for volume in known[machine]]
+    if more := len(losses[MAX_LISTED_VOLUMES:]):
+        losses[MAX_LISTED_VOLUMES:] = [f"{more} more volumes"]
     # This is text in `loss`: earlier clients would reject a new field in every plan after a lost quorum.
     unknown = ", and any local volumes of the old machines (unknown)" if volumes is None else ""
-    return plan.model_copy(update={"local_volumes": tuple(found), "loss": plan.loss + unknown})
+    return plan.model_copy(update={"local_volumes": tuple(losses), "loss": plan.loss + unknown})
 
 
 def _require_usable(

@@ -68,10 +68,11 @@ def merge_settings(
     # No data depends on OIDC or auditing being off, so the target's settings apply if the backup has none.
     has_oidc = old.oidc is not None or any(name.startswith("oidc-") for name in old.api_server.extra_args)
     has_audit = old.audit_policy is not None
-    more = {"api_server": (("oidc-*",) if has_oidc else ()) + (("audit-*",) if has_audit else ())}
+    api_patterns = [pattern for pattern, used in (("oidc-*", has_oidc), ("audit-*", has_audit)) if used]
+    from_backup = {**_FROM_BACKUP, "api_server": (*_FROM_BACKUP["api_server"], *api_patterns)}
     components = {
-        field: _merge_arguments(getattr(old, field), getattr(new, field), (*patterns, *more.get(field, ())))
-        for field, patterns in _FROM_BACKUP.items()
+        field: _merge_arguments(getattr(old, field), getattr(new, field), patterns)
+        for field, patterns in from_backup.items()
     }
     kubernetes = new.model_copy(
         update={

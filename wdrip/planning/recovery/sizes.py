@@ -42,7 +42,8 @@ def compare_sizes(
     choice: SizesChoice, at_backup: StoredObjects | None, now: StoredObjects | None, masters: int
 ) -> Sizes:
     """Return the sizes that a recovery offer shows. masters: the current number, used if `now` is None."""
-    before, after = at_backup.desired if at_backup else {}, now.desired if now else {}
+    before = at_backup.desired if at_backup else {}
+    after = now.desired if now else {}
     return Sizes(
         choice=choice,
         recorded=at_backup is not None,
@@ -138,12 +139,12 @@ def _target_on_other_cluster(name: str, stored: StoredObjects) -> _PoolTarget:
 def _target_in_place(restored: Json, stored: StoredObjects, existing: int) -> _PoolTarget:
     """Return the size of a pool from the cluster's own backup. existing: its number of machines."""
     name = restored["metadata"]["name"]
-    now = stored.pool(name)
+    stored_pool = stored.pool(name)
     if name in stored.deleted:
         # A pool that was created after the deletion only reuses the name, so keep it.
         return _PoolTarget(deleted=not _created_after(restored, stored.seen))
-    if now is not None:
-        return _PoolTarget(same_size_as=now)
+    if stored_pool is not None:
+        return _PoolTarget(same_size_as=stored_pool)
     if name in stored.left_out:
         # It may be autoscaled by now, and have more machines than the stored number.
         return _PoolTarget(same_size_as=_resize(restored, max(stored.left_out[name], existing)))
@@ -162,11 +163,11 @@ def _created_after(restored: Json, time: datetime) -> bool:
 
 def _resize(restored: Json, count: int) -> StoredObject:
     """Return the restored pool with this size, and with autoscaling bounds that allow it."""
-    own = StoredObject.of(restored)
+    pool = StoredObject.of(restored)
     changes: Json = {"infra": {"desiredCapacity": count}}
-    if bounds := own.spec.get("autoscaling"):
+    if bounds := pool.spec.get("autoscaling"):
         changes["autoscaling"] = {"min": min(bounds["min"], count), "max": max(bounds["max"], count)}
-    return own.model_copy(update={"spec": _merge(own.spec, changes)})
+    return pool.model_copy(update={"spec": _merge(pool.spec, changes)})
 
 
 @dataclass(frozen=True)
@@ -193,10 +194,9 @@ def _plan_pool(restored: Json, target: _PoolTarget) -> _PoolChange:
     if target.same_size_as:
         return _PoolChange(name, {}, recreated=target.same_size_as)
     if target.at_least:
-        own = StoredObject.of(restored)
-        return _PoolChange(
-            name, {}, recreated=own.model_copy(update={"spec": _merge(own.spec, changes)}), note=target.note
-        )
+        pool = StoredObject.of(restored)
+        resized = pool.model_copy(update={"spec": _merge(pool.spec, changes)})
+        return _PoolChange(name, {}, recreated=resized, note=target.note)
     return _PoolChange(name, {})
 
 
@@ -208,7 +208,7 @@ def _patch_to_match(spec: Json, wanted: Json) -> Json:
     changes: Json = {}
     if "strategy" in spec or "strategy" in wanted:
         keys = ("strategy", "infra", "kubeletArguments", "setup")
-        changes = _merge_patch(*({key: side.get(key) for key in keys} for side in (spec, wanted)))
+        changes = _merge_patch({key: spec.get(key) for key in keys}, {key: wanted.get(key) for key in keys})
     elif explicit_capacity(spec) != explicit_capacity(wanted):
         changes["infra"] = {"desiredCapacity": explicit_capacity(wanted)}
     for key in ("autoscaling", "deletionProtection"):
@@ -256,5 +256,6 @@ def _plan_replicas(
     if restored is None:
         return None
     before = int(restored["spec"]["replicas"])
-    wanted = stored.replicas if stored and in_place else max(before, stored.replicas if stored else masters)
+    current = stored.replicas if stored else masters
+    wanted = current if stored and in_place else max(before, current)
     return None if wanted == before else wanted

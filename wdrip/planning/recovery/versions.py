@@ -31,7 +31,8 @@ def without_rollout(record: ClusterRecord) -> ClusterRecord:
     if previous and rollback:
         workers = record.worker_software or record.software
         steps = (previous.software, record.software), (previous.worker_software, workers)
-        if any(before == rollback.new.software != after for before, after in steps):
+        upgraded = rollback.new.software
+        if any(before == upgraded and after != upgraded for before, after in steps):
             return record
     return record.with_template(previous)
 
@@ -58,11 +59,8 @@ def choose_in_place(
     base, rollback = without_rollout(record), record.way_back
     if rollback is None or base.software is None:
         return base
-    needed, old, new = (
-        Minors.of_backup(backup),
-        Minors.of_package(rollback.old.software),
-        Minors.of_package(rollback.new.software),
-    )
+    needed = Minors.of_backup(backup)
+    old, new = Minors.of_package(rollback.old.software), Minors.of_package(rollback.new.software)
     if old == new or needed not in (old, new):
         return base
     release = rollback.old if needed == old and are_workers_old(record, rollback, machines) else rollback.new
@@ -165,14 +163,14 @@ def _find_written_template(recovered: ClusterRecord, at_backup: ClusterRecord) -
     Returns None if they match the recovered cluster's settings. They can differ because a change writes that
     ConfigMap before it replaces any master.
     """
-    change, own = at_backup.change, recovered.config.kubernetes
+    change = at_backup.change
     begun = [stage.template for stage in change.stages[: change.index + 1]] if change else []
     templates = [*reversed(begun), change.previous if change else None, at_backup.template]
-    for kubelet in (found.config.kubernetes.kubelet for found in templates if found and found.config):
-        if kubelet != own.kubelet:
-            config = recovered.config.model_copy(
-                update={"kubernetes": own.model_copy(update={"kubelet": kubelet})}
-            )
+    configs = (template.config for template in templates if template and template.config)
+    for kubelet in (written.kubernetes.kubelet for written in configs):
+        if kubelet != recovered.config.kubernetes.kubelet:
+            kubernetes = recovered.config.kubernetes.model_copy(update={"kubelet": kubelet})
+            config = recovered.config.model_copy(update={"kubernetes": kubernetes})
             return recovered.template.model_copy(update={"config": config})
     return None
 
@@ -181,7 +179,8 @@ def _list_pending_stages(
     chosen: ClusterRecord, at_backup: ClusterRecord, *, encrypted: bool
 ) -> tuple[ChangeStage, ...]:
     """Return the cluster-wide stages of a change that had not run yet when the backup was taken."""
-    pending, rollback = at_backup.change.remaining if at_backup.change else [], at_backup.way_back
+    pending = at_backup.change.remaining if at_backup.change else []
+    rollback = at_backup.way_back
     is_older = minor(at_backup.kubernetes_version) < minor(chosen.kubernetes_version)
     is_unfinished = (
         rollback is not None
@@ -191,7 +190,5 @@ def _list_pending_stages(
     )
     is_before_encryption = chosen.change is not None and not at_backup.config.kubernetes.encrypt_secrets
     has_plain_secrets = is_before_encryption or any(stage.kind is REWRITE_SECRETS.kind for stage in pending)
-    return (
-        *(_FINISH if is_older or is_unfinished else ()),
-        *[REWRITE_SECRETS] * (encrypted and has_plain_secrets),
-    )
+    stages = _FINISH if is_older or is_unfinished else ()
+    return (*stages, REWRITE_SECRETS) if encrypted and has_plain_secrets else stages

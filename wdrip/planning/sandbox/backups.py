@@ -62,7 +62,8 @@ def is_full_drill_due(policy: BackupPolicy, drills: FullDrills | None, now: date
     every = timedelta(seconds=policy.full_drill_every_seconds)
     result = drills.result
     passed = result is not None and result.ok and result.finished_at >= drills.last_started
-    return not timedelta() <= now - drills.last_started < (every if passed else min(every, RETRY_AFTER))
+    interval = every if passed else min(every, RETRY_AFTER)
+    return not timedelta() <= now - drills.last_started < interval
 
 
 def describe_unreadable(unreadable: Mapping[str, str]) -> str:

@@ -51,8 +51,13 @@ def _has_rotated_key(cluster: StoredCluster) -> bool:
 def _has_network_settings(cluster: StoredCluster) -> bool:
     """True if the cluster has settings that earlier versions would omit from the stack and new machines."""
     config = cluster.record.config
-    machines = config.iaas.deployment_set or config.iaas.metadata_tokens != "optional"
-    return bool(config.iaas.vpc or machines or config.api_endpoint.is_restricted or config.runtime.registries)
+    has_machine_settings = config.iaas.deployment_set or config.iaas.metadata_tokens != "optional"
+    return bool(
+        config.iaas.vpc
+        or has_machine_settings
+        or config.api_endpoint.is_restricted
+        or config.runtime.registries
+    )
 
 
 def _is_changing(cluster: StoredCluster) -> bool:

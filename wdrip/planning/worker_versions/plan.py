@@ -248,7 +248,7 @@ def find_rollback_version(
 
 
 def _is_newer(use: VersionUse, versions: Sequence[VersionUse], deployment: Deployment) -> bool:
-    current = next((use for use in versions if use.version.build_id == deployment.current), None)
+    current = next((other for other in versions if other.version.build_id == deployment.current), None)
     return current is None or use.version.created > current.version.created
 
 

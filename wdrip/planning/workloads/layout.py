@@ -45,7 +45,8 @@ class Layout:
 
     def place(self, pod: PodState, among: Sequence[SimulatedNode] | None = None) -> SimulatedNode | None:
         """Place the pod on the first Node of `among` (default: all) on which it fits, and return it."""
-        checks, cpu = self._build_checks(pod), pod.requests.get("cpu", 0)
+        checks = self._build_checks(pod)
+        cpu = pod.requests.get("cpu", 0)
         for target in self.nodes if among is None else among:
             # Most Nodes lack CPU, and that is the cheapest check.
             if (not cpu or target.free.get("cpu", 0) >= cpu) and not _first_failure(checks, target):
@@ -99,7 +100,8 @@ class Layout:
 
     def _build_rule_check(self, pod: PodState, rule: PodRule) -> _Check:
         """Return a function that says why the pod would violate the rule on a node; empty if it fits."""
-        counts, matches_itself = self._count_matches(rule), _matches(rule, pod)
+        counts = self._count_matches(rule)
+        matches_itself = _matches(rule, pod)
 
         def check_anti_affinity(target: SimulatedNode) -> str:
             domain = _domain(rule, target)
@@ -125,14 +127,10 @@ class Layout:
 
     def _eligible_domains(self, rule: PodRule, pod: PodState) -> frozenset[str]:
         """Return the domains of the Nodes that the pod selects. The cache assumes that no Node is removed."""
-        topology, tolerations = rule.topology, pod.tolerations if rule.honors_taints else None
-        key = (
-            topology,
-            tolerations,
-            frozenset(pod.node_selector.items()),
-            pod.node_affinity,
-            len(self.nodes),
-        )
+        topology = rule.topology
+        tolerations = pod.tolerations if rule.honors_taints else None
+        selector = frozenset(pod.node_selector.items())
+        key = (topology, tolerations, selector, pod.node_affinity, len(self.nodes))
         if key not in self._domains:
             nodes = (target.node for target in self.nodes if scheduling.matches_node(pod, target.node))
             nodes = (node for node in nodes if not rule.honors_taints or scheduling.tolerates_node(pod, node))

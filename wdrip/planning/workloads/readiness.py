@@ -52,17 +52,19 @@ def plan_evictions(
     resumed: an earlier step has begun the drain.
     """
     cost = assess_removal(workload, nodes, coming)
-    ready_nodes, replicas = list_ready_nodes(workload), count_replicas(workload.pods)
+    ready_nodes = list_ready_nodes(workload)
+    replicas = count_replicas(workload.pods)
     with_volumes = cost.pods_with_volumes
     # Do not wait for a workload's only replica if it loses its volume. With several replicas, each must
     # resync before the next is evicted.
     unprotected = {pod.full_name for pod in cost.evicted if replicas[pod.workload] <= 1} & with_volumes
+    stranded = list(cost.stranded)
     if ordered:
-        unprotected = {
-            *(unprotected if replicated else with_volumes),
-            *(found.pod.full_name for found in cost.stranded if found.pinned),
-        }
-    if stranded := [found for found in cost.stranded if not (ordered and found.pod.full_name in unprotected)]:
+        unprotected |= {entry.pod.full_name for entry in stranded if entry.pinned}
+        if not replicated:
+            unprotected |= with_volumes
+        stranded = [entry for entry in stranded if entry.pod.full_name not in unprotected]
+    if stranded:
         return EvictionPlan(stranded[0].describe())
     watched = [
         pod
@@ -79,21 +81,24 @@ def plan_evictions(
         return EvictionPlan(why)
     while_cordoned = assess_removal(workload, nodes, _as_drained(workload, nodes))
     waits_for_room = [
-        found.pod for found in while_cordoned.stranded if found.pod.full_name not in unprotected
+        entry.pod for entry in while_cordoned.stranded if entry.pod.full_name not in unprotected
     ]
     delayed = frozenset(pod.workload for pod in (*losing_data, *waits_for_room))
     after_deletion = bool(coming or delayed)
-    last = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in unprotected}
-    if not last:
+    last_replicas = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in unprotected}
+    if not last_replicas:
         return EvictionPlan(ready=ready, after_deletion=after_deletion, delayed=delayed)
-    siblings = [pod for pod in watched if pod.workload in last and pod is not last[pod.workload]]
-    first = _select_movable(siblings, while_cordoned, resumed=resumed)
-    for name, pod in last.items():
-        if all(sibling.workload != name for sibling in first):
+    siblings = [
+        pod for pod in watched if pod.workload in last_replicas and pod is not last_replicas[pod.workload]
+    ]
+    movable = _select_movable(siblings, while_cordoned, resumed=resumed)
+    for name, pod in last_replicas.items():
+        if all(sibling.workload != name for sibling in movable):
             return EvictionPlan(f"pod {pod.full_name} would be the last Ready replica of {_describe(name)}")
     # If some pods can start only after the machine's deletion, evict nothing but the movable replicas now.
-    keep = {pod.full_name for pod in (cost.evicted if after_deletion else (*last.values(), *siblings))}
-    return EvictionPlan(keep=frozenset(keep - {pod.full_name for pod in first}), ready=ready)
+    staying = cost.evicted if after_deletion else (*last_replicas.values(), *siblings)
+    keep = {pod.full_name for pod in staying}
+    return EvictionPlan(keep=frozenset(keep - {pod.full_name for pod in movable}), ready=ready)
 
 
 def _why_volume_is_needed(
@@ -118,12 +123,12 @@ def _as_drained(workload: Workload, nodes: Collection[str]) -> list[NodeCapacity
 
 def _select_movable(pods: Sequence[PodState], cost: RemovalCost, *, resumed: bool) -> list[PodState]:
     """Return the pods that can run on existing Nodes. A pod that tolerates the cordon is tried only once."""
-    tied = {*cost.pods_with_volumes, *(found.pod.full_name for found in cost.stranded)}
+    unmovable = {*cost.pods_with_volumes, *(stranded.pod.full_name for stranded in cost.stranded)}
     return [
         pod
         for pod in pods
-        if pod.full_name not in tied
-        and not (resumed and any(tolerates(one, CORDON) for one in pod.tolerations))
+        if pod.full_name not in unmovable
+        and not (resumed and any(tolerates(toleration, CORDON) for toleration in pod.tolerations))
     ]
 
 
@@ -136,17 +141,19 @@ def find_unready(
     name: str, expected: int, pods: Sequence[PodState], ready_nodes: Collection[str]
 ) -> UnreadyWorkload | None:
     """Return why the workload has fewer Ready pods than expected; None if it has enough."""
-    own = [pod for pod in pods if pod.workload == name and needs_eviction(pod)]
-    ready = count_ready(own, ready_nodes)[name]
+    replicas = [pod for pod in pods if pod.workload == name and needs_eviction(pod)]
+    ready = count_ready(replicas, ready_nodes)[name]
     if ready >= expected:
         return None
     state = f"{_describe(name)} has {ready} of {expected} Ready pods"
-    if waiting := [pod for pod in own if not pod.deleting and not is_serving(pod, ready_nodes)]:
+    if waiting := [pod for pod in replicas if not pod.deleting and not is_serving(pod, ready_nodes)]:
         pod = max(waiting, key=lambda pod: (pod.created, pod.name))
         reason = (pod.not_ready or "its Node is not Ready")[:_MAX_REASON_LENGTH]
         return UnreadyWorkload(message=f"{state}; pod {pod.name}: {reason}", pod_created=pod.created)
-    if ending := [pod.name for pod in own if pod.deleting]:
-        return UnreadyWorkload(message=f"{state}; pod {ending[0]} is still terminating", terminating=True)
+    if terminating := [pod.name for pod in replicas if pod.deleting]:
+        return UnreadyWorkload(
+            message=f"{state}; pod {terminating[0]} is still terminating", terminating=True
+        )
     return UnreadyWorkload(message=f"{state}, and has created no new pod; see its Events")
 
 

@@ -66,32 +66,39 @@ def assess_removal(
     coming: the replacement Nodes that do not exist yet, without the capacity that DaemonSets will use. The
     simulation is fastest if they are in the order of `nodes`.
     """
-    removed, on_node = frozenset(nodes), group_by_node(workload.pods)
+    removed = frozenset(nodes)
+    on_node = group_by_node(workload.pods)
     locations = VolumeLocations(workload.nodes, workload.volumes)
     volumes = {
-        name: found
+        name: local_volumes
         for name in sorted(removed)
-        if (found := locations.find_data(name, on_node.get(name, ())).volumes)
+        if (local_volumes := locations.find_data(name, on_node.get(name, ())).volumes)
     }
     evicted = [
         pod for pod in workload.pods if pod.node in removed and needs_eviction(pod) and not pod.deleting
     ]
     evicted.sort(key=placement_order)
-    ready_nodes, users = list_ready_nodes(workload), _list_volume_users(volumes)
+    ready_nodes = list_ready_nodes(workload)
+    volume_users = _list_volume_users(volumes)
     running = [pod for pod in evicted if is_serving(pod, ready_nodes) and must_move(pod)]
     staying = [node for node in workload.nodes if node.ready and node.name not in removed]
-    moving = [pod.model_copy(update={"volumes": ()}) if pod.full_name in users else pod for pod in running]
-    elsewhere, replicas = count_ready(workload.pods, ready_nodes - removed), count_replicas(workload.pods)
-    last = {
-        pod.workload: pod for pod in running if replicas[pod.workload] > 1 and not elsewhere[pod.workload]
+    moving = [
+        pod.model_copy(update={"volumes": ()}) if pod.full_name in volume_users else pod for pod in running
+    ]
+    ready_elsewhere = count_ready(workload.pods, ready_nodes - removed)
+    replicas = count_replicas(workload.pods)
+    last_replicas = {
+        pod.workload: pod
+        for pod in running
+        if replicas[pod.workload] > 1 and not ready_elsewhere[pod.workload]
     }
     replacements = {name: new.name for name, new in zip(nodes, coming, strict=False)}
     stranded = _find_stranded(moving, [*staying, *coming], on_node, replacements) if moving else ()
     return RemovalCost(
         volumes,
         tuple(evicted),
-        tuple(one for one in stranded if not (one.pinned and one.pod.full_name in users)),
-        tuple(last.values()),
+        tuple(entry for entry in stranded if not (entry.pinned and entry.pod.full_name in volume_users)),
+        tuple(last_replicas.values()),
     )
 
 
@@ -129,7 +136,7 @@ def count_replicas(pods: Iterable[PodState]) -> Counter[str]:
 
 
 def _list_volume_users(volumes: Mapping[str, Sequence[LocalVolume]]) -> frozenset[str]:
-    return frozenset(pod for found in volumes.values() for volume in found for pod in volume.pods)
+    return frozenset(pod for on_node in volumes.values() for volume in on_node for pod in volume.pods)
 
 
 def _find_stranded(

@@ -107,9 +107,9 @@ def matches_node(pod: PodState, node: NodeCapacity) -> bool:
     if not pod.node_selector and not pod.node_affinity:
         return True
     labels = {**node.labels, NODE_NAME: node.name}
-    return pod.node_selector.items() <= labels.items() and (
-        not pod.node_affinity or any(selects(term, labels) for term in pod.node_affinity)
-    )
+    if not pod.node_selector.items() <= labels.items():
+        return False
+    return not pod.node_affinity or any(selects(term, labels) for term in pod.node_affinity)
 
 
 def tolerates_node(pod: PodState, node: NodeCapacity) -> bool:

@@ -348,7 +348,7 @@ def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: 
             predicted,
             pool.evicted,
             clock.now(),
-            ordered=target.ordered,
+            loss_accepted=target.ordered,
             replicated=pool.spec.drain.delete_local_volumes,
         )
 

@@ -95,7 +95,9 @@ def test_a_namespace_is_restored_from_the_newest_backup_in_which_it_is_whole(clu
     ("arguments", "field", "problem"),
     [
         (("--namespace", "shopp"), "--namespace", "there is no namespace shopp in backups"),
-        pytest.param(("deploymnts",), "KIND[/NAME]", "no kind `deploymnts` (but `deployments`)", marks=slow),
+        pytest.param(
+            ("deploymnts",), "KIND[/NAME]", "no kind `deploymnts` (did you mean `deployments`?)", marks=slow
+        ),
         pytest.param((*SHOP, "secret/db", "cm/x"), "KIND[/NAME]", "there is no configmaps/x", marks=slow),
         pytest.param(("-l", "app=none"), "--selector", "nothing is selected", marks=slow),
     ],

@@ -148,7 +148,7 @@ def test_a_deleted_clusters_backup_opens_in_another_clusters_network(recovery):
     ("missing", "fields", "message"),
     [
         (PACKAGE.key, {}, r"Kubernetes 1\.20\.2, whose package is not in the bucket; upload it: wdrip build"),
-        (names.backup_key("c1", NEWEST), {}, f"missing from the bucket; the next good one is {OLDER}"),
+        (names.backup_key("c1", NEWEST), {}, f"missing from the bucket; the next good backup is {OLDER}"),
         ("", {"namespace": "Shop; ls"}, "is not the name of a namespace"),
         ("", {"exclude": ("a b",)}, "is not a resource"),
         ("", {"uid": "another"}, "does not match the cluster"),

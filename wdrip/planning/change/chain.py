@@ -29,7 +29,7 @@ def require_version(written: str) -> None:
         f"{_MINOR}|{patterns.VERSION}", written, re.ASCII
     ):
         problem = f"{written[:MAX_VERSION_LENGTH]!r} is not a version"
-        raise InvalidInput("--kubernetes", problem, "write one such as 1.37.3")
+        raise InvalidInput("--kubernetes", problem, "write a version such as 1.37.3")
 
 
 def resolve_version(written: str, record: ClusterRecord, packages: Sequence[PackageEntry]) -> str:

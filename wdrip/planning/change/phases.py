@@ -78,7 +78,7 @@ def _require_ordered_issuers(version: str) -> None:
         problem = (
             f"can change only from Kubernetes {oldest} on, because an older kubeadm reorders the issuers"
         )
-        raise InvalidInput(f"{_ARGUMENTS}.{_ISSUER}", problem, "leave it as it is, or upgrade first")
+        raise InvalidInput(f"{_ARGUMENTS}.{_ISSUER}", problem, "keep the current issuer, or upgrade first")
 
 
 def _require_audience(present: ClusterConfig, desired: ClusterConfig, issuers: list[str]) -> None:

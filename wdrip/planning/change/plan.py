@@ -22,7 +22,9 @@ def require_well_formed(request: ChangeRequest) -> None:
     """Raise InvalidInput unless the request has exactly one operation, and ignores only known checks."""
     if sum(map(bool, (request.config, request.kubernetes, request.back, request.finalize))) != 1:
         raise InvalidInput(
-            "request", "needs exactly one of config, kubernetes, back and finalize", "send one"
+            "request",
+            "needs exactly one of config, kubernetes, back and finalize",
+            "set only one of these fields",
         )
     if unknown := [name for name in request.ignored_checks if name not in list(PreflightCheck)]:
         remedy = f"choose from {', '.join(PreflightCheck)}"

@@ -136,7 +136,7 @@ def _require_known(
             raise InvalidInput(
                 field,
                 f"the package does not say which arguments {binary} {version} takes",
-                f"upload it again: wdrip build --upload --kubernetes {version}",
+                f"upload the package again: wdrip build --upload --kubernetes {version}",
             )
         if name not in known:
             raise InvalidInput(
@@ -233,7 +233,7 @@ def _require_rule(field: str, rule: AuditRule) -> None:
     for number, resource in enumerate(rule.resources):
         prefix = f"{field}.resources[{number}]"
         if not _GROUP.fullmatch(resource.group):
-            remedy = "write one such as `apps`, without a version"
+            remedy = "write a group such as `apps`, without a version"
             raise InvalidInput(f"{prefix}.group", f"{resource.group!r} is not an API group", remedy)
         if resource.resource_names and not resource.resources:
             raise InvalidInput(

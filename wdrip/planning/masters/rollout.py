@@ -49,7 +49,7 @@ def plan_master_evictions(workload: Workload, node: str, target: Target) -> Evic
     stranded = (entry.pod for entry in cost.stranded)
     spare_pods = {pod.full_name for pod in stranded if pod.workload in with_spare_replica}
     others = tuple(pod for pod in workload.pods if pod.full_name not in spare_pods)
-    plan = plan_evictions(workload.model_copy(update={"pods": others}), [node], ordered=target.ordered)
+    plan = plan_evictions(workload.model_copy(update={"pods": others}), [node], loss_accepted=target.ordered)
     return replace(
         plan, ready={name: count for name, count in plan.ready.items() if name not in plan.delayed}
     )

@@ -219,7 +219,7 @@ class Planner:
         if self._context.is_copy and draft.key[0]:
             risk = risk or rule.describe_copy_conflict(draft.item)
         if risk and draft.resource not in self._selection.resources:
-            draft.omission = Action.SKIP, f"{risk}; name it to restore it"
+            draft.omission = Action.SKIP, f"{risk}; to restore it, name it as KIND/NAME"
             return
         if risk:
             draft.warnings.append(risk)

@@ -255,7 +255,7 @@ def resolve_kind(written: str, served: Sequence[ApiResource]) -> str:
     resource = spellings.get(written.lower())
     if resource is None:
         near = get_close_matches(written.lower(), spellings, n=1, cutoff=0.8)
-        hint = f" (but `{near[0]}`)" if near else ""
+        hint = f" (did you mean `{near[0]}`?)" if near else ""
         raise UnknownKindError(f"there is no kind `{written}`{hint}")
     if resource in NEVER:
         problem = f"{resource} describe the present state of the cluster, and are never restored"

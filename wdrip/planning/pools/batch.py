@@ -52,14 +52,14 @@ def plan_batch(
     earlier: EvictedWorkloads | None,
     now: datetime,
     *,
-    ordered: bool,
+    loss_accepted: bool,
     replicated: bool,
 ) -> Batch:
     """Choose the Nodes to drain together now.
 
     coming: the predicted replacements that do not exist yet, by the old Node's name.
     earlier: the workloads that the pool's last drain evicted.
-    ordered, replicated: see `plan_evictions`.
+    loss_accepted, replicated: see `plan_evictions`.
     """
     cordoned = {node.name for node in workload.nodes if node.unschedulable}
     draining = [name for name in nodes if earlier and name in earlier.nodes and name in cordoned]
@@ -67,7 +67,12 @@ def plan_batch(
     def plan(names: Sequence[str]) -> EvictionPlan:
         replacements = [coming[name] for name in names if name in coming]
         return plan_evictions(
-            workload, names, replacements, ordered=ordered, replicated=replicated, resumed=bool(draining)
+            workload,
+            names,
+            replacements,
+            loss_accepted=loss_accepted,
+            replicated=replicated,
+            resumed=bool(draining),
         )
 
     chosen: list[str] = []

@@ -45,7 +45,7 @@ class PoolContext:
         return (self.plane.memory.pools or {}).get(self.pool.name, PoolMemory())
 
     @property
-    def is_shrink_ordered(self) -> bool:
+    def is_shrink_requested(self) -> bool:
         """True if machines must still be removed because a user has lowered the size."""
         return self.surplus > 0 and bool(self.memory.ordered_removals)
 

@@ -182,7 +182,7 @@ def _plan_rollout(context: PoolContext) -> Decision | None:
     """Return the rollout's next step; None if the pool must first shrink to a lower size."""
     machines = context.machines
     surge, _ = context.limits
-    if context.is_shrink_ordered:
+    if context.is_shrink_requested:
         return None
     if (check := rollout.check_new_machines(context)) is not None:
         return check
@@ -234,7 +234,7 @@ def _plan_uncordon(context: PoolContext) -> Decision:
     A cordon set by a user or by healing stays. Healing also retries an uncordon that failed.
     """
     plane, pool = context.plane, context.pool
-    if context.is_shrink_ordered:
+    if context.is_shrink_requested:
         return Settled()
     outdated = {machine.instance_id for machine in context.rollout.replaceable if context.rollout.is_active}
     for machine in context.machines.ready:

@@ -52,7 +52,7 @@ def plan_shrinking(context: PoolContext) -> Decision:
         # The autoscaler chose these machines. Passing a size makes the step recheck the autoscaler's rules.
         return _wait_if_unreadable(context, draining) or _remove(context, draining, reason, pool.desired)
     candidates = _sort_for_removal(context)
-    if context.is_shrink_ordered:
+    if context.is_shrink_requested:
         return _remove_requested(
             context, candidates, min(excess, context.memory.ordered_removals or 0), reason
         )

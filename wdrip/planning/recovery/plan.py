@@ -322,9 +322,9 @@ def _require_usable(
     older = next((other for other in usable if other.date < date), None)
     offered = older or next(iter(usable), None)
     remedy = (
-        f"the next good one is {offered.date} ({offered.quality} verified): --backup {offered.date}"
+        f"the next good backup is {offered.date} ({offered.quality} verified): --backup {offered.date}"
         if offered
-        else "it has no good backup; see `wdrip get -r backup`"
+        else "the cluster has no good backup; see `wdrip get -r backup`"
     )
     raise InvalidInput("--backup", f"{date}: {problem}", remedy)
 
@@ -357,7 +357,7 @@ def _no_backup_error(
     reasons = "; ".join(f"{date}: {rejections.get(date, _NOT_UNDERSTOOD) or _UNVERIFIED}" for date in dates)
     unverified = next((entry.date for entry in index.entries if not rejections[entry.date]), None)
     remedy = (
-        f"verify it with `wdrip backup verify -n {source.name}`, or name it: --backup {unverified}"
+        f"verify a backup with `wdrip backup verify -n {source.name}`, or use --backup {unverified}"
         if unverified
         else "fix these problems, or recover from a copy of the bucket"
     )

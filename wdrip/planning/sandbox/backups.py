@@ -46,9 +46,9 @@ def bad_backup_error(index: BackupIndex, bad: BackupEntry, reason: str) -> Inval
     others = [entry for entry in _list_usable_backups(index, bad.cluster_uid) if entry.date != bad.date]
     offered = next((entry for entry in others if entry.date < bad.date), next(iter(others), None))
     remedy = (
-        f"the next good one is {offered.date}: --backup {offered.date}"
+        f"the next good backup is {offered.date}: --backup {offered.date}"
         if offered
-        else f"it has no other good backup; see `wdrip get -r backup {bad.name}`"
+        else f"the cluster has no other good backup; see `wdrip get -r backup {bad.name}`"
     )
     return InvalidInput("--backup", f"backup {bad.date} of {bad.name} is bad: {reason}", remedy)
 

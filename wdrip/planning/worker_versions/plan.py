@@ -130,7 +130,7 @@ def describe_stranded(versions: Iterable[VersionUse]) -> list[str]:
     """Return a warning for each version that has workflows but no running worker."""
     return [
         f"no worker of version {use.version.build_id} runs, and {describe_dependents(use)} on it: nothing is "
-        "managed until you start one; if that version is gone, run `wdrip rollout rescue`"
+        "managed until such a worker starts; if that version is gone, run `wdrip rollout rescue`"
         for use in versions
         if use.stranded
     ]
@@ -270,6 +270,6 @@ def _require_workers(use: VersionUse) -> VersionUse:
             "--build-id",
             f"no worker of version {use.version.build_id} is running: workflows moved there would "
             "make no progress",
-            f"start one; {_SEE_STATUS}",
+            f"start a worker of that version; {_SEE_STATUS}",
         )
     return use

@@ -40,15 +40,15 @@ def plan_evictions(
     nodes: Collection[str],
     coming: Sequence[NodeCapacity] = (),
     *,
-    ordered: bool = False,
+    loss_accepted: bool = False,
     replicated: bool = False,
     resumed: bool = False,
 ) -> EvictionPlan:
     """Plan a drain that takes no workload down. The caller has checked that local volumes may be deleted.
 
     coming: see `assess_removal`.
-    ordered: a user has accepted the loss of the pods that are tied to these Nodes.
-    replicated: the pool declares its data replicated, so remove one replica at a time even if `ordered`.
+    loss_accepted: a user has accepted the loss of the pods that are tied to these Nodes.
+    replicated: the pool has replicated data, so remove one replica at a time even if `loss_accepted`.
     resumed: an earlier step has begun the drain.
     """
     cost = assess_removal(workload, nodes, coming)
@@ -59,7 +59,7 @@ def plan_evictions(
     # resync before the next is evicted.
     unprotected = {pod.full_name for pod in cost.evicted if replicas[pod.workload] <= 1} & with_volumes
     stranded = list(cost.stranded)
-    if ordered:
+    if loss_accepted:
         unprotected |= {entry.pod.full_name for entry in stranded if entry.pinned}
         if not replicated:
             unprotected |= with_volumes

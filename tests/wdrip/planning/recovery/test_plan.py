@@ -120,7 +120,7 @@ def test_a_bad_date_is_refused_with_the_next_good_one() -> None:
 
 
 def test_a_bad_date_with_nothing_older_is_refused_with_the_newest_good_one() -> None:
-    with pytest.raises(InvalidInput, match=f"next good one is {NEWEST}"):
+    with pytest.raises(InvalidInput, match=f"next good backup is {NEWEST}"):
         plan(index_of(Quality.SOUND, Quality.BAD), date=MIDDLE)
 
 

@@ -27,7 +27,7 @@ def test_the_newest_good_backup_of_this_cluster_is_the_default(uid, date, chosen
 @pytest.mark.parametrize(
     ("uid", "date", "message"),
     [
-        (UID, BAD, f"is bad: it does not restore; the next good one is {GOOD}"),
+        (UID, BAD, f"is bad: it does not restore; the next good backup is {GOOD}"),
         (UID, "20200101-0000", "has no backup 20200101-0000"),
         ("new", "", "has no good backup"),
     ],

@@ -79,7 +79,7 @@ def check_flags(
         if argument.name not in known[argument.component]:
             yield Finding(
                 f"{argument.component} {version} has removed or deprecated --{argument.name}",
-                f"remove it from {argument.source}, or ignore this check and let the rehearsal try it",
+                f"remove it from {argument.source}, or ignore this check and let the rehearsal test the flag",
             )
 
 
@@ -105,7 +105,7 @@ def check_new_kubelet_gates(scope: Scope) -> Iterator[Finding]:
         yield Finding(
             f"new machines with Kubernetes {version} would get the feature gate {abbreviate_list(added)}, "
             "and a kubelet does not start with a gate that it does not know",
-            "leave it out of kubernetes.kubelet.featureGates while machines run two versions",
+            "leave the gate out of kubernetes.kubelet.featureGates while machines run two versions",
         )
 
 
@@ -169,7 +169,7 @@ def check_static_pods(
         yield Finding(
             f"--{name} of {component} was set by hand on {abbreviate_list(nodes, 1)}, and a new master would "
             + ("not decrypt the Secrets" if name == "encryption-provider-config" else "not have it"),
-            "put it into the cluster's configuration or the ConfigMap kube-system/kubeadm-config",
+            "add the flag to the cluster's configuration or the ConfigMap kube-system/kubeadm-config",
         )
     for name, nodes in sorted(custom_pods.items()):
         text = f"the static pod {name} on {abbreviate_list(nodes, 1)} is not copied to a new machine"

@@ -125,7 +125,7 @@ def check_budgets(
             yield Finding(text, _advise_on_budget(name, in_pools=all(specs)), failed_if(stops_change))
         else:
             text = f"PodDisruptionBudget {name} allows no eviction of {names} while it has unhealthy pods"
-            yield Finding(text, "make them healthy, or the drain waits for them", Status.WARNING)
+            yield Finding(text, "fix the unhealthy pods, or the drain will wait", Status.WARNING)
 
 
 def _selects_pod(budget: BudgetState, pod: PodState) -> bool:
@@ -139,7 +139,7 @@ def _selects_pod(budget: BudgetState, pod: PodState) -> bool:
 def _advise_on_budget(name: str, *, in_pools: bool) -> str:
     advice = (
         "add a replica, or lower its minAvailable, or raise its maxUnavailable. If an operator manages it, "
-        "leave it as it is: some allow the eviction once the Node is cordoned and their data is safe, so "
+        "do not edit it: some operators allow evictions once the Node is cordoned and their data is safe, so "
         "use --ignore-preflight budgets"
     )
     override = f". To delete its pods regardless, add {name} to spec.drain.ignoreBudgets of the NodePool"
@@ -166,7 +166,7 @@ def check_taints(nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
                 lost.setdefault(taint.key, []).append(node.name)
     for key, names in sorted(lost.items()):
         text = f"Node {abbreviate_list(names, 1)} has the taint {key}, which its replacement may not get"
-        yield Finding(text, "add it to spec.taints of a NodePool, if it must stay", Status.WARNING)
+        yield Finding(text, "to keep the taint, add it to spec.taints of a NodePool", Status.WARNING)
 
 
 def _describe_loss(pod: PodState, node: NodeFacts) -> str:
@@ -273,4 +273,6 @@ def check_evicted_pods(cost: RemovalCost) -> Iterator[Finding]:
         yield Finding(text, "move the data that you need to keep to a PersistentVolume", Status.WARNING)
     if unsafe := [pod.full_name for pod in cost.unsafe_to_evict]:
         text = f'pod {abbreviate_list(unsafe)} is evicted although it has {SAFE_TO_EVICT}: "false"'
-        yield Finding(text, "let it finish first, or protect it with a PodDisruptionBudget", Status.WARNING)
+        yield Finding(
+            text, "let the pod finish first, or protect it with a PodDisruptionBudget", Status.WARNING
+        )

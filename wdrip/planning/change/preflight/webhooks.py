@@ -74,7 +74,7 @@ def check_webhook(
         state, remedy = "has no ready pod", "start its pods"
     elif len(nodes) == 1 and nodes <= set(replaced):
         state = f"runs only on Node {min(nodes)}, which is replaced"
-        remedy = "run it on two Nodes with a PodDisruptionBudget"
+        remedy = "run the webhook on two Nodes with a PodDisruptionBudget"
     else:
         return
     yield Finding(
@@ -106,4 +106,6 @@ def check_ca_bundles(weak: Iterable[tuple[str, str]]) -> Iterator[Finding]:
         text = (
             f"the caBundle of {owner} {flaw}, and the API server rejects serving certificates signed that way"
         )
-        yield Finding(text, "check the serving certificate, or reissue it and the CA", Status.WARNING)
+        yield Finding(
+            text, "check the serving certificate, or reissue the certificate and the CA", Status.WARNING
+        )

@@ -108,7 +108,7 @@ class Draft:
         if self.is_named:
             self.warnings.append(reason)
         else:
-            self.omission = Action.SKIP, f"{reason}; name it to restore it"
+            self.omission = Action.SKIP, f"{reason}; to restore it, name it as KIND/NAME"
 
 
 class Rule:

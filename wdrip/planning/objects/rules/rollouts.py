@@ -113,7 +113,7 @@ class StatefulSet(Workload):
         if removed and deletes_claims:
             problem = (
                 f"it would delete the claims of {removed} of its pods (whenScaled: Delete), and no backup "
-                f"has their data; scale it to {len(ordinals)} first"
+                f"has their data; scale the StatefulSet to {len(ordinals)} first"
             )
             draft.omission = Action.REFUSE, problem
         elif kinds.partition_of(draft.item):

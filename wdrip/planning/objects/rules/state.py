@@ -43,7 +43,7 @@ class Secret(Rule):
         if _is_token(item) and not _account_of(item):
             return "the token has no ServiceAccount"
         if _is_generated_token(item) and not is_named:
-            return "Kubernetes generated this token; name it to restore it"
+            return "Kubernetes generated this token; to restore it, name it as KIND/NAME"
         return ""
 
     def describe_copy_conflict(self, item: Json) -> str:
@@ -65,7 +65,7 @@ class Secret(Rule):
 
     def export(self, draft: Draft, context: Context) -> None:
         if _is_token(draft.item):
-            draft.warnings.append("its token is new; give it to the clients that have a copy of the old one")
+            draft.warnings.append("its token is new; update the clients that use the old token")
 
     def keep(self, replacement: Json, live: Json) -> Json:
         """Keep the live Secret's token, if both Secrets are tokens of the same ServiceAccount."""
@@ -83,7 +83,11 @@ class _Lockable(Rule):
     """Handles objects used for leader election, in which Flink and Patroni also store their state."""
 
     def describe_exclusion(self, item: Json, *, is_named: bool) -> str:
-        return "it is only a lease; name it to restore it" if is_lease(item) and not is_named else ""
+        return (
+            "it is only a lease; to restore it, name it as KIND/NAME"
+            if is_lease(item) and not is_named
+            else ""
+        )
 
     def create(self, draft: Draft, context: Context) -> None:
         if _is_lock(draft.item) and context.starts_empty(draft.key[0]):

@@ -108,7 +108,8 @@ class ScaleUp:
         if pool.desired < bounds.min:
             return ScalingDecision(desired=bounds.min, reason=f"min is {bounds.min}"), unplaced
         missing = pool.desired - pool.machines if pool.unavailable else self._planned
-        attainable, failure = max(bounds.min, pool.desired - missing), pool.unavailable or pool.zonal_failure
+        attainable = max(bounds.min, pool.desired - missing)
+        failure = pool.unavailable or pool.zonal_failure
         if failure and pool.desired > attainable:
             return ScalingDecision(desired=attainable, reason=f"skipped for scale-up: {failure}"), unplaced
         if pool.unavailable or pool.desired > bounds.max:

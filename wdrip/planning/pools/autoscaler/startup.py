@@ -71,17 +71,14 @@ def find_stuck_node(
     now: datetime,
 ) -> StuckNode | None:
     """Return the newest Node whose startup taint is overdue, unless a newer Node has been schedulable."""
-    overdue = [
-        (node.created, node.name, taints)
-        for node in nodes
-        if node.ready
-        and node.created is not None
-        and newest_schedulable is not None
-        and newest_schedulable < node.created <= now - STARTUP_DEADLINE
-        and (taints := _extra_taints(node, declared))
-    ]
-    newest = max(overdue, key=lambda entry: entry[:2], default=None)
-    return None if newest is None else StuckNode(newest[1], newest[2])
+    if newest_schedulable is None:
+        return None
+    overdue = {}
+    for node in nodes:
+        is_past_deadline = node.created and newest_schedulable < node.created <= now - STARTUP_DEADLINE
+        if node.ready and is_past_deadline and (taints := _extra_taints(node, declared)):
+            overdue[node.created, node.name] = StuckNode(node.name, taints)
+    return overdue[max(overdue)] if overdue else None
 
 
 def _extra_taints(node: NodeCapacity, declared: Sequence[Taint]) -> tuple[NodeTaint, ...]:

@@ -130,7 +130,8 @@ def watch(access: Access, task: StepWatchTask, wait: Callable[[float], None]) ->
 
 def _check_preemption(access: Access, task: StepWatchTask) -> str:
     """Observe once, and return why the step is preempted; empty if it continues."""
-    context, step = begin_pass(access, task), task.step
+    context = begin_pass(access, task)
+    step = task.step
     plane = ControlPlane(context.observed.observation, context.memory, context.record.config, context.record)
     reason = why_preempted(plane, step)
     is_drain = step.step is StepKind.SHRINK_POOL and not task.unwritten
@@ -151,8 +152,8 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
     """Decide on the next step, and record in the memory which steps are being repeated."""
     last = task.last_step
     context.memory = count_repeat(context.memory, last.key, last.repeated, context.observed.observation.at)
-    released = last.key if is_backoff_over(context.memory, last.key, last.quiet) else ""
-    plan = _decide(context, released, ignore_specs=bool(task.unwritten))
+    released_key = last.key if is_backoff_over(context.memory, last.key, last.quiet) else ""
+    plan = _decide(context, released_key, ignore_specs=bool(task.unwritten))
     if plan.pending is not None:
         context.memory = drop_finished_repeats(context.memory, plan.pending)
     blockers = (*context.memory.obstacles, *plan.deferred)
@@ -210,10 +211,12 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
         addons=task.addons,
         draining=draining,
     )
-    written, failed = digest(status, plan.chosen), select_write_blockers(memory.obstacles)
-    if written == memory.reported and not (status.done or status.events or draining or failed):
+    status_digest = digest(status, plan.chosen)
+    failed_writes = select_write_blockers(memory.obstacles)
+    must_write = status.done or status.events or draining or failed_writes
+    if status_digest == memory.reported and not must_write:
         return True
-    may_be_slow = any(not blocker.denied for blocker in failed)
+    may_be_slow = any(not blocker.denied for blocker in failed_writes)
     if isinstance(task, PassTask) and isinstance(plan.chosen, Act) and may_be_slow:
         # Do not delay the step with writes that are likely to time out again.
         return False
@@ -222,10 +225,11 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
         context.access.write_status(status)
     except WdripError as error:
         context.notes.append(f"the status could not be written: {error}")
-        written, errors = "", error.errors if isinstance(error, IncompleteStatusError) else []
-    blockers = (*(other for other in memory.obstacles if other not in failed), *write_blockers(errors))
-    context.memory = memory.model_copy(update={"reported": written, "obstacles": blockers})
-    return bool(written)
+        status_digest = ""
+        errors = error.errors if isinstance(error, IncompleteStatusError) else []
+    blockers = (*(other for other in memory.obstacles if other not in failed_writes), *write_blockers(errors))
+    context.memory = memory.model_copy(update={"reported": status_digest, "obstacles": blockers})
+    return bool(status_digest)
 
 
 def _setup_timeout(decision: Decision, plane: ControlPlane) -> int:

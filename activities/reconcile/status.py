@@ -71,7 +71,8 @@ class IncompleteStatusError(TemporaryError):
     """Some writes of a status report failed or were skipped."""
 
     def __init__(self, errors: list[FailedWrite]) -> None:
-        super().__init__("; ".join(one.message for one in errors) or "some writes are left for the next pass")
+        message = "; ".join(error.message for error in errors)
+        super().__init__(message or "some writes are left for the next pass")
         self.errors = errors
 
 
@@ -106,7 +107,8 @@ class _ApiWrites:
         except WdripError as error:
             refusal = extract_refusal(error)
             self.errors.append(FailedWrite(str(error), refusal))
-            if fail_fast or (refusal.unreachable if refusal else isinstance(error, TemporaryError)):
+            affects_all_objects = refusal.unreachable if refusal else isinstance(error, TemporaryError)
+            if fail_fast or affects_all_objects:
                 self._skipped_kinds.add(kind)
 
     def finish(self) -> None:
@@ -185,15 +187,17 @@ def write_status(clients: Clients, task: StatusTask) -> None:
 
     A failed write does not stop the others. Raises IncompleteStatusError at the end if any failed.
     """
-    observation, writes = task.observed.observation, _ApiWrites()
+    observation = task.observed.observation
+    writes = _ApiWrites()
     with cluster_api(clients, task.record) as api:
         # What the observation could not read would most likely fail again, perhaps slowly.
         master_set = api.master_set() if observation.master_set is not None else None
         pools = api.node_pools() if observation.node_pools is not None else []
         if observation.crds is not None:
             writes.attempt("crds", partial(upgrade_crds, api))
-        for pool in pools if observation.nodes is not None else ():
-            _write_node_pool(api, writes, task, pool)
+        if observation.nodes is not None:
+            for pool in pools:
+                _write_node_pool(api, writes, task, pool)
         uids = {("NodePool", pool["metadata"]["name"]): pool["metadata"]["uid"] for pool in pools}
         if master_set is not None:
             uids["MasterSet", MASTER_SET_NAME] = master_set["metadata"]["uid"]
@@ -226,9 +230,8 @@ def upgrade_crds(api: ClusterApi) -> None:
 
 def _write_nodes(api: ClusterApi, writes: _ApiWrites, task: StatusTask) -> None:
     plane = task.plane
-    for node, labels in sorted(missing_labels(plane.observation, task.record.region).items())[
-        :_MAX_LABELLED_NODES
-    ]:
+    unlabelled = sorted(missing_labels(plane.observation, task.record.region).items())
+    for node, labels in unlabelled[:_MAX_LABELLED_NODES]:
         writes.attempt("nodes", partial(api.label_node, node, labels))
     for node, marks in find_stale_nodes(plane).items():
         writes.attempt("nodes", partial(update_node, api, node, *marks))
@@ -249,10 +252,9 @@ def _write_master_set(api: ClusterApi, task: StatusTask, raw: Json, errors: Sequ
     status = masters_status(task.plane, task.masters, previous, task.backups, task.addons)
     blockers = blocker_conditions((*observed_blockers(task.observed.observation), *write_blockers(errors)))
     others = [*blockers, *change_conditions(task.record.change)]
-    more = with_transition_times(others, previous, status.observed_generation, task.plane.at)
-    _write_if_changed(
-        api, MASTER_SETS, raw, status.model_copy(update={"conditions": [*status.conditions, *more]})
-    )
+    timed = with_transition_times(others, previous, status.observed_generation, task.plane.at)
+    status = status.model_copy(update={"conditions": [*status.conditions, *timed]})
+    _write_if_changed(api, MASTER_SETS, raw, status)
 
 
 def _write_node_pool(api: ClusterApi, writes: _ApiWrites, task: StatusTask, raw: Json) -> None:

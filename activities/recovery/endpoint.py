@@ -19,10 +19,9 @@ class RecoveryEndpoint(ActivityGroup):
         """Make the new master the only backend, wait until it serves its Node, and tag it as a master."""
         record, machine = task.record, task.node.machine
         ecs = self._clients.ecs(record.provider)
-        update_backends(
-            self._clients.ros(record.provider), record, [machine.instance_id], f"recovery/{task.attempt_id}"
-        )
-        name = task.node.machine.node_name
+        ros = self._clients.ros(record.provider)
+        update_backends(ros, record, [machine.instance_id], f"recovery/{task.attempt_id}")
+        name = machine.node_name
 
         def check_served() -> bool | Pending:
             try:

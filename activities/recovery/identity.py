@@ -66,16 +66,18 @@ class RecoveryIdentity(ActivityGroup):
         """Activate the staged secrets. The previous ones are retained until the old machines are deleted."""
         name, attempt_id = task.record.name, task.attempt_id
         bucket = self._clients.bucket(task.record.provider)
-        own, staged = names.secrets_key(name), names.staged_secrets_key(name, attempt_id)
+        active_path, staged_path = names.secrets_key(name), names.staged_secrets_key(name, attempt_id)
         with lock_secrets(bucket, name, _LOCK_HOLDER):
             key = require_key(self._clients.provider(task.record.provider), bucket)
-            encrypted = bucket.get(staged)
+            encrypted = bucket.get(staged_path)
             if encrypted is None:
-                raise PermanentError(f"{staged} is missing from the bucket; recover again")
-            previous = bucket.get(own)
+                raise PermanentError(f"{staged_path} is missing from the bucket; recover again")
+            previous = bucket.get(active_path)
             if previous is not None:
                 bucket.create(names.previous_secrets_key(name, attempt_id), previous)
-            bucket.put(own, encrypt_object(decrypt_object(encrypted, key, staged), key, own))
+            bucket.put(
+                active_path, encrypt_object(decrypt_object(encrypted, key, staged_path), key, active_path)
+            )
 
     @activity.defn(name="forget_former", no_thread_cancel_exception=True)
     def delete_previous_secrets(self, task: RetireTask) -> None:

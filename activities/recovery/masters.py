@@ -107,7 +107,8 @@ class RecoveryMasters(ActivityGroup):
     def start_restored_control_plane(self, task: StageCall) -> None:
         """Start the private API server with certificates for this cluster, and register the new Node."""
         record, machine = task.record, task.node.machine
-        outputs, endpoint = read_outputs(self._clients, record), names.endpoint_name(record.name)
+        outputs = read_outputs(self._clients, record)
+        endpoint = names.endpoint_name(record.name)
         config = kubeadm_yaml(InitTask(record=record, machine=machine, outputs=outputs))
         self._run(task, recovery.prepare_restored(config, machine.node_name, endpoint))
 
@@ -129,6 +130,7 @@ class RecoveryMasters(ActivityGroup):
         retired = self._find_retired(task, nodes) if task.automatic else {}
         stopped = [node for node in nodes if (old := retired.get(instance_of(node))) and not old.hold]
         gone = sorted(node for node in nodes if is_orphaned(node, live) and instance_of(node) not in retired)
+        # The cleanup runs at least once, even if no Node is gone.
         for start in range(0, max(len(gone), 1), _NODES_PER_COMMAND):
             self._run(task, clean(gone[start : start + _NODES_PER_COMMAND], stopped=stopped))
         return tuple(gone)
@@ -136,11 +138,13 @@ class RecoveryMasters(ActivityGroup):
     @stage_activity("check_restored_node")
     def check_restored_node(self, task: StageCall) -> None:
         """Wait until the new Node is Ready, then replace the private API server with the control plane."""
-        machine, is_ours = task.node.machine, task.record.config.network.is_ours
-        if is_ours:
+        machine, own_network = task.node.machine, task.record.config.network.is_ours
+        if own_network:
             Bootstrap(self._clients).configure_pod_network(task.node)
         endpoint = names.endpoint_name(task.record.name)
-        start = recovery.start_restored(machine.node_name, endpoint, machine.private_ip, own_network=is_ours)
+        start = recovery.start_restored(
+            machine.node_name, endpoint, machine.private_ip, own_network=own_network
+        )
         self._run(task, start)
 
     @stage_activity("release_recovery_master")
@@ -159,23 +163,24 @@ class RecoveryMasters(ActivityGroup):
         Zones with fewer old masters are tried first: their zone may be why the cluster was lost.
         """
         record = task.record
-        if found := self._find_new_masters(task):
-            return found[0].instance_id
+        if launched := self._find_new_masters(task):
+            return launched[0].instance_id
         outputs = read_outputs(self._clients, record)
         tags = {names.TAG_ROLE: names.ROLE_COMING, names.TAG_RECOVERY: task.attempt_id}
-        old = Counter(machine.zone_id for machine in record.machines if machine.role == names.ROLE_MASTER)
-        reasons, full = [], []
-        for zone in sorted(record.config.iaas.all_zones, key=lambda zone: old[zone]):
+        masters = (machine for machine in record.machines if machine.role == names.ROLE_MASTER)
+        masters_by_zone = Counter(master.zone_id for master in masters)
+        reasons, full_zones = [], []
+        for zone in sorted(record.config.iaas.all_zones, key=lambda zone: masters_by_zone[zone]):
             token = names.client_token(record.uid, f"recovery/{task.attempt_id}/{zone}")
             try:
                 return run_master(self._clients, record, outputs, zone, tags, token)
             except DeploymentSetFullError:
-                full.append(zone)
+                full_zones.append(zone)
             except OutOfStockError as error:
                 reasons.append(str(error))
         # The old masters still fill the deployment set. A master that shares a host is better than none.
         outside = outputs.model_copy(update={"deployment_set_id": ""})
-        for zone in full:
+        for zone in full_zones:
             activity.logger.warning("the deployment set is full in %s; launching a master outside it", zone)
             token = names.client_token(record.uid, f"recovery/{task.attempt_id}/{zone}/outside")
             try:
@@ -187,14 +192,14 @@ class RecoveryMasters(ActivityGroup):
     def _find_retired(self, task: StageCall, nodes: Sequence[str]) -> dict[str, RetiredMachine]:
         """Return the retired machines by instance id. Tag the held machines whose Nodes are not in the
         backup, because a missing Node would otherwise count as deleted by a user."""
-        ecs, ids = self._ecs(task), sorted(set(map(instance_of, nodes)) - {""})
+        ecs = self._ecs(task)
+        ids_with_node = sorted(set(map(instance_of, nodes)) - {""})
         # Also look the machines up by id, because listing by tags is eventually consistent.
-        found = (*list_by_tags(ecs, task.record).retired, *find_retired(ecs, task.record, ids))
-        if lost := [
-            machine.instance_id for machine in found if machine.hold and machine.instance_id not in ids
-        ]:
-            ecs.tag_instances(lost, {names.TAG_HELD: NODE_LOST})
-        return {machine.instance_id: machine for machine in found}
+        retired = (*list_by_tags(ecs, task.record).retired, *find_retired(ecs, task.record, ids_with_node))
+        held_ids = [machine.instance_id for machine in retired if machine.hold]
+        if without_node := [instance_id for instance_id in held_ids if instance_id not in ids_with_node]:
+            ecs.tag_instances(without_node, {names.TAG_HELD: NODE_LOST})
+        return {machine.instance_id: machine for machine in retired}
 
     def _find_live_machines(self, task: StageCall, nodes: Sequence[str]) -> dict[str, str]:
         """Map instance id to private address for each Node's machine that is still in service.
@@ -203,9 +208,9 @@ class RecoveryMasters(ActivityGroup):
         because a live worker node may have lost its tags.
         """
         ids = [instance for node in nodes if (instance := instance_of(node))]
-        found = look_up(self._ecs(task), task.record, ids)
-        addresses = {machine.instance_id: machine.private_ip for machine in found.found}
-        return addresses | dict.fromkeys(found.failed, "")
+        result = look_up(self._ecs(task), task.record, ids)
+        addresses = {machine.instance_id: machine.private_ip for machine in result.found}
+        return addresses | dict.fromkeys(result.failed, "")
 
     def _find_new_masters(self, task: StageCall) -> list[Instance]:
         instances = self._ecs(task).instances(tags=cluster_tags(task.record))

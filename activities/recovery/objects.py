@@ -43,16 +43,16 @@ class RecoveryAddons(ActivityGroup):
         with fail_on_refusal(), cluster_api(self._clients, task.record) as api:
             available = api.node_images(task.node.machine.node_name)
             for plural, name in (("daemonsets", PROXY), ("deployments", DNS)):
-                found = api.system_object(plural, name)
-                if found is None:
+                workload = api.system_object(plural, name)
+                if workload is None:
                     continue
-                wanted = containers = found["spec"]["template"]["spec"]["containers"]
+                desired = containers = workload["spec"]["template"]["spec"]["containers"]
                 for versions in packages:
-                    wanted = replace_images(wanted, versions, repositories, available) or wanted
-                if wanted != containers:
-                    spec = {"template": {"spec": {"containers": wanted}}}
-                    api.change_system_object(plural, found, {"spec": spec})
-                    changed += [f"{name}: {container['image']}" for container in wanted]
+                    desired = replace_images(desired, versions, repositories, available) or desired
+                if desired != containers:
+                    spec = {"template": {"spec": {"containers": desired}}}
+                    api.change_system_object(plural, workload, {"spec": spec})
+                    changed += [f"{name}: {container['image']}" for container in desired]
         return tuple(changed)
 
     def _read_source_versions(self, provider: str, source: ClusterRecord) -> list[dict[str, str]]:
@@ -64,8 +64,10 @@ class RecoveryAddons(ActivityGroup):
             package = next((entry for entry in packages if entry.name == source.package), None)
         if package is None:
             return [{PROXY: (source.actual or source.asked).kubernetes}]
-        versions = [entry.versions for entry in (package, source.worker_software) if entry]
-        return [{PROXY: has.kubernetes, **({DNS: has.coredns} if has.coredns else {})} for has in versions]
+        return [
+            {PROXY: versions.kubernetes} | ({DNS: versions.coredns} if versions.coredns else {})
+            for versions in (entry.versions for entry in (package, source.worker_software) if entry)
+        ]
 
 
 class RecoverySizes(ActivityGroup):
@@ -82,18 +84,17 @@ class RecoverySizes(ActivityGroup):
             changes = plan_sizes(
                 api.master_set(), api.node_pools(), stored, machines, task.masters, in_place=task.in_place
             )
-            _write(api, changes)
+            _apply_size_changes(api, changes)
         return changes.notes
 
     def _count_workers(self, record: ClusterRecord) -> dict[str, int]:
         """Count the worker nodes by pool, including those that this recovery has stopped."""
-        instances = self._clients.ecs(record.provider).instances(tags=cluster_tags(record))
-        pools = (
-            tags.get(names.TAG_NODE_POOL, "")
-            for tags in (machine.tags for machine in instances)
-            if (tags.get(names.TAG_FORMER_ROLE) or tags.get(names.TAG_ROLE)) == names.ROLE_WORKER
-        )
-        return dict(Counter(pool for pool in pools if pool))
+        counts = Counter[str]()
+        for instance in self._clients.ecs(record.provider).instances(tags=cluster_tags(record)):
+            role = instance.tags.get(names.TAG_FORMER_ROLE) or instance.tags.get(names.TAG_ROLE)
+            if role == names.ROLE_WORKER and (pool := instance.tags.get(names.TAG_NODE_POOL)):
+                counts[pool] += 1
+        return dict(counts)
 
 
 def _update_crds(api: ClusterApi) -> None:
@@ -114,7 +115,7 @@ def _list_backup_only_pools(api: ClusterApi, stored: StoredObjects) -> list[Stor
     return [StoredObject.of(pool) for pool in pools]
 
 
-def _write(api: ClusterApi, changes: SizeChanges) -> None:
+def _apply_size_changes(api: ClusterApi, changes: SizeChanges) -> None:
     if changes.master_set is not None:
         api.create_if_missing("mastersets", restored_manifest("MasterSet", changes.master_set))
     if changes.replicas is not None:

@@ -61,7 +61,8 @@ class OldMachines(ActivityGroup):
             _require_quorum_lost(self._clients, record)
         if not ids:
             return ()
-        roles = {one.instance_id: one.tags.get(names.TAG_ROLE, "") for one in old if not _lacks_tag_room(one)}
+        taggable = [machine for machine in old if not _lacks_tag_room(machine)]
+        roles = {machine.instance_id: machine.tags.get(names.TAG_ROLE, "") for machine in taggable}
         for role in sorted(set(roles.values()) - {names.ROLE_COMING, names.ROLE_RETIRED}):
             tags = {names.TAG_RECOVERY: task.attempt_id, names.TAG_FORMER_ROLE: role}
             ecs.tag_instances([instance_id for instance_id in roles if roles[instance_id] == role], tags)
@@ -69,8 +70,8 @@ class OldMachines(ActivityGroup):
         ecs.tag_instances(ids, {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED})
 
         def stop_remaining() -> bool | Pending:
-            found = ecs.instances(ids=ids, tags=cluster_tags(record))
-            remaining = [machine for machine in found if machine.status != "Stopped"]
+            instances = ecs.instances(ids=ids, tags=cluster_tags(record))
+            remaining = [machine for machine in instances if machine.status != "Stopped"]
             for machine in remaining:
                 if machine.status == "Running":
                     # Without `keep_capacity`, a rollback might find the zone out of stock.
@@ -99,11 +100,12 @@ class OldMachines(ActivityGroup):
                 former = machine.tags.get(names.TAG_FORMER_ROLE, "")
                 role = names.ROLE_WORKER if _lacks_tag_room(machine) else former
                 ecs.tag_instances([machine.instance_id], {names.TAG_ROLE: role})
-        ids, failures = [machine.instance_id for machine in retired], dict[str, str]()
+        ids = [machine.instance_id for machine in retired]
+        failures: dict[str, str] = {}
 
         def start_remaining() -> bool | Pending:
-            found = ecs.instances(ids=ids, tags=cluster_tags(record))
-            remaining = [machine for machine in found if machine.status != "Running"]
+            instances = ecs.instances(ids=ids, tags=cluster_tags(record))
+            remaining = [machine for machine in instances if machine.status != "Running"]
             for machine in remaining:
                 if machine.status == "Stopped" and machine.instance_id not in failures:
                     try:
@@ -127,25 +129,23 @@ class OldMachines(ActivityGroup):
         record = read_record(self._clients, task.cluster, fresh=True)
         ecs = self._clients.ecs(record.provider)
         if not task.automatic:
-            held = [
-                one.instance_id
-                for one in find_retired(ecs, record, task.instance_ids)
-                if one.subscribed_until
-            ]
-            delete_retired(ecs, record, tuple(one for one in task.instance_ids if one not in held))
+            retired = find_retired(ecs, record, task.instance_ids)
+            held = [machine.instance_id for machine in retired if machine.subscribed_until]
+            others = tuple(instance_id for instance_id in task.instance_ids if instance_id not in held)
+            delete_retired(ecs, record, others)
             if held:
                 ecs.tag_instances(held, {names.TAG_HELD: SUBSCRIPTION})
             return
         with cluster_api(self._clients, record) as api:
             old = [
-                hold_if_needed(ecs, api, one, user_requested=not _is_newer_than_backup(api, one))
-                for one in find_retired(ecs, record, task.instance_ids)
+                hold_if_needed(ecs, api, machine, user_requested=not _is_newer_than_backup(api, machine))
+                for machine in find_retired(ecs, record, task.instance_ids)
             ]
-            free = [machine for machine in old if not why_still_held(machine)]
-            delete_retired(ecs, record, tuple(machine.instance_id for machine in free))
+            deletable = [machine for machine in old if not why_still_held(machine)]
+            delete_retired(ecs, record, tuple(machine.instance_id for machine in deletable))
             # Leftover Nodes would look like lost masters. If this fails, healing deletes them.
             with suppress(WdripError):
-                for machine in free:
+                for machine in deletable:
                     api.delete_node(machine.node_name)
 
 
@@ -199,8 +199,9 @@ def _lacks_tag_room(instance: Instance) -> bool:
 
 def _list_other_machines(ecs: EcsClient, task: StageCall) -> list[Instance]:
     """List the cluster's machines, except the new first master and sandbox machines."""
-    found = (machine for machine in list_instances(ecs, task.record) if names.TAG_SANDBOX not in machine.tags)
-    return [machine for machine in found if machine.instance_id != task.node.machine.instance_id]
+    new_id = task.node.machine.instance_id
+    others = (machine for machine in list_instances(ecs, task.record) if machine.instance_id != new_id)
+    return [machine for machine in others if names.TAG_SANDBOX not in machine.tags]
 
 
 def _is_replaced(instance: Instance) -> bool:

@@ -78,7 +78,7 @@ class RecoveryWorkers(ActivityGroup):
 
         A restored Node's status is as old as the backup, so its kubelet must also have renewed its lease.
         """
-        wanted = {worker.node_name for worker in self._list_workers(task) if worker.status == "Running"}
+        expected = {worker.node_name for worker in self._list_workers(task) if worker.status == "Running"}
         since = activity.info().scheduled_time
 
         def list_reconnected() -> set[str]:
@@ -88,7 +88,7 @@ class RecoveryWorkers(ActivityGroup):
 
         def check_ready() -> bool | Pending:
             try:
-                late = wanted - list_reconnected()
+                late = expected - list_reconnected()
             except TemporaryError as error:
                 return Pending(seen=str(error))
             return not late or Pending(seen=f"not back: {abbreviate_list(sorted(late))}")
@@ -125,10 +125,10 @@ class RecoveryWorkers(ActivityGroup):
 
 def _restart_dns(api: ClusterApi) -> None:
     """Restart CoreDNS one pod at a time, as `kubectl rollout restart` does."""
-    found = api.system_object("deployments", DNS)
-    if found is not None:
+    deployment = api.system_object("deployments", DNS)
+    if deployment is not None:
         metadata = {"annotations": {_RESTARTED: activity.info().scheduled_time.isoformat()}}
-        api.change_system_object("deployments", found, {"spec": {"template": {"metadata": metadata}}})
+        api.change_system_object("deployments", deployment, {"spec": {"template": {"metadata": metadata}}})
 
 
 def _bumps_revision(record: ClusterRecord) -> bool:

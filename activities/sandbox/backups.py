@@ -42,17 +42,19 @@ class SandboxBackups(ActivityGroup):
         _require_selection(request)
         bucket, source = self._clients.bucket(provider), request.source or request.cluster
         self._require_host(bucket, request)
-        store, current = BackupStore(bucket, source), bucket.get(names.cluster_key(source))
+        store = BackupStore(bucket, source)
+        source_record = bucket.get(names.cluster_key(source))
+        source_uid = "" if source_record is None else parse_uid(source_record)
         index = store.index()
-        date = (request.point or request).date
-        entry = choose_backup(index, source, "" if current is None else parse_uid(current), date)
+        entry = choose_backup(index, source, source_uid, (request.point or request).date)
         if request.point:
             _require_point(bucket, entry, request.point)
         if failure := check_object_size(find_backup_bucket(self._clients, provider, entry), entry):
             raise bad_backup_error(index, entry, failure.reason)
         secrets = read_backup_secrets(self._clients, provider, entry)
         record = read_backup_record(self._clients, provider, entry)
-        package, pinned = _require_package(bucket, record, entry.date), secrets.packages or ()
+        package = _require_package(bucket, record, entry.date)
+        pinned = secrets.packages or ()
         require_trusted(self._clients.provider(provider), bucket, [package], pinned, record.software)
         store.hold(entry.date, _holder(task.token))
         return ChosenBackup(entry=entry, package=package, point=request.point)
@@ -100,9 +102,8 @@ def _require_point(bucket: Bucket, base: BackupEntry, point: PointInTime) -> Non
     if point.history != base.history or point.revision < base.revision:
         problem = f"revision {point.revision} of history {point.history} does not follow backup {base.date}"
         raise InvalidInput("point", problem, "name an earlier backup of that history")
-    TimelineStore(bucket, base.name, base.cluster_uid).list_deltas(
-        base.history, base.revision, point.revision
-    )
+    timeline = TimelineStore(bucket, base.name, base.cluster_uid)
+    timeline.list_deltas(base.history, base.revision, point.revision)
 
 
 def _require_package(bucket: Bucket, record: ClusterRecord, date: str) -> PackageEntry:

@@ -129,12 +129,9 @@ def list_operations(stage: Stage, node: NodeTask, entry: BackupEntry, url: str) 
             return [backup_operations.restore_etcd(entry, url, name, ip, node.machine.instance_id)]
         case Stage.START_CONTROL_PLANE:
             addresses = (record.endpoints.private, record.endpoints.public)
-            config = init_config(
-                kubeadm_input(
-                    record.config, record.kubernetes_version, node.machine, addresses, record.transition
-                )
-            )
-            return [recovery_operations.prepare_restored(config, name, endpoint)]
+            version = record.kubernetes_version
+            settings = kubeadm_input(record.config, version, node.machine, addresses, record.transition)
+            return [recovery_operations.prepare_restored(init_config(settings), name, endpoint)]
         case Stage.CLEAN_STALE:
             return [recovery_operations.clean_after_restore(name, endpoint, network, all_others=True)]
         case Stage.CHECK_API:

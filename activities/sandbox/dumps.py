@@ -123,8 +123,8 @@ def upload_dump(clients: Clients, task: DumpTask, build: Callable[[str], NodeOpe
     # NotFoundError means that an earlier attempt completed the upload.
     with suppress(NotFoundError):
         bucket.complete_parts(upload.key, upload.upload_id, etags)
-    found = bucket.head(upload.key)
-    if found is None or found.size != facts.size:
+    uploaded = bucket.head(upload.key)
+    if uploaded is None or uploaded.size != facts.size:
         raise PermanentError(f"{upload.key} did not arrive complete in the bucket; repeat the command")
     return ObjectDump(
         provider=task.cluster.provider,

@@ -37,7 +37,7 @@ class SandboxMachines(ActivityGroup):
         Raises InvalidInput if no zone has stock, or the cluster is being deleted.
         """
         record, ecs = self._read_host(task.cluster), self._clients.ecs(task.cluster.provider)
-        listed = SandboxMachine(
+        entry = SandboxMachine(
             cluster_uid=record.uid,
             purpose=task.purpose,
             instance_type=record.config.iaas.instance,
@@ -45,21 +45,23 @@ class SandboxMachines(ActivityGroup):
             release_at=task.since + MACHINE_LIFETIME,
         )
         store = self._store(task.cluster)
-        store.write_machine(listed)
-        name, found = names.machine_name(record.name, "sandbox", task.token), ecs.instances(tags=_tags(task))
+        store.write_machine(entry)
+        name = names.machine_name(record.name, "sandbox", task.token)
+        existing = ecs.instances(tags=_tags(task))
         # Delete any machine that a terminated workflow left behind. The bucket no longer lists it.
-        for left in (machine for machine in found if machine.name != name):
-            ecs.delete_instance(left.instance_id)
-        launched = next((machine.instance_id for machine in found if machine.name == name), "")
+        for machine in existing:
+            if machine.name != name:
+                ecs.delete_instance(machine.instance_id)
+        launched = next((machine.instance_id for machine in existing if machine.name == name), "")
         outputs = read_outputs(self._clients, record)
-        instance_id = launched or self._run_instance(record, outputs, listed, name, task)
+        instance_id = launched or self._run_instance(record, outputs, entry, name, task)
         # Check again: a cluster deletion that began meanwhile may miss the machine and fail on its vSwitch.
         self._read_host(task.cluster)
-        listed = listed.model_copy(update={"instance_id": instance_id})
-        store.write_machine(listed)
+        entry = entry.model_copy(update={"instance_id": instance_id})
+        store.write_machine(entry)
         running = await_running(ecs, instance_id)
         if outputs.security_group_id in running.security_group_ids:
-            store.write_machine(listed.model_copy(update={"shares_security_group": True}))
+            store.write_machine(entry.model_copy(update={"shares_security_group": True}))
         return to_machine_record(running, names.ROLE_COMING)
 
     @activity.defn(no_thread_cancel_exception=True)
@@ -79,12 +81,10 @@ class SandboxMachines(ActivityGroup):
         oss_url = self._clients.provider(record.provider).oss_internal_endpoint
         groups, name = ecs.security_groups, f"wdrip-{record.name}-sandbox-{task.purpose}"
         try:
-            group_id = min(groups.find(_tags(task)), default="") or groups.create(
-                name,
-                outputs.vpc_id,
-                record.config.iaas.tags | cluster_tags(record) | _tags(task),
-                record.config.iaas.resource_group_id,
-            )
+            tags = record.config.iaas.tags | cluster_tags(record) | _tags(task)
+            existing_id = min(groups.find(_tags(task)), default="")
+            resource_group = record.config.iaas.resource_group_id
+            group_id = existing_id or groups.create(name, outputs.vpc_id, tags, resource_group)
             groups.add_egress(group_id, sandbox_egress(record.config, outputs, oss_url))
         except (ForbiddenError, QuotaExceededError) as error:
             activity.logger.warning("the sandbox shares the security group of %s: %s", record.name, error)
@@ -96,7 +96,7 @@ class SandboxMachines(ActivityGroup):
         self,
         record: ClusterRecord,
         outputs: InfrastructureOutputs,
-        listed: SandboxMachine,
+        entry: SandboxMachine,
         name: str,
         task: SandboxTask,
     ) -> str:
@@ -104,7 +104,7 @@ class SandboxMachines(ActivityGroup):
         group_id = self._provide_group(record, outputs, task)
         tags = {
             **cluster_tags(record),
-            names.TAG_SANDBOX: str(listed.purpose),
+            names.TAG_SANDBOX: str(entry.purpose),
             names.TAG_ROLE: names.ROLE_COMING,
             # A recovery by wdrip 0.3 retires the machine, and its rollback restores this role.
             names.TAG_FORMER_ROLE: names.ROLE_COMING,
@@ -127,7 +127,7 @@ class SandboxMachines(ActivityGroup):
                     client_token=client_token,
                     metadata_tokens=iaas.metadata_tokens,
                     options=MachineOptions.of_sandbox(iaas),
-                    release_at=listed.release_at,
+                    release_at=entry.release_at,
                 )
             except (OutOfStockError, QuotaExceededError) as error:
                 reasons.append(str(error))
@@ -168,8 +168,8 @@ def connect(clients: Clients, cluster: ClusterKey, instance_id: str) -> EcsClien
     """
     ecs = clients.ecs(cluster.provider)
     if activity.info().attempt > 1:
-        found = ecs.instance(instance_id)
-        if found is None or found.status != "Running":
-            state = found.status if found else "gone"
+        instance = ecs.instance(instance_id)
+        if instance is None or instance.status != "Running":
+            state = instance.status if instance else "gone"
             raise PermanentError(f"the sandbox's machine {instance_id} is {state}")
     return ecs

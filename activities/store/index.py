@@ -46,13 +46,13 @@ class Index:
                 f"cluster {record.name} already exists in bucket {bucket.name}",
                 f"choose another name, or `wdrip delete -n {record.name}` first",
             )
-        first = Owner.of(
+        first_owner = Owner.of(
             self._clients.installation(),
             epoch=record.epoch,
             run=activity.info().workflow_run_id or "",
             since=datetime.now(UTC),
         )
-        write_owner(bucket, record.uid, first)
+        write_owner(bucket, record.uid, first_owner)
 
     @activity.defn(no_thread_cancel_exception=True)
     def save_record(self, record: ClusterRecord) -> None:

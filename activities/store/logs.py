@@ -59,11 +59,11 @@ def store_log(subject: str, log: str) -> str:
     def write() -> None:
         try:
             bucket = clients.bucket(cluster.provider)
-            content, is_secret = redact(log).encode(), is_setup_log(key)
+            content = redact(log).encode()
+            is_secret = is_setup_log(key)
             if is_secret:
-                content = encrypt_object(
-                    content, require_key(clients.provider(cluster.provider), bucket), key
-                )
+                master_key = require_key(clients.provider(cluster.provider), bucket)
+                content = encrypt_object(content, master_key, key)
             bucket.put(key, content)
             written.set()
             # Every new machine adds set-up logs, which must not displace those of failures.

@@ -31,12 +31,12 @@ def read_memory(clients: Clients, cluster: ClusterKey) -> LoadedMemory:
     Raises TemporaryError if the bucket is unreachable, and PermanentError if the document is not understood.
     """
     key = names.memory_key(cluster.name)
-    found = DOCUMENTS.read(clients.bucket(cluster.provider), key)
-    if found.content is None or not is_json(found.content):
+    raw = DOCUMENTS.read(clients.bucket(cluster.provider), key)
+    if raw.content is None or not is_json(raw.content):
         # A truncated document is discarded. A newer version's is valid JSON, and raises below.
-        return LoadedMemory(None, found.stored, found.fresh)
-    document = read_stored(StoredMemory, found.content, key)
-    return LoadedMemory(document if document.cluster_uid == cluster.uid else None, found.stored, found.fresh)
+        return LoadedMemory(None, raw.stored, raw.fresh)
+    document = read_stored(StoredMemory, raw.content, key)
+    return LoadedMemory(document if document.cluster_uid == cluster.uid else None, raw.stored, raw.fresh)
 
 
 def read_held_machines(clients: Clients, record: ClusterRecord) -> set[str]:

@@ -24,9 +24,8 @@ def read_uploaded_setups(clients: Clients, provider: str, reference: str | None)
     """Return the content by revision that the `wdrip` command uploaded. Raises InvalidInput if it is gone."""
     if reference is None:
         return {}
-    encrypted = (
-        clients.bucket(provider).get(reference) if reference.startswith(names.TRANSIT_PREFIX) else None
-    )
+    is_upload = reference.startswith(names.TRANSIT_PREFIX)
+    encrypted = clients.bucket(provider).get(reference) if is_upload else None
     if encrypted is None:
         raise InvalidInput("nodeSetup", "its upload is not in the bucket", "repeat the command")
     return dict(json.loads(decrypt_object(encrypted, load_key(clients.provider(provider)), reference)))

@@ -64,28 +64,22 @@ def _choose_part(clients: Clients, record: ClusterRecord, package: PackageEntry,
 
 
 def _find_parts(bucket: Bucket, package: PackageEntry, *keys: str) -> list[PackageEntry]:
-    found = ((key, bucket.head(key)) for key in keys)
-    return [package.for_part(key, head.size, head.sha256) for key, head in found if head and head.sha256]
+    heads = ((key, bucket.head(key)) for key in keys)
+    return [package.for_part(key, head.size, head.sha256) for key, head in heads if head and head.sha256]
 
 
 def hashes_to_pin(clients: Clients, record: ClusterRecord) -> tuple[str, ...]:
     """Return the hashes of the bucket's trusted packages, which a new cluster pins in its secrets."""
     provider, bucket = clients.provider(record.provider), clients.bucket(record.provider)
     index, signed = read_package_index(bucket), read_signed(provider, bucket)
-    entries: tuple[PackageEntry | AddonEntry, ...] = (
-        *index.packages,
-        *(
-            part
-            for package in index.packages
-            for part in _find_parts(bucket, package, package.worker_key, package.images_key)
-        ),
-        *index.addons,
-        *filter(None, [record.software]),
-    )
-    unsigned = not provider.require_signed_packages
-    return tuple(
-        sorted({package_hash(entry) for entry in entries if is_trusted(entry, signed, unsigned=unsigned)})
-    )
+    entries: list[PackageEntry | AddonEntry] = [*index.packages, *index.addons]
+    for package in index.packages:
+        entries += _find_parts(bucket, package, package.worker_key, package.images_key)
+    if record.software:
+        entries.append(record.software)
+    allows_unsigned = not provider.require_signed_packages
+    trusted = (entry for entry in entries if is_trusted(entry, signed, unsigned=allows_unsigned))
+    return tuple(sorted({package_hash(entry) for entry in trusted}))
 
 
 def read_pinned_hashes(clients: Clients, record: ClusterRecord) -> tuple[str, ...] | None:

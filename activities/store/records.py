@@ -136,7 +136,8 @@ def read_record(clients: Clients, cluster: ClusterKey, *, fresh: bool = False) -
         )
     if cluster.epoch:
         require_owner(record.epoch, cluster)
-    if record.epoch < cluster.epoch or (cluster.as_of is not None and record.updated < cluster.as_of):
+    is_older = cluster.as_of is not None and record.updated < cluster.as_of
+    if is_older or record.epoch < cluster.epoch:
         message = f"oss://{bucket.name}/{key} is older than the workflow's record of {cluster.name}"
         raise RecordGoneError(message) if document.fresh else TemporaryError(message)
     return record

@@ -38,6 +38,5 @@ def read_encrypted_bundle(clients: Clients, record: ClusterRecord) -> bytes | No
 def _decrypt(clients: Clients, record: ClusterRecord, key: str, encrypted: bytes | None) -> SecretsBundle:
     if encrypted is None:
         raise PermanentError(f"{key} is missing from the bucket; without it the cluster's identity is lost")
-    return SecretsBundle.from_bytes(
-        decrypt_object(encrypted, load_key(clients.provider(record.provider)), key)
-    )
+    master_key = load_key(clients.provider(record.provider))
+    return SecretsBundle.from_bytes(decrypt_object(encrypted, master_key, key))

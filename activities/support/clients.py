@@ -80,23 +80,23 @@ class ConfiguredClients:
         """namespace_id: asks Temporal for the id of the worker's namespace; by default it is unknown."""
         self._environment = environment
         self._namespace_id = namespace_id
-        self._valid: WdripConfig | None = None
-        self._logged = ""
+        self._last_valid: WdripConfig | None = None
+        self._logged_error = ""
 
     def _load(self) -> WdripConfig:
         """Load the configuration, or keep the last valid one: a typo must not stop all healing."""
         try:
             config = WdripConfig.load(self._environment)
-            if self._valid is not None:
-                config.require_as_usable_as(self._valid)
-            self._valid, self._logged = config, ""
+            if self._last_valid is not None:
+                config.require_as_usable_as(self._last_valid)
+            self._last_valid, self._logged_error = config, ""
         except InvalidInput as error:
-            if self._valid is None:
+            if self._last_valid is None:
                 raise
-            if str(error) != self._logged:
-                self._logged = str(error)
+            if str(error) != self._logged_error:
+                self._logged_error = str(error)
                 _log.warning("the configuration is invalid, so the previous one stays in use: %s", error)
-        return self._valid
+        return self._last_valid
 
     def installation(self) -> str:
         return Installation(installation(self._load()), self._namespace_id())

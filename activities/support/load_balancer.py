@@ -60,13 +60,15 @@ def update_stack(
     former_tags: if given, `iaas.tags` replace these tags on the stack and its resources.
     Raises PermanentError if ROS rejects the update, if it fails, or if it has no effect.
     """
-    stack, tags = _wait_until_idle(ros, record), None
+    stack = _wait_until_idle(ros, record)
+    tags = None
     wanted = {**_current_parameters(stack, record), **parameters}
     if former_tags is not None:
         # Tags that begin with `acs:` are the cloud's own, and cannot be sent.
         kept = [key for key in stack.tags if key not in former_tags and not key.startswith("acs:")]
         tags = {key: stack.tags[key] for key in kept} | record.config.iaas.tags
-    token, started = names.client_token(record.uid, attempt_id), True
+    token = names.client_token(record.uid, attempt_id)
+    started = True
     try:
         ros.update_parameters(record.stack_id, template, wanted, token, may_replace=may_replace, tags=tags)
     except NothingToChangeError:
@@ -79,7 +81,8 @@ def update_stack(
             reasons = "; ".join(ros.failures(record.stack_id)) or stack.reason
             raise PermanentError(f"stack {stack.name}: {stack.status}: {reasons}", remedy=_REMEDY)
         stale = [key for key, value in wanted.items() if stack.parameters.get(key, "") != value]
-        if not stale and all((stack.tags.get(key) or "") == value for key, value in (tags or {}).items()):
+        has_tags = all((stack.tags.get(key) or "") == value for key, value in (tags or {}).items())
+        if has_tags and not stale:
             return stack
     if not stale:
         raise PermanentError(f"stack {stack.name}: ROS did not change its tags", remedy=_REMEDY)

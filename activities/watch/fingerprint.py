@@ -79,9 +79,11 @@ class Fingerprint:
 
         failing: kinds that are not waited for, so that one failing list hides no change of the others.
         """
-        needed = {MASTER_SETS, NODE_POOLS, NODES, *([UNASSIGNED_PODS] if self._autoscaled_pools else [])}
-        needed -= set(failing) - self._known.keys()
-        if not needed or not needed <= self._known.keys():
+        needed = {MASTER_SETS, NODE_POOLS, NODES}
+        if self._autoscaled_pools:
+            needed.add(UNASSIGNED_PODS)
+        needed -= {kind for kind in failing if kind not in self._known}
+        if not needed or not needed.issubset(self._known):
             return ""
         parts = [
             (kind.path, *item) for kind in needed - {UNASSIGNED_PODS} for item in self._known[kind].items()

@@ -44,7 +44,8 @@ class ReclaimWatch:
         """Return all machines with a notice as soon as one is not in the task, or when the time is up."""
         while not activity.is_worker_shutdown():
             notices = await self._read(task.cluster)
-            if notices.keys() - task.machines.keys() or datetime.now(UTC) >= deadline():
+            has_new_notice = bool(notices.keys() - task.machines.keys())
+            if has_new_notice or datetime.now(UTC) >= deadline():
                 return notices
             with suppress(TimeoutError):
                 seconds = self._polls[task.cluster.provider].next_at - monotonic()

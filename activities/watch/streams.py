@@ -74,18 +74,19 @@ class LivenessMonitor:
     @property
     def digest(self) -> str:
         """A digest of the current failures. It is empty without any, so that a new watch starts no pass."""
-        result = sorted(self._lost | self._stalled)
-        return sha256(repr(result).encode()).hexdigest()[:8] if result else ""
+        failures = sorted(self._lost | self._stalled)
+        return sha256(repr(failures).encode()).hexdigest()[:8] if failures else ""
 
     async def follow(self, stream: ClusterStream) -> None:
         """Poll until cancelled. A failed read changes nothing."""
         self._renewed.clear()
         for number in itertools.count():
             await asyncio.sleep(ROUND_SECONDS)
-            before, slow = self.digest, number % SLOW_ROUNDS == 0
-            if slow or len(self._servers) > 1:
+            before = self.digest
+            is_slow_round = number % SLOW_ROUNDS == 0
+            if is_slow_round or len(self._servers) > 1:
                 await self._read_servers(stream)
-            if slow:
+            if is_slow_round:
                 for name in LEADER_LEASES:
                     await self._read_leader(stream, name)
             if self.digest != before:
@@ -158,8 +159,8 @@ class ClusterStreams:
 
     def digest(self, now: datetime) -> str:
         """Return a digest of the watched objects and control plane failures; empty until they are read."""
-        objects = self.fingerprint.digest(now, self._problems)
-        return objects and objects + self._liveness.digest
+        objects_digest = self.fingerprint.digest(now, self._problems)
+        return objects_digest + self._liveness.digest if objects_digest else ""
 
     async def wait(self, seconds: float) -> None:
         """Return when anything has changed since the last call, problems included, or when the time is up."""
@@ -244,15 +245,16 @@ class ClusterStreams:
 
     async def _watch(self, stream: ClusterStream, kind: Kind, version: str) -> str:
         """Watch until the server ends the request, and return the resource version from which to resume."""
-        second, events = 0, 0
+        second, events_in_second = 0, 0
         async with aclosing(stream.watch(kind, version)) as changes:
             async for event in changes:
                 version = event if isinstance(event, str) else event.version
                 if not isinstance(event, str) and self.fingerprint.update(kind, event):
                     self._notify()
                 now = int(asyncio.get_running_loop().time())
-                second, events = now, events + 1 if now == second else 1
-                if events > MAX_EVENTS:
+                events_in_second = events_in_second + 1 if now == second else 1
+                second = now
+                if events_in_second > MAX_EVENTS:
                     message = f"over {MAX_EVENTS} events in a second"
                     raise StreamError(StreamProblem.FLOODED, message, MAX_PAUSE_SECONDS)
         return version
@@ -300,18 +302,19 @@ class StreamCache:
         self, server: str, bundle: SecretsBundle, connect: Connect
     ) -> AsyncIterator[ClusterStreams]:
         """Yield the streams for that server and CA. They are cached afterwards, unless an error is raised."""
-        key, loop = (server, bundle.cluster_ca.certificate), asyncio.get_running_loop()
+        key = (server, bundle.cluster_ca.certificate)
+        loop = asyncio.get_running_loop()
         async with AsyncExitStack() as stack:
             if cached := self._cache.pop(key, None):
-                cluster, opened, timer = cached
+                streams, opened_at, timer = cached
                 timer.cancel()
-                stack.push_async_exit(cluster)
+                stack.push_async_exit(streams)
             else:
-                cluster, opened = await stack.enter_async_context(ClusterStreams(connect)), loop.time()
-            yield cluster
-            if key not in self._cache and loop.time() - opened < MAX_AGE_SECONDS:
+                streams, opened_at = await stack.enter_async_context(ClusterStreams(connect)), loop.time()
+            yield streams
+            if key not in self._cache and loop.time() - opened_at < MAX_AGE_SECONDS:
                 stack.pop_all()
-                self._cache[key] = cluster, opened, loop.call_later(IDLE_SECONDS, self._close, key)
+                self._cache[key] = streams, opened_at, loop.call_later(IDLE_SECONDS, self._close, key)
 
     def _close(self, key: tuple[str, str]) -> None:
         self._cache.pop(key)[0].stop()

@@ -96,7 +96,7 @@ async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> Change:
     since, until = datetime.now(UTC), deadline()
     if task.until is not None:
         until = min(until, task.until)
-    seen, last_message = task.seen, ""
+    baseline, last_message = task.seen, ""
     while True:
         if activity.is_worker_shutdown():
             # Otherwise every stop of a worker would take its whole grace period.
@@ -105,20 +105,20 @@ async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> Change:
         now = datetime.now(UTC)
         down_at = cluster.last_response + timedelta(seconds=DOWN_AFTER_SECONDS)
         digest = API_DOWN if now >= down_at else cluster.digest(now)
-        seen = seen or digest
+        baseline = baseline or digest
         allowed_at = _next_report_time(cluster.reported, now)
-        if digest not in ("", seen) and now >= allowed_at:
+        if digest not in ("", baseline) and now >= allowed_at:
             cluster.reported = [*cluster.reported[1 - MAX_CHANGES :], now]
             return Change(seen=digest, changed=True)
         if now >= until and (digest or cluster.problem):
-            return Change(seen=seen)
+            return Change(seen=baseline)
         message = cluster.problem or ("no change" if digest else "the first lists are being read")
         if message != last_message:
             last_message = message
             activity.heartbeat(WaitHeartbeat(waiting_for="a change", since=since, until=until, seen=message))
         moments = (until, down_at, allowed_at, cluster.fingerprint.next_pod_due(now))
-        left = [(at - now).total_seconds() for at in moments if at is not None and at > now]
-        await cluster.wait(min(left, default=DOWN_AFTER_SECONDS))
+        seconds_left = [(at - now).total_seconds() for at in moments if at is not None and at > now]
+        await cluster.wait(min(seconds_left, default=DOWN_AFTER_SECONDS))
         await asyncio.sleep(SETTLE_SECONDS)
 
 

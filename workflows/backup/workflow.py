@@ -174,9 +174,9 @@ class ScheduledBackup:
     async def _start_due_full_drill(self, request: BackupRequest) -> None:
         summary = "Check whether a full drill is due"
         try:
-            if await run_activity(
-                FullDrillStages.check_full_drill_due, request, summary, READ_DEADLINE, Queue.PASSES
-            ):
+            check = FullDrillStages.check_full_drill_due
+            is_due = await run_activity(check, request, summary, READ_DEADLINE, Queue.PASSES)
+            if is_due:
                 await workflow.start_child_workflow(
                     FullDrill.run,
                     FullDrillRequest(**{**dict(request), "reason": "on schedule"}),

@@ -67,8 +67,8 @@ def validate_request(cluster: ManagedCluster, request: ChangeRequest) -> None:
     if change is not None and change.is_active and not request.back:
         remedy = f"follow it with `wdrip watch {name}`, or end it with `wdrip upgrade {name} --stop`"
         if change.message:
-            first = f"`wdrip resume {name}` and " if cluster.record.pause else ""
-            remedy = f"the change is being stopped; follow it with {first}`wdrip watch {name}`"
+            resume = f"`wdrip resume {name}` and " if cluster.record.pause else ""
+            remedy = f"the change is being stopped; follow it with {resume}`wdrip watch {name}`"
         raise invalid_request("name", f"a change of {name} is running ({change.describe()})", remedy)
 
 
@@ -133,16 +133,16 @@ async def stop(cluster: ManagedCluster, request: StopRequest) -> Accepted:
 def enforce_deadline(cluster: ManagedCluster, decision: Decision) -> Decision:
     """Stop a change that has stalled. Return the decision, with the deadline added to a long wait."""
     state, change, now = cluster.state.reconcile, cluster.record.change, workflow.now()
-    gap, cluster.run.last_pass = now - (cluster.run.last_pass or now), now
+    gap = now - (cluster.run.last_pass or now)
+    cluster.run.last_pass = now
     if change is None or change.phase is not ChangePhase.RUNNING or change.message or cluster.record.pause:
         state.stalled_seconds = 0
         return decision
     state.stalled_seconds += min(gap, _MAX_COUNTED_GAP).total_seconds()
     stalled = timedelta(seconds=state.stalled_seconds)
     if stalled >= STALL_LIMIT and isinstance(decision, Act | Wait):
-        _ask_to_stop(
-            cluster, f"no progress for {STALL_LIMIT / timedelta(hours=1):g} hours: {decision.reason}"
-        )
+        hours = STALL_LIMIT / timedelta(hours=1)
+        _ask_to_stop(cluster, f"no progress for {hours:g} hours: {decision.reason}")
     elif stalled >= _STALL_SHOWN_AFTER and isinstance(decision, Wait):
         end = f"without progress, the change stops at {now + STALL_LIMIT - stalled:%Y-%m-%d %H:%M} UTC"
         return decision.model_copy(update={"message": f"{decision.message}; {end}"})
@@ -188,9 +188,8 @@ async def is_pass_stale(cluster: ManagedCluster, before: Change | None, *, decid
         # No step may begin: the plan that replaces the running change must still hold when it is accepted.
         await workflow.wait_condition(lambda: not cluster.run.applying)
         return True
-    return cluster.record.change != before or (
-        decided and before is not None and cluster.state.record_unsaved
-    )
+    may_have_read_old_record = decided and before is not None and cluster.state.record_unsaved
+    return cluster.record.change != before or may_have_read_old_record
 
 
 def complete_step(cluster: ManagedCluster, step: Act, note: str = "") -> None:
@@ -285,10 +284,8 @@ async def change_allow_list(cluster: ManagedCluster) -> None:
     Temporal worker out: the old list then applies again."""
     record = cluster.record
     sources = record_for_action(record).config.api_endpoint.allowed_sources
-    if (
-        record.stage_kind is not StageKind.UPDATE_STACK
-        or sources == record.config.api_endpoint.allowed_sources
-    ):
+    is_unchanged = sources == record.config.api_endpoint.allowed_sources
+    if record.stage_kind is not StageKind.UPDATE_STACK or is_unchanged:
         return
     await wait_for_completion(
         await workflow.start_child_workflow(
@@ -306,24 +303,25 @@ async def change_allow_list(cluster: ManagedCluster) -> None:
 def _ask_to_stop(cluster: ManagedCluster, why: str) -> None:
     """Store a stop request in the running change, and wake the loop so that a pass handles it."""
     if (change := cluster.record.change) and change.phase is ChangePhase.RUNNING:
-        asked = change.model_copy(update={"message": why})
-        store(cluster, cluster.record.model_copy(update={"change": asked}))
+        stopping = change.model_copy(update={"message": why})
+        store(cluster, cluster.record.model_copy(update={"change": stopping}))
         cluster.wakeup.wake()
 
 
 async def _store_setups(cluster: ManagedCluster, request: ChangeRequest) -> None:
     # A recovery or a deletion may have begun during the planning, and these write the secrets too.
     validate_request(cluster, request)
-    task, summary = PlanTask(cluster=cluster.record.key.any_copy, request=request), "Store the new set-ups"
+    task = PlanTask(cluster=cluster.record.key.any_copy, request=request)
     try:
-        await run_activity(ChangePlanning.store_setups, task, summary, _SETUPS_DEADLINE)
+        await run_activity(ChangePlanning.store_setups, task, "Store the new set-ups", _SETUPS_DEADLINE)
     except FailureError as error:
         raise unwrap(error) from error
 
 
 def _apply_plan(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRequest) -> None:
     """Put an approved plan's configuration into the record, and start its stages."""
-    by, ignores_nodes = request.requested_by, PreflightCheck.NODES in request.ignored_checks
+    by = request.requested_by
+    ignores_nodes = PreflightCheck.NODES in request.ignored_checks
     cluster.log_operation("apply", approved.summary, describe_requester(by), workflow.now(), by=by)
     record = cluster.record
     if approved.config is not None:

@@ -78,14 +78,14 @@ class EventPublisher:
         self, problems: Iterable[Problem], unknown: Collection[EventKind], decision: Decision
     ) -> None:
         """Open and close alerts to match the current problems, and queue the resulting events."""
-        alerts, found = self._stream.alerts, list(problems)
+        alerts, current = self._stream.alerts, list(problems)
         self._close_approval_if_over()
-        if approval := self._find_approval(decision, found):
-            found.append(approval)
-        if found or alerts.open:
-            due = alerts.next_due()
-            self._record(alerts.observe(found, (*unknown, EventKind.APPROVAL_NEEDED), workflow.now()))
-            self._changed |= alerts.next_due() != due
+        if approval := self._find_approval(decision, current):
+            current.append(approval)
+        if current or alerts.open:
+            due_before = alerts.next_due()
+            self._record(alerts.observe(current, (*unknown, EventKind.APPROVAL_NEEDED), workflow.now()))
+            self._changed |= alerts.next_due() != due_before
 
     def observe_pass(self, task: PassTask, result: Pass, decision: Decision) -> None:
         """Record which problems have begun or ended. decision: the result of `QuorumLossHandler.handle`."""
@@ -104,7 +104,8 @@ class EventPublisher:
     def _find_approval(self, decision: Decision, problems: Sequence[Problem]) -> Problem | None:
         """Return a problem if a recovery from a lost quorum needs approval. Other offers need no
         notification, because the user who requested one sees it."""
-        offer, lost = self._state.offer, next((p for p in problems if p.reason == Reason.QUORUM_LOST), None)
+        offer = self._state.offer
+        lost = next((problem for problem in problems if problem.reason == Reason.QUORUM_LOST), None)
         if offer is None or offer.approved_by or lost is None or not isinstance(decision, Wait):
             return None
         return Problem(
@@ -119,7 +120,8 @@ class EventPublisher:
     def _is_approval_over(self) -> bool:
         """True if users were asked to approve a recovery, and that is no longer needed."""
         # An offer that a user requested remains after the quorum returns, so check both.
-        offer, is_lost = self._state.offer, self._state.lost_since is not None
+        offer = self._state.offer
+        is_lost = self._state.lost_since is not None
         still_needed = is_lost and offer is not None and not offer.approved_by
         return self._stream.alerts.awaits_approval and not still_needed
 
@@ -168,7 +170,8 @@ class EventPublisher:
 
     async def _publish(self) -> None:
         """Store and send the queued events, and set the time of the next attempt."""
-        record, stream, self._due = self._state.record, self._stream, None
+        record, stream = self._state.record, self._stream
+        self._due = None
         if record is None or not (stream.unstored or stream.unsent or self._erase):
             return
         paused_until = record.pause.until if record.pause else None
@@ -180,7 +183,8 @@ class EventPublisher:
         except FailureError as error:
             errors = (f"events were not published: {describe_failure(error)}",)
             result = Published(stored=False, errors=errors)
-        self.is_sending, stream.errors = False, result.errors
+        self.is_sending = False
+        stream.errors = result.errors
         self._failures = 0 if result.stored else self._failures + 1
         # The worker's clock may be behind, and must not cause a busy loop.
         times = [self._due, result.next_at and max(result.next_at, workflow.now() + _MIN_PAUSE)]

@@ -100,24 +100,21 @@ async def _repair_schedule(cluster: ManagedCluster, why: str) -> None:
 
 async def _start_backup(cluster: ManagedCluster, due: BackupDue) -> None:
     """Start a backup ahead of the schedule, without waiting for it to finish."""
-    started, first = workflow.now(), due is BackupDue.FIRST
-    method = BackupSchedules.start_first_backup if first else BackupSchedules.restart_backups
-    summary = f"Start the {'first' if first else 'overdue'} backup of {cluster.name}"
+    started = workflow.now()
+    is_first = due is BackupDue.FIRST
+    method = BackupSchedules.start_first_backup if is_first else BackupSchedules.restart_backups
+    summary = f"Start the {'first' if is_first else 'overdue'} backup of {cluster.name}"
     await run_activity(method, cluster.record.key, summary, SHORT_DEADLINE)
-    if not first:
-        cluster.log_operation(
-            "schedule", "backups", "the schedule did not start a backup that was due", started
-        )
+    if not is_first:
+        why = "the schedule did not start a backup that was due"
+        cluster.log_operation("schedule", "backups", why, started)
 
 
 async def _check_addons(cluster: ManagedCluster) -> None:
     """Check the add-ons that a recovery left unhealthy, until they are healthy."""
-    state, checked = cluster.state.reconcile, cluster.state.reconcile.addons_seen
-    if (
-        state.addons is None
-        or state.addons.ok
-        or (checked and workflow.now() < checked + _UNHEALTHY_INTERVAL)
-    ):
+    state = cluster.state.reconcile
+    checked_recently = state.addons_seen and workflow.now() < state.addons_seen + _UNHEALTHY_INTERVAL
+    if state.addons is None or state.addons.ok or checked_recently:
         return
     if state.looked is None or state.looked.api is not Health.HEALTHY:
         return

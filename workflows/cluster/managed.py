@@ -53,7 +53,8 @@ class ManagedCluster:
     @property
     def record(self) -> ClusterRecord:
         if self.state.record is None:
-            raise ApplicationError("no cluster has been accepted", type=PERMANENT, non_retryable=True)
+            message = f"cluster {self.name} does not exist yet: its workflow has accepted no create request"
+            raise ApplicationError(message, type=PERMANENT, non_retryable=True)
         return self.state.record
 
     @property
@@ -147,7 +148,7 @@ class ManagedCluster:
             # Let the updates write first. Their copy is older, and the next pass would reject it.
             with suppress(TimeoutError):
                 await workflow.wait_condition(lambda: not self.run.saving_updates, timeout=_SAVE_NOW_DEADLINE)
-        stored = self.record.updated
+        stored_at = self.record.updated
         # A new timestamp makes every cached copy stale.
         self.update_record()
         record = self.record
@@ -158,7 +159,7 @@ class ManagedCluster:
                 self.state.taken_over = describe_failure(error)
             if record.change is not None and self.record.updated == record.updated:
                 # Healing continues on the stored record, which activities would otherwise reject.
-                self.state.record = self.record.model_copy(update={"updated": stored})
+                self.state.record = self.record.model_copy(update={"updated": stored_at})
             return f"the index could not be updated: {describe_failure(error)}"
         # An update may have changed the record during the write.
         if self.state.record is record:
@@ -193,10 +194,10 @@ def _show_cluster(state: ClusterState, run: RunState, tracker: ProgressTracker) 
     if run.cancellation_rejected:
         warnings.append(f"cancelling this workflow is rejected: {explain_cancellation(state.cluster)}")
     status = f"Cluster {state.cluster}: {progress.phase}{', paused' if pause else ''}"
-    last = state.record.change if state.record else None
-    change = ChangeProgress.recent(last, workflow.now())
-    if change is None and last is not None and last.phase is ChangePhase.STOPPED:
-        warnings.append(f"the last change did not complete: {last.describe()}")
+    last_change = state.record.change if state.record else None
+    change = ChangeProgress.recent(last_change, workflow.now())
+    if change is None and last_change is not None and last_change.phase is ChangePhase.STOPPED:
+        warnings.append(f"the last change did not complete: {last_change.describe()}")
     workflow.set_current_details(render_details(tracker, status, warnings, change))
     if state.record is not None and not run.memo_written:
         # With the uid in the memo, a client that lists workflows need not query each of them.
@@ -219,12 +220,10 @@ def _show_cluster(state: ClusterState, run: RunState, tracker: ProgressTracker) 
 
 
 def _describe_actions_needed(state: ClusterState, run: RunState) -> list[str]:
-    progress, reasons = state.progress, {action.message: action.reason for action in run.actions_needed}
+    progress = state.progress
+    reasons = {action.message: action.reason for action in run.actions_needed}
     # The wait for an approval is the workflow's own, so no pass reports it.
-    if (
-        progress.condition in NEEDS_USER
-        and progress.condition not in reasons.values()
-        and progress.waiting_for
-    ):
+    is_unreported = progress.condition in NEEDS_USER and progress.condition not in reasons.values()
+    if is_unreported and progress.waiting_for:
         reasons[progress.waiting_for] = progress.condition
     return [f"your action is needed ({reason}): {message}" for message, reason in reasons.items()]

@@ -36,17 +36,17 @@ def validate_resume(cluster: ManagedCluster, request: ResumeRequest) -> None:
 async def pause(cluster: ManagedCluster, request: PauseRequest) -> Accepted:
     """Handle the `pause` update."""
     await ensure_adopted(cluster)
-    now, before = workflow.now(), cluster.record.pause
-    new = Pause(
-        since=before.since if before else now,
+    now, previous = workflow.now(), cluster.record.pause
+    new_pause = Pause(
+        since=previous.since if previous else now,
         until=now + timedelta(seconds=request.seconds),
-        reason=" ".join(request.reason.split()) or (before.reason if before else ""),
+        reason=" ".join(request.reason.split()) or (previous.reason if previous else ""),
         by=request.requested_by,
     )
-    why = new.reason or describe_requester(new.by)
-    cluster.log_operation("pause", f"until {new.end}", why, now, by=new.by)
-    _set_pause(cluster, new)
-    notes = [f"this replaces the pause until {before.end}"] if before else []
+    why = new_pause.reason or describe_requester(new_pause.by)
+    cluster.log_operation("pause", f"until {new_pause.end}", why, now, by=new_pause.by)
+    _set_pause(cluster, new_pause)
+    notes = [f"this replaces the pause until {previous.end}"] if previous else []
     notes += await _try_save(cluster)
     if step := cluster.tracker.running_step:
         notes.append(f"a step is still running: {step.title}")
@@ -58,7 +58,7 @@ async def pause(cluster: ManagedCluster, request: PauseRequest) -> Accepted:
 async def resume(cluster: ManagedCluster, request: ResumeRequest) -> Accepted:
     """Handle the `resume` update."""
     await ensure_adopted(cluster)
-    _end(cluster, describe_requester(request.requested_by), request.requested_by)
+    _end_pause(cluster, describe_requester(request.requested_by), request.requested_by)
     return cluster.accepted("resume", *await _try_save(cluster))
 
 
@@ -72,10 +72,10 @@ def end_expired_pause(cluster: ManagedCluster) -> None:
     """End the pause if it has expired. Call this before a pass, which then writes the record."""
     current = cluster.record.pause
     if current is not None and workflow.now() >= current.until:
-        _end(cluster, "the pause has expired")
+        _end_pause(cluster, "the pause has expired")
 
 
-def _end(cluster: ManagedCluster, why: str, by: str = "") -> None:
+def _end_pause(cluster: ManagedCluster, why: str, by: str = "") -> None:
     # It may have expired while the cluster was being adopted.
     if cluster.record.pause is None:
         return

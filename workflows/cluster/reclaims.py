@@ -76,9 +76,11 @@ class Reclaims:
         return bool(self._uses_spot or self._queued or self._batches)
 
     def _queue(self, machines: Mapping[str, str]) -> None:
-        known = {one.subject for one in self._cluster.state.reconcile.attempts if one.is_reclaim}
-        known.update(*self._batches)
-        self._queued |= {one: pool for one, pool in machines.items() if one not in known}
+        handled = {
+            attempt.subject for attempt in self._cluster.state.reconcile.attempts if attempt.is_reclaim
+        }
+        handled.update(*self._batches)
+        self._queued |= {machine: pool for machine, pool in machines.items() if machine not in handled}
 
     async def _run(self) -> None:
         while self._is_needed:
@@ -111,30 +113,33 @@ class Reclaims:
             )
             if is_over():
                 return
-            machines = {one: self._queued.pop(one) for one in list(islice(self._queued, _BATCH_SIZE))}
+            batch_ids = list(islice(self._queued, _BATCH_SIZE))
+            machines = {instance_id: self._queued.pop(instance_id) for instance_id in batch_ids}
             self._batches[tuple(machines)] = asyncio.create_task(self._handle(machines))
             self.begun += 1
 
     async def _watch(self) -> None:
-        known: dict[str, str] = {}
+        notices: dict[str, str] = {}
         summary = f"Watch the spot instances of {self._cluster.name}"
         while True:
-            task = ReclaimTask(cluster=self._cluster.record.key, machines=known)
+            task = ReclaimTask(cluster=self._cluster.record.key, machines=notices)
             try:
-                known = await run_activity(
+                notices = await run_activity(
                     ReclaimWatch.await_reclaims, task, summary, _WATCH_DURATION, Queue.WATCHES, ABANDON
                 )
             except FailureError as error:
                 workflow.logger.warning("the watch of spot instances ended: %s", describe_failure(error))
                 await workflow.sleep(_WATCH_RETRY)
-            self._queue({one: pool for one, pool in known.items() if one not in task.machines})
+            self._queue({machine: pool for machine, pool in notices.items() if machine not in task.machines})
 
     async def _handle(self, machines: dict[str, str]) -> None:
         """Drain and replace the machines, and record the outcome. A later pass retries a failed launch."""
         cluster, started = self._cluster, workflow.now()
         # The loop may be writing a newer record just now, which these activities must not insist on.
         task = ReclaimTask(cluster=cluster.record.key.model_copy(update={"as_of": None}), machines=machines)
-        losses, launches, errors = dict[str, str](), list[Attempt](), list[str]()
+        losses: dict[str, str] = {}
+        launches: list[Attempt] = []
+        errors: list[str] = []
 
         async def drain() -> None:
             try:

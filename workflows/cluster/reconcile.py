@@ -69,10 +69,10 @@ class Reconciler:
         cluster = self._cluster
         end_expired_pause(cluster)
         self._clear_settled()
-        unsaved = await cluster.try_save_record()
+        save_failure = await cluster.try_save_record()
         # A change writes the record at every stage, unattended, so a failed write must not stop healing.
-        if unsaved and (cluster.record.change is None or self._state.taken_over):
-            self._show(cluster.events.observe_failure(unsaved, Reason.RECORD_NOT_WRITTEN))
+        if save_failure and (cluster.record.change is None or self._state.taken_over):
+            self._show(cluster.events.observe_failure(save_failure, Reason.RECORD_NOT_WRITTEN))
             await cluster.wakeup.wait(None, settled=False, interrupted=interrupted)
             return
         await cluster.wakeup.ensure_watch(cluster.record.key)
@@ -81,15 +81,18 @@ class Reconciler:
             await self._write_requested_replicas()
         await health_checks.check_backups_during_change(cluster)
         changes.ensure_rehearsal(cluster)
-        change, reclaims = cluster.record.change, self.reclaims.begun
-        result, decision = await self._run_pass(sizes_failure, unsaved)
+        change_before, reclaims_before = cluster.record.change, self.reclaims.begun
+        result, decision = await self._run_pass(sizes_failure, save_failure)
         decision = changes.enforce_deadline(cluster, decision)
-        if await changes.is_pass_stale(cluster, change, decided=result is not None and not unsaved):
+        if await changes.is_pass_stale(
+            cluster, change_before, decided=result is not None and not save_failure
+        ):
             return
         self._show(decision)
         if result and isinstance(decision, Act):
             # A pause, or a notice that the decision does not account for, may have arrived during the pass.
-            if not interrupted() and cluster.record.pause is None and reclaims == self.reclaims.begun:
+            has_new_notice = self.reclaims.begun != reclaims_before
+            if not interrupted() and cluster.record.pause is None and not has_new_notice:
                 await self._steps.run(decision, result, sizes_failure)
             return
         await ensure_owner_recorded(cluster)
@@ -97,7 +100,8 @@ class Reconciler:
         if result and result.reported and health_changed:
             # Run another pass at once, which writes the new health to the status.
             return
-        if result and result.masters_settled and not unsaved and await follow_up.retire_old_machines(cluster):
+        may_retire = result and result.masters_settled and not save_failure
+        if may_retire and await follow_up.retire_old_machines(cluster):
             return
         until = decision.until if isinstance(decision, Wait) else None
         settled = decision.kind == "settled" and self._state.reconcile.scale is None
@@ -106,10 +110,10 @@ class Reconciler:
         pause = cluster.record.pause
         await cluster.wakeup.wait(until, idle, interrupted, pause.until if pause else None)
 
-    async def _run_pass(self, sizes_failure: str, unsaved: str) -> tuple[Pass | None, Decision]:
+    async def _run_pass(self, sizes_failure: str, save_failure: str) -> tuple[Pass | None, Decision]:
         """Return the result of a pass and what to do next. If the pass fails, return None and a wait.
 
-        unsaved: why the record could not be written. The pass may then read an older record.
+        save_failure: why the record could not be written. The pass may then read an older record.
         """
         cluster, state = self._cluster, self._state.reconcile
         task = PassTask(
@@ -145,8 +149,8 @@ class Reconciler:
         cluster.run.actions_needed = result.actions_needed
         if result.record is not None:
             self._state.record = result.record.of(cluster.record)
-        if unsaved:
-            result = _hold_unless_harmless(result, cluster.record.change, unsaved)
+        if save_failure:
+            result = _hold_unless_harmless(result, cluster.record.change, save_failure)
         decision = await self._quorum_loss.handle(result.decision)
         cluster.events.observe_pass(task, result, decision)
         return result, decision
@@ -154,7 +158,8 @@ class Reconciler:
     async def _write_requested_replicas(self) -> None:
         """Write an accepted `scale` to the MasterSet. If that fails, the next iteration tries again."""
         state, started = self._state.reconcile, workflow.now()
-        request, self._scale_failure = state.scale, ""
+        request = state.scale
+        self._scale_failure = ""
         if request is None:
             return
         task = ScaleTask(cluster=self._cluster.record.key, replicas=request.target)
@@ -213,15 +218,14 @@ class Reconciler:
             self._cluster.tracker.show_wait(message, until, "wdrip checks again")
 
 
-def _hold_unless_harmless(result: Pass, change: Change | None, unsaved: str) -> Pass:
+def _hold_unless_harmless(result: Pass, change: Change | None, save_failure: str) -> Pass:
     """Report that the record could not be saved, and replace any decision except healing with a wait."""
     decision, reason = result.decision, Reason.RECORD_NOT_WRITTEN
     # Setting the backends writes the whole stack, which would get the earlier zones and allow-list again.
-    updates_stack = change is not None and any(
-        stage.kind is StageKind.UPDATE_STACK for stage in change.stages
-    )
+    stages = change.stages if change else []
+    updates_stack = any(stage.kind is StageKind.UPDATE_STACK for stage in stages)
     steps = _HARMLESS_STEPS if updates_stack else (*_HARMLESS_STEPS, StepKind.SET_BACKENDS)
     heals = isinstance(decision, QuorumLost) or (isinstance(decision, Act) and decision.step in steps)
-    problems = (Problem(kind=EventKind.UNHEALTHY, reason=reason, message=unsaved), *result.problems)
-    wait = Wait(message=unsaved, reason_code=reason)
+    problems = (Problem(kind=EventKind.UNHEALTHY, reason=reason, message=save_failure), *result.problems)
+    wait = Wait(message=save_failure, reason_code=reason)
     return result.model_copy(update={"decision": decision if heals else wait, "problems": problems})

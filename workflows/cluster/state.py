@@ -137,7 +137,8 @@ class ReconcileState(BaseModel):
 
     def remember_attempts(self, attempts: Iterable[Attempt], now: datetime) -> None:
         """Add a step's attempts; the oldest are dropped."""
-        new, self.attempts_at = list(attempts), now
+        new = list(attempts)
+        self.attempts_at = now
         self.attempts = list(latest_attempts([*self.attempts, *new], MAX_ATTEMPTS))
         self.unreported = [*self.unreported, *new][-MAX_ATTEMPTS:]
         if any(attempt.step in _REMOVALS and attempt.outcome is Outcome.DONE for attempt in new):
@@ -154,8 +155,9 @@ class ReconcileState(BaseModel):
         if found.reported:
             self.unreported = [attempt for attempt in self.unreported if attempt not in task.unreported]
         decision = found.decision
-        waits = isinstance(decision, Wait) and decision.reason_code == Reason.NOT_SEEN_YET
-        if not waits and not (isinstance(decision, Act) and decision.key == self.last_step):
+        awaits_effect = isinstance(decision, Wait) and decision.reason_code == Reason.NOT_SEEN_YET
+        repeats_step = isinstance(decision, Act) and decision.key == self.last_step
+        if not (awaits_effect or repeats_step):
             self.last_step, self.repeated = "", 0
 
     def reset_after_recovery(self, *, in_place: bool) -> None:
@@ -258,13 +260,14 @@ class ClusterState(BaseModel):
         Only information for users is dropped, oldest first: finished operations, then unwritten Events.
         Requests, offers and whatever prevents a step from being repeated are preserved.
         """
-        state, excess = self, self._count_bytes() - MAX_STATE_BYTES
+        state = self
+        excess = self._count_bytes() - MAX_STATE_BYTES
         for name in ("operations", "unreported"):
             if excess <= 0:
                 break
             items = getattr(self.reconcile, name)
-            sizes = list(accumulate(len(item.model_dump_json().encode()) + 1 for item in items))
-            dropped = next((count for count, size in enumerate(sizes, 1) if size >= excess), len(items))
+            totals = list(accumulate(len(item.model_dump_json().encode()) + 1 for item in items))
+            dropped = next((count for count, size in enumerate(totals, 1) if size >= excess), len(items))
             reconcile = state.reconcile.model_copy(update={name: items[dropped:]})
             state = state.model_copy(update={"reconcile": reconcile})
             excess = state._count_bytes() - MAX_STATE_BYTES

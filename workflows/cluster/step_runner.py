@@ -104,7 +104,8 @@ class StepRunner:
 
     async def _run_and_record(self, step: Act, info: steps.DecidedStep, task: _StepTask) -> None:
         """Run the step, remember its attempts, and add it to the cluster's history."""
-        started, state, note, notify = workflow.now(), self._state, "", True
+        state, started = self._state, workflow.now()
+        note, notify = "", True
         try:
             attempts = await self._attempt(step, info, task)
         except Preempted as error:
@@ -121,7 +122,8 @@ class StepRunner:
                 note = "".join(attempt.detail for attempt in attempts)
             elif step.step.traits.destructive and step.step.traits.needs_bucket:
                 # The history must say which local volumes were deleted.
-                note = "; ".join(one.detail for one in attempts if one.outcome is Outcome.DONE and one.detail)
+                done = (attempt for attempt in attempts if attempt.outcome is Outcome.DONE)
+                note = "; ".join(attempt.detail for attempt in done if attempt.detail)
                 note = note if attempts else "drained; the deletion waits until the evicted pods are Ready"
         what, subject = step.step.value, steps.describe_subject(step)
         self._cluster.log_operation(what, subject, step.reason, started, failure, note=note, notify=notify)
@@ -135,7 +137,8 @@ class StepRunner:
 
     async def _attempt(self, step: Act, info: steps.DecidedStep, task: _StepTask) -> tuple[Attempt, ...]:
         """Run the step and return its attempts. A failure of the activity becomes failed attempts."""
-        started, stalls = workflow.now(), self._stalls.pop(step.key, 0) + 1
+        started = workflow.now()
+        stalls = self._stalls.pop(step.key, 0) + 1
         try:
             async with self._cluster.tracker.step(info) as shown:
                 result = await task.run(self._work(step, info))

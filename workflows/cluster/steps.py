@@ -128,7 +128,8 @@ class DecidedStep(StepInfo):
 
 async def run_step(record: ClusterRecord, step: Act, info: DecidedStep) -> StepResult:
     """Run the step's activity. Raises ActivityError if the whole activity fails."""
-    summary, started = f"{info.title}: {step.reason}"[:MAX_SUMMARY_LENGTH], workflow.now()
+    summary = f"{info.title}: {step.reason}"[:MAX_SUMMARY_LENGTH]
+    started = workflow.now()
     if activity := STEP_SPECS[step.step].activity:
         task = StepTask(cluster=record.key, act=step, attempt_id=info.attempt_id)
         return await run_activity(activity, task, summary, info.deadline)
@@ -137,25 +138,25 @@ async def run_step(record: ClusterRecord, step: Act, info: DecidedStep) -> StepR
     return StepResult(attempts=_make_attempts(step, started, workflow.now(), Outcome.DONE))
 
 
-def describe_step(step: Act, drain_seconds: int | None, attempt_id: str) -> DecidedStep:
+def describe_step(step: Act, extra_seconds: int | None, attempt_id: str) -> DecidedStep:
     """Return the step as the progress shows it."""
     title = step.title or STEP_SPECS[step.step].title.format(subject=describe_subject(step))
     return DecidedStep(
         f"{step.step.value}-{attempt_id}",
         title,
         f"a step to finish ({title}), because {step.reason}",
-        get_deadline(step, drain_seconds),
+        get_deadline(step, extra_seconds),
         "the step counts as failed, and the next pass decides what to do instead",
         why=step.reason,
         attempt_id=attempt_id,
     )
 
 
-def get_deadline(step: Act, drain_seconds: int | None) -> timedelta:
-    """Return how long the step may take, including retries and the time that its pool allows for a drain."""
+def get_deadline(step: Act, extra_seconds: int | None) -> timedelta:
+    """Return how long the step may take, including retries and the extra time for a drain or a set-up."""
     if step.seconds is not None:
         return timedelta(seconds=step.seconds)
-    return timedelta(seconds=drain_seconds or 0, minutes=STEP_SPECS[step.step].minutes)
+    return timedelta(seconds=extra_seconds or 0, minutes=STEP_SPECS[step.step].minutes)
 
 
 def describe_subject(step: Act) -> str:

@@ -71,8 +71,9 @@ def validate_configure(cluster: ManagedCluster, request: ConfigureRequest) -> No
 
 def validate_adopt(cluster: ManagedCluster, request: AdoptRequest) -> None:
     require_same_cluster(cluster, request)
-    unmanaged, phase = cluster.state.progress.phase is Phase.PENDING, cluster.record.phase
-    if unmanaged and phase is not Phase.RUNNING and not request.take_over:
+    phase = cluster.record.phase
+    is_unmanaged = cluster.state.progress.phase is Phase.PENDING
+    if is_unmanaged and phase is not Phase.RUNNING and not request.take_over:
         raise invalid_request("name", f"cluster {cluster.name} is {phase}", explain_how_to_continue(cluster))
 
 

@@ -111,7 +111,8 @@ class Cluster:
         await ownership.ensure_adopted(self._cluster)
         record, settings = self._cluster.record, request.settings
         self._state.record = record.model_copy(update={"config": settings.apply_to(record.config)})
-        self._state.record_unsaved, self._state.reconcile.backups_seen = True, None
+        self._state.record_unsaved = True
+        self._state.reconcile.backups_seen = None
         why = describe_requester(request.requested_by)
         self._cluster.log_operation(
             "configure", settings.description, why, workflow.now(), by=request.requested_by

@@ -18,8 +18,10 @@ def failure_type(error: BaseException) -> str:
 
 def never_started(error: BaseException) -> bool:
     """True if an activity did nothing, because no worker picked it up in time."""
+    if failure_type(error) == OUTDATED:
+        return True
     cause = error.cause if isinstance(error, ActivityError) else None
-    return failure_type(error) == OUTDATED or (
+    return (
         isinstance(cause, exceptions.TimeoutError) and cause.type is exceptions.TimeoutType.SCHEDULE_TO_START
     )
 

@@ -75,7 +75,8 @@ class ProgressTracker:
 
     def set_steps(self, steps: Sequence[StepInfo]) -> None:
         """Replace the list of steps with these, all pending."""
-        self._planned, self.progress.steps = steps, [info.as_pending() for info in steps]
+        self._planned = steps
+        self.progress.steps = [info.as_pending() for info in steps]
         self.show()
 
     def add_steps(self, steps: Sequence[StepInfo]) -> None:
@@ -208,7 +209,9 @@ def _render_current(tracker: ProgressTracker) -> list[str]:
     progress, step = tracker.progress, tracker.awaited_step
     if not progress.waiting_for or not progress.waiting_since:
         return []
-    why = (step.why or f"waiting for {progress.waiting_for}") if step else progress.waiting_for
+    why = progress.waiting_for
+    if step:
+        why = step.why or f"waiting for {progress.waiting_for}"
     deadline = f"{progress.waiting_until:%H:%M:%S} UTC; then" if progress.waiting_until else "none;"
     lines = (
         f"- *Why:* {_escape(why)}",

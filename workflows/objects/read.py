@@ -31,9 +31,9 @@ class FindObjects:
     async def run(self, request: FindRequest) -> FoundBackup:
         """Find the backup. Fails with InvalidInput if none has the objects, or with the sandbox's error."""
         with self._run.start(request, "export"):
-            found = await self._run.find_backup(request)
-        show_text(f"The objects are in {found.origin} of {found.dump.source}")
-        return found
+            backup = await self._run.find_backup(request)
+        show_text(f"The objects are in {backup.origin} of {backup.dump.source}")
+        return backup
 
     @workflow.query(name=QUERY_STATE)
     def state(self) -> ObjectsState:
@@ -52,10 +52,13 @@ class DiffBackup:
         """Compare. Fails with InvalidInput if no backup has the namespace, or with the sandbox's error."""
         with self._run.start(request, "diff"):
             await run_check(ObjectSearches.check_diff, request, f"Check {request.cluster}", CHECK_DEADLINE)
-            wanted = FindRequest.of(request)
-            found = await self._run.find_backup(wanted, namespace_only=True)
-            self._run.show(f"{found.origin} to be compared with the cluster")
-            task, summary = CompareTask(request=wanted, found=found), "Compare the backup with the cluster"
+            find_request = FindRequest.of(request)
+            backup = await self._run.find_backup(find_request, namespace_only=True)
+            self._run.show(f"{backup.origin} to be compared with the cluster")
+            task, summary = (
+                CompareTask(request=find_request, found=backup),
+                "Compare the backup with the cluster",
+            )
             diff = await run_activity(
                 ObjectComparisons.compare_backup, task, summary, READ_DEADLINE, Queue.BACKUPS
             )

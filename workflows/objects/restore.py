@@ -74,9 +74,9 @@ class RestoreObjects:
         """
         with self._run.start(request, "restore"):
             await run_check(ObjectSearches.check_restore, request, f"Check {request.cluster}", CHECK_DEADLINE)
-            found = await self._run.find_backup(FindRequest.of(request), undo=request.may_undo_deletion)
+            backup = await self._run.find_backup(FindRequest.of(request), undo=request.may_undo_deletion)
             try:
-                result = await self._restore(await self._plan(PlanTask(request=request, found=found)))
+                result = await self._restore(await self._plan(PlanTask(request=request, found=backup)))
             except (FailureError, asyncio.CancelledError):
                 await self._discard_plan()
                 raise
@@ -121,7 +121,9 @@ class RestoreObjects:
         reject_if(find_missing_field(name, decision) or find_mismatch(name, decision, self._request))
         if state.plan is None or decision.plan != state.plan.id:
             raise invalid_request("plan", "is not this restore's plan", "send `plan.id` of the query `state`")
-        if self._approved is not approved and (self._approved is not None or not state.needs_approval):
+        is_repeat = self._approved is approved
+        is_undecided = self._approved is None and state.needs_approval
+        if not (is_repeat or is_undecided):
             raise invalid_request("plan", "no longer waits for a decision", "see the restore's result")
 
     async def _plan(self, task: PlanTask) -> StoredPlan:
@@ -157,12 +159,12 @@ class RestoreObjects:
             raise
         if result.applied:
             counts = describe_counts(result.applied.counts)
-            refused = (
-                f"{counts}: {result.applied.refusals[0]}" if result.applied.counts[Outcome.REFUSED] else ""
-            )
-            is_late = request.wait_seconds and not result.is_ready
-            late = f"{counts}, but {result.describe_workloads()}" if is_late else ""
-            await self._record(plan, started, refused or late, counts)
+            failure = ""
+            if result.applied.counts[Outcome.REFUSED]:
+                failure = f"{counts}: {result.applied.refusals[0]}"
+            elif request.wait_seconds and not result.is_ready:
+                failure = f"{counts}, but {result.describe_workloads()}"
+            await self._record(plan, started, failure, counts)
         return result
 
     async def _await_approval(self) -> bool:
@@ -175,12 +177,14 @@ class RestoreObjects:
         return bool(self._approved)
 
     async def _apply(self, stored: StoredPlan) -> RestoreResult:
-        before = (await self._back_up()).date if stored.plan.counts[Action.OVERWRITE] else ""
+        backup_date = (await self._back_up()).date if stored.plan.counts[Action.OVERWRITE] else ""
         self._run.show("the objects to be restored")
-        task = ApplyTask(request=self._request, steps=stored.steps, backup_before=before)
+        task = ApplyTask(request=self._request, steps=stored.steps, backup_before=backup_date)
         applied = await run_activity(Restores.restore_objects, task, "Restore the objects", _APPLY_DEADLINE)
         workloads = await self._check_workloads(stored, applied)
-        return RestoreResult(plan=stored.plan, applied=applied, backup_before=before, workloads=workloads)
+        return RestoreResult(
+            plan=stored.plan, applied=applied, backup_before=backup_date, workloads=workloads
+        )
 
     async def _check_workloads(self, stored: StoredPlan, applied: AppliedPlan) -> Readiness | None:
         """Check whether the workloads are Ready. Return None if the check fails; the restore stands."""

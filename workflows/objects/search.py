@@ -76,26 +76,25 @@ class ObjectsRun:
             self.show(f"{origin} of {request.source_name} to be opened in a sandbox")
             try:
                 dump, inspection = await _inspect(request, wanted, namespace_only)
-                lack = inspection.lack
+                why_unusable = inspection.lack
             except ActivityError as error:
-                if not (lack := _describe_tolerable(error, search)):
+                if not (why_unusable := _describe_tolerable(error, search)):
                     await close_sandbox(request.cluster)
                     raise
-            if not lack:
+            if not why_unusable:
                 others = sorted((search.passed_over | problems).items(), reverse=True)
                 unused = (f"backup {date} is not used: {why}" for date, why in others if date > wanted.date)
                 notes = search.notes if wanted.point == search.point else ()
                 return FoundBackup(dump=dump, notes=(*unused, *notes, *inspection.notes))
             if wanted.point is None:
-                problems[wanted.date] = lack
+                problems[wanted.date] = why_unusable
             elif request.at:
                 remedy = f"`wdrip backup log {request.source_name}` shows when objects existed"
-                problem = f"{lack} in {origin} of {request.source_name}"
-                raise await self._give_up(
-                    request, InvalidInput(blame_field(request, [lack]), problem, remedy)
-                )
+                problem = f"{why_unusable} in {origin} of {request.source_name}"
+                field = blame_field(request, [why_unusable])
+                raise await self._give_up(request, InvalidInput(field, problem, remedy))
             else:
-                note = f"the state just before the deletion is not used: {lack}"
+                note = f"the state just before the deletion is not used: {why_unusable}"
                 search = search.model_copy(update={"point": None}).with_notes(note)
         raise await self._give_up(request, search.not_found_error(request, problems))
 

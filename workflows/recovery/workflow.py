@@ -101,9 +101,10 @@ class Recover:
             try:
                 await self._run_stage(stage)
             except FailureError as error:
-                later = spec.retried and may_succeed_later(error)
-                self._unfinished += [stage] if later else []
-                prefix = f"{spec.title} (will be retried): " if later else f"{spec.title}: "
+                will_retry = spec.retried and may_succeed_later(error)
+                if will_retry:
+                    self._unfinished.append(stage)
+                prefix = f"{spec.title} (will be retried): " if will_retry else f"{spec.title}: "
                 self._notes.append(refusal.describe_failure(prefix, describe_failure(error)))
             except asyncio.CancelledError:
                 cancelled = True
@@ -111,9 +112,8 @@ class Recover:
 
     async def _finish_setup(self) -> None:
         try:
-            if note := await self._tracker.run(
-                FINISH_SETUP, RecoveryMasters.finish_recovery_setup, self._task
-            ):
+            note = await self._tracker.run(FINISH_SETUP, RecoveryMasters.finish_recovery_setup, self._task)
+            if note:
                 self._notes.append(note)
         except FailureError as error:
             self._notes.append(f"{FINISH_SETUP.title}: {describe_failure(error)}")

@@ -103,12 +103,12 @@ class FullDrill:
 
     def _begin_step(self, title: str, deadline: timedelta) -> timedelta:
         """Show the step, and return its timeout, shortened to end before ECS releases the machine."""
-        left = self._started + _TIME_LIMIT - workflow.now()
-        if left < timedelta(minutes=1):
+        time_left = self._started + _TIME_LIMIT - workflow.now()
+        if time_left < timedelta(minutes=1):
             message = f"the drill timed out after {_TIME_LIMIT.total_seconds() / 60:.0f} minutes"
             raise ApplicationError(message, type=PERMANENT, non_retryable=True)
         show_text(f"Full drill: {title}")
-        return min(deadline, left)
+        return min(deadline, time_left)
 
     async def _finish(
         self, request: FullDrillRequest, date: str, result: FullDrillResult | None, problem: str
@@ -150,7 +150,7 @@ def _build_result(
         date=backup.entry.date,
         finished_at=workflow.now(),
         ok=not finding.failure,
-        reason=finding.failure and f"{step}: {finding.failure}",
+        reason=f"{step}: {finding.failure}" if finding.failure else "",
         restore_seconds=seconds,
         read=finding.read,
     )

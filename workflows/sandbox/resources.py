@@ -80,9 +80,8 @@ class SandboxResources:
     async def release_machine(self) -> None:
         """Delete the machine, if one may have been launched."""
         if self._launch is not None:
-            task = self._launch.model_copy(
-                update={"instance_id": self.machine.instance_id if self.machine else ""}
-            )
+            instance_id = self.machine.instance_id if self.machine else ""
+            task = self._launch.model_copy(update={"instance_id": instance_id})
             await run_activity(SandboxMachines.release_sandbox, task, "Delete the machine", _REMOVAL_DEADLINE)
             self._launch = None
 

@@ -60,7 +60,7 @@ class Sandbox:
         self._accepted += 1
         await workflow.wait_condition(lambda: job.answer is not None)
         if not isinstance(job.answer, ObjectDump):
-            raise job.answer or _closed()
+            raise job.answer or _closed_error()
         return job.answer
 
     @dump.validator
@@ -69,7 +69,7 @@ class Sandbox:
             remedy = f"send it to the workflow {request.cluster}/sandbox"
             raise invalid_request("cluster", f"this sandbox does not belong to {request.cluster}", remedy)
         if self._closing or self._accepted >= machine.MAX_REQUESTS:
-            raise _closed()
+            raise _closed_error()
 
     @workflow.signal
     def close(self) -> None:
@@ -90,12 +90,12 @@ class Sandbox:
 
     async def _serve(self) -> ApplicationError | None:
         """Answer requests until the sandbox must close. Return the last request's error, if it failed."""
-        ends = workflow.now() + machine.MAX_AGE
-        while await self._await_request() and workflow.now() < ends:
-            job, reused = self._jobs[0], bool(self._dumps)
-            self._resources = resources = self._resources or SandboxResources(
-                machine.Purpose.OBJECTS, job.request
-            )
+        closes_at = workflow.now() + machine.MAX_AGE
+        while await self._await_request() and workflow.now() < closes_at:
+            job = self._jobs[0]
+            reuses_machine = bool(self._dumps)
+            resources = self._resources or SandboxResources(machine.Purpose.OBJECTS, job.request)
+            self._resources = resources
             if (job.request.uid, job.request.provider) != (resources.cluster.uid, resources.cluster.provider):
                 # The request is for another cluster of the same name, which needs a sandbox in its network.
                 return None
@@ -103,29 +103,31 @@ class Sandbox:
                 job.answer = await self._answer(resources, job.request)
             except FailureError as error:
                 # Someone may have stopped or deleted the waiting machine; a new sandbox tries again.
-                return None if reused and failure_type(error) != INVALID_INPUT else unwrap(error)
+                return None if reuses_machine and failure_type(error) != INVALID_INPUT else unwrap(error)
             self._jobs.pop(0)
         return None
 
     async def _await_request(self) -> bool:
         """Wait up to `MAX_IDLE` for a request. Return False if the sandbox should close."""
 
-        def is_last() -> bool:
+        def must_close() -> bool:
             return self._closing or self._accepted >= machine.MAX_REQUESTS
 
-        if not self._jobs and not is_last():
+        if not self._jobs and not must_close():
             show_text(f"Waiting for a request until {workflow.now() + machine.MAX_IDLE:%H:%M:%S} UTC")
             with suppress(TimeoutError):
-                await workflow.wait_condition(lambda: bool(self._jobs) or is_last(), timeout=machine.MAX_IDLE)
+                await workflow.wait_condition(
+                    lambda: bool(self._jobs) or must_close(), timeout=machine.MAX_IDLE
+                )
         return bool(self._jobs)
 
     async def _answer(self, resources: SandboxResources, request: DumpRequest) -> ObjectDump:
         """Return the request's dump, reusing the machine, the open backup and earlier dumps."""
         backup = await resources.choose(request)
         entry = backup.entry
-        exact = request.model_copy(update={"source": entry.name, "date": entry.date}).model_dump_json()
-        if exact in self._dumps:
-            return self._dumps[exact]
+        cache_key = request.model_copy(update={"source": entry.name, "date": entry.date}).model_dump_json()
+        if cache_key in self._dumps:
+            return self._dumps[cache_key]
         subject = f"backup {entry.date} of {entry.name}"
         show_text(f"Reading {subject}")
         task = await resources.provide_machine(backup)
@@ -135,18 +137,19 @@ class Sandbox:
                 SandboxDumps.open_backup, task, f"Open {subject}", OPEN_DEADLINE, Queue.BACKUPS
             )
             self._open = wanted
-        self._dumps[exact] = await run_activity(
+        self._dumps[cache_key] = await run_activity(
             SandboxDumps.dump_objects,
             await resources.begin_dump(task, request),
             f"List the objects of {subject}",
             DUMP_DEADLINE,
             Queue.BACKUPS,
         )
-        return self._dumps[exact]
+        return self._dumps[cache_key]
 
     async def _close(self, failures: list[ApplicationError]) -> None:
         """Clean up, then fail the waiting requests with `failures`, and any others with SandboxClosed."""
-        self._closing, problem = True, None
+        self._closing = True
+        problem = None
         show_text("Closing")
         if self._resources is not None:
             try:
@@ -155,7 +158,7 @@ class Sandbox:
                 problem = f"the sandbox's machine was not deleted: {describe_failure(error)}"
             await self._remove_leftovers(self._resources.cluster.name, self._resources.leftovers)
         for number, job in enumerate(self._jobs):
-            job.answer = failures[number] if number < len(failures) else _closed()
+            job.answer = failures[number] if number < len(failures) else _closed_error()
         await workflow.wait_condition(workflow.all_handlers_finished)
         show_text(problem or "Closed")
         if problem:
@@ -188,6 +191,6 @@ class ExpireDumps:
         await remove_leftovers(leftovers)
 
 
-def _closed() -> ApplicationError:
+def _closed_error() -> ApplicationError:
     message = "the sandbox has closed; send the request again, to a new sandbox"
     return ApplicationError(message, type=SANDBOX_CLOSED, non_retryable=True)

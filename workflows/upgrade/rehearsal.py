@@ -101,7 +101,7 @@ class Rehearse:
     async def _take_backup(self) -> BackupEntry:
         """Take a new backup, because an existing backup may have an older version or deleted objects."""
         self._show("taking a backup")
-        ends = workflow.now() + _BUSY_DEADLINE
+        deadline = workflow.now() + _BUSY_DEADLINE
         while True:
             try:
                 child = await workflow.start_child_workflow(
@@ -113,7 +113,7 @@ class Rehearse:
                     parent_close_policy=ParentClosePolicy.ABANDON,
                 )
             except WorkflowAlreadyStartedError:
-                if workflow.now() >= ends:
+                if workflow.now() >= deadline:
                     raise
                 self._show("waiting for the running backup to end")
                 await workflow.sleep(_BUSY_PAUSE)

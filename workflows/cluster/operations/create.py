@@ -54,10 +54,13 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         if request.config.clusterid != name:
             raise invalid_request("clusterid", f"this is cluster {name}", "address that cluster's workflow")
         if self.cluster.run.validating_create or self.state.create or self.state.record:
-            problem, remedy = f"cluster {name} already exists", f", or `wdrip delete -n {name}` first"
+            problem = f"cluster {name} already exists"
             if is_other_context(request, existing):
-                problem, remedy = f"{problem} with {existing.describe()}", f"; {NAMESPACE_HINT}"
-            raise invalid_request("clusterid", problem, f"choose another name{remedy}")
+                problem += f" with {existing.describe()}"
+                raise invalid_request("clusterid", problem, f"choose another name; {NAMESPACE_HINT}")
+            raise invalid_request(
+                "clusterid", problem, f"choose another name, or `wdrip delete -n {name}` first"
+            )
         reject_if(find_bad_manifest(request))
 
     async def accept(self, request: CreateRequest) -> Accepted:
@@ -130,7 +133,8 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         return steps.list_create_steps(self._request)
 
     async def run(self) -> None:
-        self._request, self.state.create = self.state.create or self._request, None
+        self._request = self.state.create or self._request
+        self.state.create = None
         task = self.cluster.run.create_task = asyncio.create_task(self._build())
         if self.cluster.run.create_cancelled:
             task.cancel()
@@ -251,9 +255,10 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
 
     async def _on_failure(self, error: BaseException) -> None:
         """Roll back and fail the workflow, unless a queued delete will remove everything anyway."""
-        cancelled, step = is_cancelled_exception(error), self.tracker.find_failed_step()
+        cancelled = is_cancelled_exception(error)
+        failed_step = self.tracker.find_failed_step()
         why = "cancelled" if cancelled else describe_failure(error)
-        await self._abandon(f"{step}: {why}" if step else why)
+        await self._abandon(f"{failed_step}: {why}" if failed_step else why)
         cluster, by = self.cluster, self._request.requested_by
         cluster.log_request(self.name, by, cluster.record.created, self.state.progress.failure)
         if self.state.delete:
@@ -288,8 +293,6 @@ async def delete_temporary_objects(request: CreateRequest) -> None:
 
 
 async def _delete_temporary_object(request: CreateRequest, key: str) -> None:
-    task, summary = (
-        TransitObject(provider=request.provider, key=key),
-        "Delete a temporary object of the request",
-    )
+    task = TransitObject(provider=request.provider, key=key)
+    summary = "Delete a temporary object of the request"
     await run_activity(Secrets.discard_transit, task, summary, HOUSEKEEPING_DEADLINE)

@@ -43,13 +43,11 @@ class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
         # --force does not override the protection of a cluster that is in use or being recovered.
         in_use = record.phase in (Phase.RUNNING, Phase.RECOVERING)
         if record.config.deletion_protection and (in_use or not request.force):
-            raise invalid_request(
-                "name",
-                f"cluster {name} is protected from deletion",
-                f"`wdrip protect {name} --off` removes the protection"
-                if in_use
-                else f"the cluster is {record.phase}, so --force deletes it anyway",
-            )
+            if in_use:
+                remedy = f"`wdrip protect {name} --off` removes the protection"
+            else:
+                remedy = f"the cluster is {record.phase}, so --force deletes it anyway"
+            raise invalid_request("name", f"cluster {name} is protected from deletion", remedy)
 
     async def accept(self, request: DeleteRequest) -> Accepted:
         if self.is_queued:
@@ -74,7 +72,8 @@ class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
         return [teardown.MARK_DELETING]
 
     async def run(self) -> str:
-        cluster, self._started = self.cluster, workflow.now()
+        cluster = self.cluster
+        self._started = workflow.now()
         cluster.wakeup.stop_watch()
         cluster.run.reconcile_label = ""
         self.tracker.end_wait()

@@ -72,8 +72,8 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
     @property
     def _is_automatic(self) -> bool:
         """True if the cluster's policy has approved the running recovery."""
-        approved = self.state.recovered_by_itself
-        return approved is not None and approved >= self._offer.at
+        approved_at = self.state.recovered_by_itself
+        return approved_at is not None and approved_at >= self._offer.at
 
     def plan_progress(self) -> Sequence[StepInfo]:
         return describe_stages(self._offer.plan)
@@ -115,13 +115,16 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
     async def _on_success(self, started: datetime, result: RecoveryResult, attempt_id: str) -> None:
         """Store the recovered cluster and the work that remains, and return to the phase Running."""
         plan, state = self._offer.plan, self.state.reconcile
-        scale, notes = state.scale, result.notes
+        pending_scale, notes = state.scale, result.notes
         state.reset_after_recovery(in_place=plan.in_place)
         if plan.in_place and Stage.WRITE_SIZES in plan.steps:
-            state.scale = scale
-        elif scale is not None:
+            state.scale = pending_scale
+        elif pending_scale is not None:
             # That request was not made for the restored cluster.
-            notes = (*notes, f"{scale.target} masters were requested before the recovery: request them again")
+            notes = (
+                *notes,
+                f"{pending_scale.target} masters were requested before the recovery: request them again",
+            )
         state.addons = result.addons or addons_unknown("the check timed out")
         if result.unfinished is not None:
             state.unfinished = result.unfinished
@@ -138,14 +141,14 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
             f"{RECOVERED_FROM} {plan.backup.date} of {plan.source}{plan.describe_replay()}", *notes
         )
         self.state.record = plan.apply_settings(self.cluster.record).with_network(result.network)
-        self._settle_change()
+        self._end_change_and_follow_up()
         await self._save_phase(Phase.RUNNING, "Record the recovered cluster in the index")
         if plan.local_volumes and not self._is_automatic:
             notes = (f"deleted with the old machines: {', '.join(plan.local_volumes)}", *notes)
         self._log(started, note="; ".join(notes))
         self.state.reach(Phase.RUNNING)
 
-    def _settle_change(self) -> None:
+    def _end_change_and_follow_up(self) -> None:
         """End any running change. If needed, start a change that brings the restored data up to date."""
         plan, cluster = self._offer.plan, self.cluster
         if (change := cluster.record.change) is not None and change.is_active:
@@ -188,8 +191,8 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
             workflow.logger.warning("%s", problem)
 
     def _log(self, started: datetime, failure: str = "", note: str = "") -> None:
-        plan, why = self._offer.plan, f"approved by {self._offer.approved_by}"
+        plan, by = self._offer.plan, self._offer.approved_by
         subject = f"from backup {plan.backup.date} of {plan.source}{plan.describe_replay()}"
         self.cluster.log_operation(
-            self.name, subject, why, started, failure, note=note, by=self._offer.approved_by
+            self.name, subject, f"approved by {by}", started, failure, note=note, by=by
         )

@@ -24,9 +24,11 @@ _RETIRE_RETRY_INTERVAL = timedelta(minutes=10)
 
 async def write_sizes(cluster: ManagedCluster) -> str:
     """Write the sizes that a recovery could not write. Return why that failed, or an empty string."""
-    task, stage, started = cluster.state.unwritten, STAGE_SPECS[Stage.WRITE_SIZES], workflow.now()
+    task = cluster.state.unwritten
     if task is None:
         return ""
+    stage = STAGE_SPECS[Stage.WRITE_SIZES]
+    started = workflow.now()
     try:
         notes = await run_activity(stage.activity, task, stage.summary, _DEADLINE)
     except FailureError as error:
@@ -44,7 +46,8 @@ async def retry_unfinished_stages(cluster: ManagedCluster) -> str:
     state = cluster.state.reconcile
     if state.unfinished is None:
         return ""
-    task, remaining = state.unfinished.task, dict[Stage, str]()
+    task = state.unfinished.task
+    remaining: dict[Stage, str] = {}
     for stage in state.unfinished.stages:
         spec, started, failure = STAGE_SPECS[stage], workflow.now(), ""
         if cluster.record.pause is not None:
@@ -57,9 +60,8 @@ async def retry_unfinished_stages(cluster: ManagedCluster) -> str:
             if may_succeed_later(error):
                 remaining[stage] = refusal.describe_failure(f"{spec.title}: ", failure)
                 continue
-        cluster.log_operation(
-            stage.value, task.plan.target, "the recovery could not finish this stage", started, failure
-        )
+        why = "the recovery could not finish this stage"
+        cluster.log_operation(stage.value, task.plan.target, why, started, failure)
     state.unfinished = UnfinishedStages(task=task, stages=tuple(remaining)) if remaining else None
     return next(iter(remaining.values()), "")
 
@@ -69,7 +71,8 @@ async def retire_old_machines(cluster: ManagedCluster) -> bool:
 
     Call it only when the masters need no step.
     """
-    machines, started, failure = cluster.state.retiring, workflow.now(), ""
+    machines = cluster.state.retiring
+    started, failure = workflow.now(), ""
     if machines is None or not machines.is_due(started) or cluster.record.pause is not None:
         return False
     try:
@@ -83,9 +86,8 @@ async def retire_old_machines(cluster: ManagedCluster) -> bool:
         await _retire(cluster, machines)
         cluster.state.retiring = None
     except FailureError as error:
-        cluster.state.retiring = machines.model_copy(
-            update={"after": workflow.now() + _RETIRE_RETRY_INTERVAL}
-        )
+        retry_at = workflow.now() + _RETIRE_RETRY_INTERVAL
+        cluster.state.retiring = machines.model_copy(update={"after": retry_at})
         failure = describe_failure(error)
     why = "the recovered cluster is complete and backed up"
     if machines.automatic:

@@ -101,18 +101,20 @@ class Offers:
     def withdraw(self, request: WithdrawRequest) -> None:
         """Withdraw the offer that the user saw, unless approved. A lost quorum causes a new offer later."""
         offer = self._state.offer
-        if not self.is_approved and (offer is None or request.offered in (None, offer.at)):
-            self._state.offer, self.next_automatic_offer = None, workflow.now() + OFFER_INTERVAL
+        is_same_offer = offer is None or request.offered in (None, offer.at)
+        if is_same_offer and not self.is_approved:
+            self._state.offer = None
+            self.next_automatic_offer = workflow.now() + OFFER_INTERVAL
 
     async def offer_next_backup(self, failed: Offer) -> str:
         """Offer the next good backup after a failed restore, and return a message for the user.
 
         An older backup loses more data, so the approval carries over only if the user had named no backup.
         """
-        named = failed.request.date is not None
+        user_named_backup = failed.request.date is not None
         # A user who named a backup wants data that is at least that old.
-        date = next(iter(failed.plan.fallbacks), failed.request.date) if named else None
-        approved = failed.request.consented and not named
+        date = next(iter(failed.plan.fallbacks), failed.request.date) if user_named_backup else None
+        approved = failed.request.consented and not user_named_backup
         request = failed.request.model_copy(update={"date": date, "consented": approved})
         try:
             offer = await self._plan(request, only_while_lost=failed.plan.only_while_lost)
@@ -212,6 +214,7 @@ class Offers:
             if failure_type(error) != RECORD_GONE:
                 raise
             self._state.record_unsaved = True
-            if await self._cluster.try_save_record():
+            save_failure = await self._cluster.try_save_record()
+            if save_failure:
                 raise
         return await run_activity(method, task, summary, deadline)

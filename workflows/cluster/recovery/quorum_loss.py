@@ -73,10 +73,10 @@ class QuorumLossHandler:
         # A user may have approved or withdrawn the offer, or paused the cluster, during the await.
         if self._cluster.record.pause is not None and not offers.is_approved:
             return _wait_during_pause(decision, offer)
-        if approval.wait is not None or offers.is_approved or state.offer is not offer:
-            return approval.wait or Wait(
-                message="a recovery is about to start", reason_code=Reason.QUORUM_LOST
-            )
+        if approval.wait is not None:
+            return approval.wait
+        if offers.is_approved or state.offer is not offer:
+            return Wait(message="a recovery is about to start", reason_code=Reason.QUORUM_LOST)
         return self._approve_by_policy(offer, approval.by)
 
     def _approve_by_policy(self, offer: Offer, policy: str) -> Wait:

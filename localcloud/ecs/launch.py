@@ -65,7 +65,7 @@ def parse_launch(request: RpcRequest, context: Context, network: Network) -> Lau
     config = context.config
     region_id = region_of(request, config)
     image = _image(request, config)
-    instance_type = _instance_type(request.string("InstanceType", required=True), config)
+    instance_type = find_instance_type(request.string("InstanceType", required=True), config)
     amount = request.integer("Amount", 1, minimum=1, maximum=100)
     vswitch = network.vpcs.vswitches.get(request.string("VSwitchId", required=True))
     zone_id = _zone(request, config, region_id, vswitch)
@@ -183,7 +183,7 @@ def _image(request: RpcRequest, config: Config) -> Image:
     return newest[-1]
 
 
-def _instance_type(type_id: str, config: Config) -> InstanceType:
+def find_instance_type(type_id: str, config: Config) -> InstanceType:
     for offered_type in config.instance_types:
         if offered_type.id == type_id:
             return offered_type

@@ -12,6 +12,7 @@ from localcloud.ecs.event_actions import EventActions
 from localcloud.ecs.instance_actions import InstanceActions
 from localcloud.ecs.instances import Instances
 from localcloud.ecs.invocations import Invocations
+from localcloud.ecs.price_actions import PriceActions
 from localcloud.ecs.security_group_actions import SecurityGroupActions
 from localcloud.ecs.tag_actions import TagActions
 from localcloud.machines.nspawn import NspawnRuntime
@@ -26,6 +27,7 @@ class EcsService(
     TagActions,
     DataDiskActions,
     EventActions,
+    PriceActions,
     SecurityGroupActions,
     AccountActions,
 ):

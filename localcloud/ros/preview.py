@@ -1,4 +1,4 @@
-"""What creating or updating a stack would do."""
+"""What creating or updating a stack would do, and what it would cost."""
 
 from typing import Any
 
@@ -10,6 +10,25 @@ from localcloud.ros.template.dependencies import reverse
 from localcloud.ros.template.functions import Resources, UnknownResources
 from localcloud.ros.template.values import UNKNOWN
 from localcloud.ros.types.registry import Registry
+
+_HOURLY_PRICES = {
+    "ALIYUN::SLB::LoadBalancer": 0.15,
+    "ALIYUN::VPC::NatGateway": 0.23,
+    "ALIYUN::VPC::EIP": 0.02,
+}
+"""The fees that do not depend on usage. The rates are invented."""
+
+
+def estimate_costs(blueprint: Blueprint) -> dict[str, Any]:
+    """Return the price of each resource that has one, by its logical id."""
+    supplement = {"ChargeType": "PostPaid", "PriceUnit": "/Hour", "PriceType": "Total", "Quantity": 1}
+    resources = {}
+    for name, definition in blueprint.active.items():
+        if price := _HOURLY_PRICES.get(definition.type):
+            order = {"Currency": "CNY", "OriginalAmount": price, "DiscountAmount": 0.0, "TradeAmount": price}
+            result = {"InquiryType": "Buy", "Order": order, "OrderSupplement": supplement}
+            resources[name] = {"Type": definition.type, "Success": True, "Result": result}
+    return resources
 
 
 def preview_resources(

@@ -22,7 +22,7 @@ from localcloud.ros.errors import (
     stack_not_found,
 )
 from localcloud.ros.permissions import generate_policy
-from localcloud.ros.preview import preview_resources
+from localcloud.ros.preview import estimate_costs, preview_resources
 from localcloud.ros.records import Records, Resource, Stack, Version
 from localcloud.ros.requests import (
     check_common_parameters,
@@ -35,6 +35,7 @@ from localcloud.ros.requests import (
 )
 from localcloud.ros.signals import Signals
 from localcloud.ros.stack_blueprints import StackBlueprints
+from localcloud.ros.template.parameters import resolve
 from localcloud.ros.template.template import parse_template
 from localcloud.ros.types.base import Services
 from localcloud.ros.types.registry import Registry
@@ -95,6 +96,18 @@ class RosService(RpcService):
         blueprint = self._blueprints.unbound(template_body(request), region, request.account_id, parameters)
         blueprint.check()
         return generate_policy(blueprint.active.values(), [_OPERATIONS[name] for name in operations])
+
+    @action("GetTemplateEstimateCost")
+    async def get_template_estimate_cost(self, request: RpcRequest) -> dict[str, Any]:
+        region, parameters = region_of(request, self.context.config), parse_parameters(request)
+        check_common_parameters(request)
+        if request.string("StackId"):
+            raise not_supported("The price of an update is not emulated by the local cloud.")
+        blueprint = self._blueprints.unbound(template_body(request), region, request.account_id, parameters)
+        # Unlike a validation, an estimate needs a value for every parameter.
+        resolve(blueprint.template.parameters, parameters)
+        blueprint.check()
+        return {"Resources": estimate_costs(blueprint)}
 
     @action("PreviewStack")
     async def preview_stack(self, request: RpcRequest) -> dict[str, Any]:

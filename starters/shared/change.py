@@ -3,8 +3,9 @@
 import asyncio
 import getpass
 import sys
+from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Self
 
 import click
@@ -33,6 +34,7 @@ from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.requests import StopRequest
 from wdrip.models.config.provider import Provider
 from wdrip.models.recovery.plan import RecoverRequest
+from wdrip.planning.change.price import HourlyPrice
 from wdrip.store.second_copies import require_second_bucket
 
 
@@ -43,6 +45,7 @@ class _Target:
     client: Client
     provider: Provider
     record: ClusterRecord
+    environment: Mapping[str, str] = field(repr=False)
 
     @classmethod
     async def find(cls, name: str, *, from_file: bool = False) -> Self:
@@ -53,7 +56,7 @@ class _Target:
             remedy = "check the file and the context, or create it with `wdrip create`"
             raise InvalidInput("clusterid", f"there is no cluster `{name}`", remedy)
         record = await asyncio.to_thread(require_running, bucket, name)
-        return cls(await connect_with_worker(config), provider, record)
+        return cls(await connect_with_worker(config), provider, record, config.environment)
 
     @property
     def ref(self) -> ClusterRef:
@@ -70,7 +73,8 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
     request = target.complete_request(request, options)
     request, setups = await asyncio.to_thread(_separate_setups, target, request)
     plan = await request_plan(target.client, request, target.record)
-    print(format_plan(plan, options.output), flush=True)
+    price = None if plan.is_empty else await asyncio.to_thread(_estimate_price, target, plan)
+    print(format_plan(plan, options.output, price), flush=True)
     if plan.blocking:
         raise SeveralInvalid(plan.blocking)
     if options.plan:
@@ -139,6 +143,13 @@ async def rehearse_upgrade(name: str, request: ChangeRequest, options: ChangeOpt
     else:
         print(format_document("Rehearsal", report.model_dump(mode="json"), options.output))
     return DONE if report.passed else FAILED
+
+
+def _estimate_price(target: _Target, plan: ChangePlan) -> HourlyPrice:
+    from activities.support.clients import ConfiguredClients
+    from starters.client.price import estimate_cluster
+
+    return estimate_cluster(ConfiguredClients(target.environment), target.provider.key, target.record, plan)
 
 
 def _separate_setups(target: _Target, request: ChangeRequest) -> tuple[ChangeRequest, EncryptedUpload]:

@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Iterator
+from dataclasses import asdict
 
 from starters.runtime.terminal import wrap_for_terminal
 from starters.view.documents import TABLES, format_document
@@ -9,6 +10,7 @@ from starters.view.tables import table
 from wdrip.models.apply.plan import ChangePlan, Effect
 from wdrip.models.apply.rehearsal import RehearsalReport
 from wdrip.models.base.escaping import escape_controls
+from wdrip.planning.change.price import HourlyPrice
 
 _TAKES = {
     Effect.NOTHING: "nothing",
@@ -25,7 +27,7 @@ _TAKES = {
 _MAX_POOLS = 20
 
 
-def format_plan(plan: ChangePlan, output: str) -> str:
+def format_plan(plan: ChangePlan, output: str, price: HourlyPrice | None = None) -> str:
     """Return the plan as text, or as data if `output` is `json` or `yaml`."""
     if output not in TABLES:
         # Omit the configurations and packages, which are internal.
@@ -33,6 +35,8 @@ def format_plan(plan: ChangePlan, output: str) -> str:
         content["stages"] = [
             stage.model_dump(mode="json", include={"kind", "title"}) for stage in plan.stages
         ]
+        if price:
+            content["hourly_price"] = asdict(price)
         return format_document("ChangePlan", content, output)
     rows = [
         (row.field, row.present, row.desired, _TAKES.get(row.effect, row.effect)) for row in plan.differences
@@ -42,6 +46,7 @@ def format_plan(plan: ChangePlan, output: str) -> str:
         table(("FIELD", "PRESENT", "DESIRED", "TAKES"), rows, output, below="TAKES") if rows else "",
         _wrap(*(f"{number}. {stage.title}" for number, stage in enumerate(plan.stages, 1))),
         _wrap(*_describe_machines(plan)),
+        _wrap(*_describe_price(price)) if price else "",
         _wrap(
             # Blocking findings are printed separately, as the command's errors.
             *(f"{one.severity.lower()}: {one}" for one in plan.findings if not one.blocks),
@@ -64,6 +69,14 @@ def _describe_machines(plan: ChangePlan) -> Iterator[str]:
         yield f"node pool {pool.name}: {machines}, {strategy}"
     if len(plan.pools) > _MAX_POOLS:
         yield f"and {len(plan.pools) - _MAX_POOLS} more node pools"
+
+
+def _describe_price(price: HourlyPrice) -> Iterator[str]:
+    if price.present is not None and price.desired is not None:
+        change = price.desired - price.present
+        after = f"{price.desired:.3f} after the change ({change:+.3f})" if change else "unchanged"
+        yield f"price: {price.present:.3f} {price.currency} an hour, {after}"
+    yield from (f"note: {note}" for note in price.notes)
 
 
 def format_report(report: RehearsalReport) -> str:

@@ -34,7 +34,9 @@ def test_only_a_yes_changes_the_cluster_and_its_printed_file_then_changes_nothin
 ) -> None:
     path = file(user, cluster, {"backup.keep": 9, "addons.manifests": ["gone.yaml"]})
     assert apply.main(["-f", path, "--plan"]) == 0
-    assert "backup.keep 4 9 a setting" in " ".join(capsys.readouterr().out.split())
+    shown = " ".join(capsys.readouterr().out.split())
+    assert "backup.keep 4 9 a setting" in shown
+    assert "note: the price is not shown: " in shown, "ECS does not have the simulated machines"
     answer(monkeypatch, "n\n")
     assert apply.main(["-f", path]) == 0
     assert user.world.index[cluster].config.backup.keep == 4

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from decimal import Decimal
 from types import SimpleNamespace
 from typing import Any
 
@@ -9,6 +10,7 @@ from wdrip.clients.alibaba import CloudCalls, EcsSdk, Parameters, RpcSender, sdk
 from wdrip.clients.ecs_options import MachineOptions
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import Provider
+from wdrip.planning.change.price import BilledMachine, Quote
 
 
 @dataclass(frozen=True)
@@ -31,6 +33,8 @@ class AccountLimits:
     """Cloud Assistant's quota."""
     verified: bool | None
     """False without real-name authentication, which an account needs to buy machines in mainland China."""
+    max_spot_vcpus: int | None = None
+    used_spot_vcpus: int | None = None
 
 
 class GetCallerIdentityRequest(Parameters):
@@ -69,6 +73,8 @@ class AccountClient:
         return AccountLimits(
             max_vcpus=number("max-postpaid-instance-vcpu-count"),
             used_vcpus=number("used-postpaid-instance-vcpu-count"),
+            max_spot_vcpus=number("max-spot-instance-vcpu-count"),
+            used_spot_vcpus=number("used-spot-instance-vcpu-count"),
             max_daily_commands=number("max-axt-invocation-daily"),
             # The third value, `unnecessary`, is that of a region outside the mainland.
             verified=None if verified is None else verified not in ("no", "none"),
@@ -82,7 +88,7 @@ class LaunchNetwork:
 
 
 class OffersClient(EcsSdk):
-    """Pay-as-you-go offers in a provider's region. Every call raises wdrip's errors."""
+    """Offers and prices in a provider's region. Every call raises wdrip's errors."""
 
     def stock(self, type_id: str) -> dict[str, bool]:
         """Return, by zone, whether the instance type is in stock. ECS may leave zones out."""
@@ -101,6 +107,30 @@ class OffersClient(EcsSdk):
         action = f"list the instance types of image {image_id}"
         body = self._call(self._ecs.describe_image_support_instance_types, request, action).to_map()
         return frozenset(entry["InstanceTypeId"] for entry in unwrap(body, "InstanceTypes", "InstanceType"))
+
+    def quote(self, machine: BilledMachine) -> Quote:
+        """Return the hourly price of a machine with its disks, after the account's discounts."""
+        models = self._models
+        system, *data = (
+            {"category": disk.category, "size": disk.gigabytes, "performance_level": disk.level or None}
+            for disk in machine.disks
+        )
+        request = models.DescribePriceRequest(
+            region_id=self._region,
+            zone_id=machine.zone_id,
+            resource_type="instance",
+            price_unit="Hour",
+            instance_type=machine.type_id,
+            image_id=machine.image_id,
+            system_disk=models.DescribePriceRequestSystemDisk(**system),
+            data_disk=[models.DescribePriceRequestDataDisk(**disk) for disk in data] or None,
+            # A spot instance pays the market price, whatever its limit.
+            spot_strategy="SpotAsPriceGo" if machine.spot else "NoSpot",
+            spot_duration=1 if machine.spot else None,
+        )
+        body = self._call(self._ecs.describe_price, request, f"read the price of {machine.type_id}").to_map()
+        price = body["PriceInfo"]["Price"]
+        return Quote(Decimal(str(price["TradePrice"])), price["Currency"])
 
     def find_network(self, zone_id: str, vswitch_id: str | None) -> LaunchNetwork | None:
         """Return the network of any machine in the zone, or in that vSwitch; None if there is no machine."""

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import cached_property
+from importlib import import_module
 from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlsplit
@@ -39,6 +40,12 @@ def sdk_config(provider: Provider, endpoint: str | None) -> Any:
         read_timeout=READ_MILLISECONDS,
         **address,
     )
+
+
+def import_sdks() -> None:
+    """Import the SDKs of ECS and ROS now, so that a deadline for their calls does not include the import."""
+    for package in ("alibabacloud_ecs20140526", "alibabacloud_ros20190910"):
+        import_module(f"{package}.client")
 
 
 def parse_time(text: str | None) -> datetime | None:

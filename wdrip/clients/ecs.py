@@ -122,6 +122,8 @@ class MachineDisk:
     gigabytes: int
     encrypted: bool
     kms_key_id: str
+    category: str = ""
+    performance_level: str = ""
 
 
 class EcsClient(AssistantClient):
@@ -356,6 +358,8 @@ class EcsClient(AssistantClient):
                 gigabytes=int(disk.size),
                 encrypted=bool(disk.encrypted),
                 kms_key_id=disk.kmskey_id or "",
+                category=disk.category or "",
+                performance_level=disk.performance_level or "",
             )
             for disk in sdk_list(body.disks, "disk")
             if disk.type == "system" or (disk.description or "").startswith(USE_PREFIX)

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
+from decimal import Decimal
 from functools import cached_property
 from itertools import takewhile
 from typing import Any
@@ -12,11 +13,15 @@ from typing import Any
 from wdrip.clients.alibaba import CloudCalls, parse_time, sdk_config
 from wdrip.clients.errors import NotFoundError
 from wdrip.models.config.provider import Provider
+from wdrip.planning.change.price import Quote
 
 TIMEOUT_MINUTES = 60
 """How long ROS tries an operation; its default."""
 
 _EVENTS_PER_PAGE = 50
+
+_HOURS = {"/Hour": 1, "/Day": 24}
+"""By the `PriceUnit` of an estimate. A price in any other unit, such as traffic, is not an hourly one."""
 
 
 @dataclass(frozen=True)
@@ -224,6 +229,22 @@ class RosClient:
             region_id=self._region, template_body=json.dumps(template)
         )
         self._call(self._ros.validate_template, request, "validate the template")
+
+    def quote(self, template: Mapping[str, Any], parameters: Mapping[str, str]) -> dict[str, Quote]:
+        """Return the hourly prices of a template's resources by logical id, for those that ROS can price."""
+        request = self._models.GetTemplateEstimateCostRequest(
+            region_id=self._region,
+            template_body=json.dumps(template),
+            parameters=self._parameters(self._models.GetTemplateEstimateCostRequestParameters, parameters),
+        )
+        body = self._call(self._ros.get_template_estimate_cost, request, "read the price of the stack")
+        quotes = {}
+        for name, entry in (body.resources or {}).items():
+            result = entry["Result"] if entry.get("Success") else {}
+            if hours := _HOURS.get(result.get("OrderSupplement", {}).get("PriceUnit", "")):
+                order = result["Order"]
+                quotes[name] = Quote(Decimal(str(order["TradeAmount"])) / hours, order["Currency"])
+        return quotes
 
     def required_actions(
         self, template: Mapping[str, Any], parameters: Mapping[str, str], operations: Sequence[str]

@@ -28,6 +28,14 @@ UPDATED_TYPES = frozenset(
 )
 """The types of the resources that wdrip changes. It only creates and deletes the others."""
 
+BILLED_RESOURCES = {
+    "ApiLoadBalancer": "the load balancer",
+    "ApiAddress": "the API server's public address",
+    "NatGateway": "the NAT gateway",
+    "NatAddress": "the NAT gateway's address",
+}
+"""The resources that are not free, by logical id, with their names for users."""
+
 _TAG_PARAMETER = {"Type": "String", "Description": "The cluster's name in a form that is valid in a tag"}
 
 _ROLE_NAME_LENGTH = 64

@@ -16,7 +16,7 @@ from activities.create.checklist import (
     check_zone,
 )
 from activities.support.clients import ConfiguredClients
-from starters.client.doctor import cloud
+from starters.client.doctor import billing, cloud
 from starters.client.session import open_bucket
 from starters.client.temporal import no_worker_error, translate_rpc_errors
 from starters.runtime.logging import log_verbose
@@ -103,6 +103,9 @@ def run_checks(
         report.run("quota", lambda: check_limits(limits(), MIN_MASTER_VCPUS), "credentials")
     else:
         _run_cluster_checks(report, Candidate(cluster, provider, clients))
+    can_read = report.findings["bucket"].status is Status.PASSED
+    if can_read and (spot := billing.find_spot_clusters(provider, clients)):
+        report.run("spot-quota", partial(billing.check_spot_quota, provider, clients, spot))
     report.run("commands", partial(cloud.check_commands, provider, clients, cluster), "credentials")
     report.run("temporal", lambda: asyncio.run(check_server(config)))
     report.run("worker", lambda: asyncio.run(check_worker(config)), "temporal")
@@ -123,6 +126,8 @@ def _run_cluster_checks(report: Report, candidate: Candidate) -> None:
         report.run("copies", partial(cloud.check_second_bucket, candidate.provider, target), "credentials")
     report.run("api-access", partial(_check_api_access, config))
     report.run("metadata", partial(_check_metadata, config))
+    exists = report.findings["name"].status is Status.WARNING
+    report.run("price", partial(billing.check_price, candidate, exists=exists), "machine")
 
 
 def _check_name(report: Report, candidate: Candidate) -> Finding:

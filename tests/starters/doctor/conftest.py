@@ -142,6 +142,7 @@ def account(_services, tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("WDRIP_CONFIG", str(tmp_path / "config"))
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setattr(names, "TASK_QUEUE", "wdrip-first-day")
+    monkeypatch.setattr("starters.client.price.DEADLINE_SECONDS", 120)
     cloud.admin.set_account()
     cloud.admin.clear_faults()
     with loopback_only():

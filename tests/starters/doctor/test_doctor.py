@@ -18,12 +18,16 @@ from tests.existing_vpc import ExistingVpc
 from tests.localcloud.running import STRANGER, wait_until
 from tests.policies import previous_policy
 from tests.starters.doctor.conftest import ARM, NO_CLB, NO_NAT, SOLD_OUT
+from tests.world.examples import example_config
+from tests.world.existing import add_running_cluster
+from tests.world.world import World
 from wdrip import names
 from wdrip.clients.credentials.policy import least_policy
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.ros import RosClient
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.infrastructure import template
+from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.requests import CreateRequest
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.provider import WdripConfig
@@ -66,6 +70,8 @@ def test_the_open_port_and_metadata_without_tokens_are_warnings(account):
     checks = account.check("--config", account.file(), fails=[])
     assert statuses(checks, "Warning") == ["key", "package", "api-access", "metadata"]
     assert {"policy", "template", "zone", "stock", "fit", "quota"} <= set(statuses(checks, "Passed"))
+    assert checks["price"]["message"].startswith("1.300 CNY an hour for the new cluster")
+    assert "spot-quota" not in checks
     for sources, status in ((["203.0.113.0/24"], "Passed"), (["0.0.0.0/0"], "Warning")):
         file = account.file(iaas={"metadataTokens": "required"}, apiEndpoint={"allowedSources": sources})
         checks = account.check("--config", file, fails=[])
@@ -207,6 +213,19 @@ def test_the_previous_policy_gets_a_warning_and_fails_no_check(account):
         found = account.check(*arguments, fails=[])["policy"]
         assert (found["status"], "wdrip doctor --policy" in found["message"]) == ("Warning", True)
     assert any("`zone` was skipped" in note for note in validate(account.file()).notes)
+
+
+def test_the_spot_pools_of_the_buckets_clusters_are_compared_with_the_quota(account):
+    account.prepare()
+    record = add_running_cluster(World(), example_config(account.name), "alibaba.worker").record
+    pool = {"metadata": {"name": "a"}, "spec": {"infra": {"desiredCapacity": 3, "cpu": 2, "spot": {}}}}
+    objects = StoredObjects.of(record.uid, record.updated, {"metadata": {"name": "m"}, "spec": {}}, [pool])
+    account.bucket.put(names.cluster_key(account.name), record.model_dump_json(by_alias=True).encode())
+    account.bucket.put(names.stored_objects_key(account.name), objects.model_dump_json().encode())
+    account.admin.set_account(max_spot_vcpus=5)
+    checks = account.check("--config", account.file(), fails=[])
+    assert checks["spot-quota"]["status"] == "Warning"
+    assert (checks["price"]["status"], "lists no machine" in checks["price"]["message"]) == ("Unknown", True)
 
 
 def test_a_semicolon_in_the_clouds_message_does_not_begin_the_remedy(account):

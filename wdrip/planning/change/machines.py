@@ -90,7 +90,7 @@ def with_machines(
     )
     specs = DesiredSpecs.of(rollouts.final)
     pools, unchanged = [], []
-    for name, spec in _list_pools(objects) if rollouts.includes(StageKind.ROLL_POOLS) else ():
+    for name, spec in list_pools(objects) if rollouts.includes(StageKind.ROLL_POOLS) else ():
         pool_machines = [machine for machine in machines if machine.node_pool == name]
         if replaced := sum(rollouts.replaces(machine, spec, memory) for machine in pool_machines):
             strategy = spec.strategy or Strategy()
@@ -108,14 +108,14 @@ def with_machines(
 
 def require_room_for_tags(tags: Collection[str], objects: StoredObjects | None) -> None:
     """Raise InvalidInput if the machines of a pool would have too many tags with these as `iaas.tags`."""
-    for name, spec in _list_pools(objects):
+    for name, spec in list_pools(objects):
         if problems := find_tag_count_problems(spec, tags):
             raise InvalidInput("iaas.tags", f"NodePool {name}: {problems[0].message}", problems[0].remedy)
 
 
 def require_used_setups(present: NodeSetup, desired: NodeSetup, objects: StoredObjects | None) -> None:
     """Raise InvalidInput if a change removes a set-up that a pool names."""
-    for name, spec in _list_pools(objects):
+    for name, spec in list_pools(objects):
         if spec.setup in present.named and spec.setup not in desired.named:
             problem = f"cannot be removed, because NodePool {name} uses it"
             raise InvalidInput(
@@ -123,7 +123,8 @@ def require_used_setups(present: NodeSetup, desired: NodeSetup, objects: StoredO
             )
 
 
-def _list_pools(objects: StoredObjects | None) -> Iterator[tuple[str, NodePoolSpec]]:
+def list_pools(objects: StoredObjects | None) -> Iterator[tuple[str, NodePoolSpec]]:
+    """Yield the name and the spec of each stored NodePool."""
     for pool in objects.node_pools if objects else ():
         # wdrip does not act on a pool whose spec is invalid.
         with suppress(ValidationError):

@@ -101,7 +101,7 @@ def release_pool(api: ClusterApi, name: str) -> None:
         remaining = [finalizer for finalizer in finalizers if finalizer != resources.POOL_FINALIZER]
         api.set_finalizers(pool, remaining)
         return Pending(
-            seen=f"it is still blocked by {', '.join(remaining)}" if remaining else "it is being deleted"
+            seen=f"deletion blocked by {', '.join(remaining)}" if remaining else "it is being deleted"
         )
 
     wait_for(f"node pool {name} to be gone", is_gone, "remove the finalizers with kubectl")

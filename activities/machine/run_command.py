@@ -169,7 +169,8 @@ class _StartTimer:
         if self._limit is not None and datetime.now(UTC) - self._since >= self._limit:
             seconds = self._limit.total_seconds()
             raise PermanentError(
-                f"{self.what}: Cloud Assistant did not start it within {seconds:.0f} s; last seen: {seen}"
+                f"{self.what}: Cloud Assistant did not start the command within {seconds:.0f} s; "
+                f"last seen: {seen}"
             )
 
 

@@ -23,7 +23,7 @@ def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for
     roles = {names.TAG_ROLE: names.ROLE_RETIRED, names.TAG_FORMER_ROLE: names.ROLE_MASTER}
     ecs.tag_instances([machine.instance_id], {**roles, names.TAG_HELD: held_for or make_hold_tag(data)})
     why = why_subscription_holds(machine) or why_held(machine.instance_id, machine.node_name, data)
-    return why or "it is held, not deleted"
+    return why or "the machine is held, not deleted"
 
 
 def hold_if_needed(

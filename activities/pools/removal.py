@@ -209,7 +209,7 @@ class _Removal:
         if last_round.outcome is DrainOutcome.IN_PROGRESS or kept_pods or self._has_unready_workloads():
             return None
         if instance_id not in _recheck_removals(self.clients, self.task, self.api):
-            return self._abandon(self._attempt(Outcome.DONE, "it no longer has to be removed"))
+            return self._abandon(self._attempt(Outcome.DONE, "the machine no longer has to be removed"))
         return self._delete(last_round, volumes)
 
     def _has_unready_workloads(self) -> bool:
@@ -249,7 +249,7 @@ class _Removal:
         current = find_machine(ecs, self.task.record, machine.instance_id) if machine.spot else machine
         if current is None or current.is_reclaimed:
             # Its Node must stay cordoned, and its replacement keeps the copied labels.
-            return self._attempt(Outcome.DONE, "ECS reclaims it")
+            return self._attempt(Outcome.DONE, "ECS is reclaiming the machine")
         _uncordon(self.api, self.machine)
         if self._replacement:
             with ignore_refusal():

@@ -27,7 +27,7 @@ def read_uploaded_setups(clients: Clients, provider: str, reference: str | None)
     is_upload = reference.startswith(names.TRANSIT_PREFIX)
     encrypted = clients.bucket(provider).get(reference) if is_upload else None
     if encrypted is None:
-        raise InvalidInput("nodeSetup", "its upload is not in the bucket", "repeat the command")
+        raise InvalidInput("nodeSetup", "the uploaded set-up is not in the bucket", "repeat the command")
     return dict(json.loads(decrypt_object(encrypted, load_key(clients.provider(provider)), reference)))
 
 

@@ -145,7 +145,7 @@ class StepRunner:
         except FailureError as error:
             if never_started(error):
                 # Nothing was tried, so this must not count as an attempt without effect.
-                raise Preempted("it did not begin in time") from error
+                raise Preempted("no Temporal worker began the step in time") from error
             if failure_type(error) == STALLED and stalls < _MAX_STALLS:
                 self._stalls[step.key] = stalls
                 raise Preempted(describe_failure(error)) from error

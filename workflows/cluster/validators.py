@@ -64,7 +64,7 @@ def validate_configure(cluster: ManagedCluster, request: ConfigureRequest) -> No
     if request.settings.certificates_after and observed and not observed.quorum:
         raise invalid_request(
             "name",
-            f"etcd of {cluster.name} does not show a quorum, so no API server is restarted now",
+            f"etcd of {cluster.name} may have no quorum, so restarting API servers is not safe",
             f"wait until `wdrip status {cluster.name}` is healthy",
         )
 

@@ -52,7 +52,8 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
     def validate(self, request: CreateRequest) -> None:
         name, existing = self.cluster.name, self.cluster.ref
         if request.config.clusterid != name:
-            raise invalid_request("clusterid", f"this is cluster {name}", "address that cluster's workflow")
+            remedy = f"send the request to the workflow of {request.config.clusterid}"
+            raise invalid_request("clusterid", f"this is cluster {name}", remedy)
         if self.cluster.run.validating_create or self.state.create or self.state.record:
             problem = f"cluster {name} already exists"
             if is_other_context(request, existing):

@@ -72,9 +72,9 @@ class RecoveryOffers(ActivityGroup):
         plan = self._choose_state(task, record, store)
         if not plan.in_place:
             self._require_transfer_target(record, plan.backup)
-        now = read_stored_objects(self._clients, record)
+        current = read_stored_objects(self._clients, record)
         at_backup = read_backup_objects(self._clients, record.provider, plan.backup)
-        sizes = compare_sizes(task.request.sizes, at_backup, now, task.wanted_masters)
+        sizes = compare_sizes(task.request.sizes, at_backup, current, task.wanted_masters)
         # Scheduled backups continue until the approval. Retention must not delete the offered backup.
         store.hold(plan.backup.date, "offer")
         plan = self._add_local_volumes(plan, record)
@@ -112,11 +112,14 @@ class RecoveryOffers(ActivityGroup):
 
     def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
         """Add the local volumes that the recovery would delete to the plan. Errors leave them unknown."""
-        ecs, held, volumes = self._clients.ecs(record.provider), list[str](), None
+        ecs = self._clients.ecs(record.provider)
+        held: list[str] = []
+        volumes = None
         with suppress(WdripError):
             retired = list_by_tags(ecs, record).retired
             held = [machine.instance_id for machine in retired if machine.hold]
-            nodes = [machine.node_name for machine in retired if machine.node_name] + [
+            nodes = [machine.node_name for machine in retired if machine.node_name]
+            nodes += [
                 machine.node_name
                 for machine in machines_in_service(ecs, record)
                 if machine.role == names.ROLE_MASTER or not plan.in_place
@@ -134,8 +137,8 @@ class RecoveryOffers(ActivityGroup):
         with cluster_api(self._clients, record) as api:
             api.request_seconds = REACH_SECONDS
             api.check_health()
-            found = assess_removal(read_workload(api), nodes).volumes if api.list_volumes() else {}
-        return {instance_of(node): volumes for node, volumes in found.items()}
+            by_node = assess_removal(read_workload(api), nodes).volumes if api.list_volumes() else {}
+        return {instance_of(node): volumes for node, volumes in by_node.items()}
 
     def _add_source_details(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
         """Add the settings taken from the backup, and whether the source cluster is still running.
@@ -159,14 +162,13 @@ class RecoveryOffers(ActivityGroup):
         settings = plan_settings(record, chosen, source, has_key=has_key, packages=packages)
         is_needed = settings.template or settings.follow_up or settings.applied_to(record) != record
         versions = list_version_differences(record, chosen, plan.backup) if record.change else ()
+        has_other_source = not plan.in_place and not plan.earlier
         return plan.model_copy(
             update={
                 "settings": settings if is_needed else None,
                 "has_setup": settings.applied_to(record).config.node_setup.all is not None,
                 "differences": (*versions, *list_differences(record, source, settings, encrypted=encrypted)),
-                "source_answers": not plan.in_place
-                and not plan.earlier
-                and is_responding(self._clients, source, secrets),
+                "source_answers": has_other_source and is_responding(self._clients, source, secrets),
             }
         )
 
@@ -182,13 +184,14 @@ class RecoveryOffers(ActivityGroup):
         for entry in index.entries:
             if entry.is_copied and entry.describe_mismatch(sizes.get(entry.path)):
                 copy = find_backup_bucket(self._clients, provider, entry).head(entry.path)
-                sizes |= {} if copy is None else {entry.path: copy.size}
+                if copy is not None:
+                    sizes[entry.path] = copy.size
         return sizes
 
     @activity.defn(name="judge_consent", no_thread_cancel_exception=True)
     def check_auto_approval(self, task: PolicyApprovalTask) -> PolicyApproval:
         """Check whether the cluster's policy allows the offered recovery to begin now."""
-        found = decide_auto_approval(
+        verdict = decide_auto_approval(
             read_record(self._clients, task.cluster).config.quorum_loss,
             task.lost,
             task.since,
@@ -196,14 +199,14 @@ class RecoveryOffers(ActivityGroup):
             clock.now(),
             last_automatic=task.last_automatic,
         )
-        return PolicyApproval(wait=found) if isinstance(found, Wait) else PolicyApproval(by=found.by)
+        return PolicyApproval(wait=verdict) if isinstance(verdict, Wait) else PolicyApproval(by=verdict.by)
 
     def _read_source_uid(self, task: OfferTask, source: str) -> str:
         """Return the source's uid from the bucket's index; empty if its entry is gone or damaged."""
         if source == task.cluster.name:
             return task.cluster.uid
-        found = self._clients.bucket(task.cluster.provider).get(names.cluster_key(source))
-        return "" if found is None else parse_uid(found)
+        entry = self._clients.bucket(task.cluster.provider).get(names.cluster_key(source))
+        return "" if entry is None else parse_uid(entry)
 
     def _require_transfer_target(self, record: ClusterRecord, backup: BackupEntry) -> None:
         """Raise InvalidInput unless another cluster's backup can be restored onto this cluster."""
@@ -232,9 +235,9 @@ def is_responding(clients: Clients, source: ClusterRecord, secrets: SecretsBundl
 def read_backup_record(clients: Clients, provider: str, backup: BackupEntry) -> ClusterRecord:
     """Read the record stored with the backup. Raises PermanentError if it is missing or unreadable."""
     key = names.backup_config_key(backup.name, backup.date)
-    found = _read_required(clients, provider, key)
+    content = _read_required(clients, provider, key)
     try:
-        return read_stored(ClusterRecord, found, key)
+        return read_stored(ClusterRecord, content, key)
     except NotUnderstoodError as error:
         raise PermanentError(f"{error}; choose another backup with --backup") from error
 
@@ -247,18 +250,18 @@ def read_backup_secrets(clients: Clients, provider: str, backup: BackupEntry) ->
 
 
 def _read_required(clients: Clients, provider: str, key: str) -> bytes:
-    found = clients.bucket(provider).get(key)
-    if found is None:
+    content = clients.bucket(provider).get(key)
+    if content is None:
         raise PermanentError(f"{key} is missing from the bucket; choose another backup with --backup")
-    return found
+    return content
 
 
 def read_backup_objects(clients: Clients, provider: str, backup: BackupEntry) -> StoredObjects | None:
     """Read the MasterSet and NodePools stored with the backup; None if they are missing or damaged."""
     key = names.backup_objects_key(backup.name, backup.date)
-    found = clients.bucket(provider).get(key)
+    content = clients.bucket(provider).get(key)
     try:
-        stored = None if found is None else read_stored(StoredObjects, found, key)
+        stored = None if content is None else read_stored(StoredObjects, content, key)
     except NotUnderstoodError:
         return None
     return stored if stored is not None and stored.cluster_uid == backup.cluster_uid else None

@@ -48,10 +48,20 @@ GOGC=1000 GOMAXPROCS=1 etcd_at "$endpoint" snapshot save "$file" --command-timeo
 
 sha256_of "$file" >"$file.sha256" &
 hashing=$!
+if [[ $object != "$file" ]]; then
+    say "encrypting $(stat -c %s "$file") bytes"
+    cipher -e "$file" "$object" ||
+        fail "$SNAPSHOT_CORRUPTED" "it was not encrypted: $(tail -1 "$object.log" | cut -c1-300)"
+fi
+# The checks follow the encryption, so that they also find damage that the file has suffered until then.
 has_valid_checksum "$file" &
 comparing=$!
 facts=$(tool snapshot status "$file" --write-out=json 2>"$file.log") ||
     fail "$SNAPSHOT_CORRUPTED" "the snapshot's structure is damaged: $(tail -1 "$file.log" | cut -c1-300)"
+# A file that cannot be decrypted again is not a backup. Comparing the bytes takes less CPU than another hash.
+[[ $object == "$file" ]] ||
+    openssl enc -d -aes-256-cbc -md sha256 -bufsize 65536 -pass "file:$BACKUP_KEY" -in "$object" 2>/dev/null |
+    cmp -s - "$file" || fail "$SNAPSHOT_CORRUPTED" "the encrypted file does not decrypt to the snapshot"
 wait "$comparing" || fail "$SNAPSHOT_CORRUPTED" "the snapshot does not have the hash that etcd gave it"
 wait "$hashing"
 revision=$(field revision <<<"$facts")
@@ -61,16 +71,8 @@ if [[ $WDRIP_QUORUM == yes ]]; then
         field count) || live=null
 fi
 if [[ $object != "$file" ]]; then
-    say "encrypting $(stat -c %s "$file") bytes"
-    cipher -e "$file" "$object" ||
-        fail "$SNAPSHOT_CORRUPTED" "it was not encrypted: $(tail -1 "$object.log" | cut -c1-300)"
-    # A file that cannot be decrypted again is not a backup.
-    opened=$(openssl enc -d -aes-256-cbc -md sha256 -pass "file:$BACKUP_KEY" -in "$object" 2>/dev/null | sha256_of) ||
-        opened=''
-    [[ $opened == "$(<"$file.sha256")" ]] ||
-        fail "$SNAPSHOT_CORRUPTED" "the encrypted file does not decrypt to the snapshot"
-    printf 'wdrip-encrypted {"sha256":"%s","size":%s}\n' "$(sha256_of "$object")" "$(stat -c %s "$object")"
     begin_sending "$object" "$object"
+    printf 'wdrip-encrypted {"sha256":"%s","size":%s}\n' "$(sha256_of "$object")" "$(stat -c %s "$object")"
 fi
 # upload-parts retries the parts that failed.
 wait ${sending[@]+"${sending[@]}"} || true

@@ -10,13 +10,17 @@ from typing import NamedTuple
 from activities.api.session import cluster_api
 from activities.machine.etcd_members import MasterReports, Membership, compare_members, query_masters
 from activities.machine.lookup import list_by_tags, look_up
+from activities.observation.cache import WorkloadCache
 from activities.observation.node_data import with_held_data, with_node_data
 from activities.observation.pools import observe_pools
 from activities.observation.workload import ApiView, read_api
+from activities.store.secrets import read_session_bundle
 from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.load_balancer import find_incomplete_update, get_backends
 from activities.support.parallel import run_both, run_parallel
+from activities.watch.streams import Connect
+from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import EtcdCheckError, ThrottledError, UnreadableError
 from wdrip.clients.kubernetes.api import ClusterApi
@@ -178,8 +182,13 @@ def observe_api(
 ) -> ApiObservation:
     """Check the API server's health, and read from it. For the last three arguments, see `read_api`."""
 
+    def prepare_watch() -> Connect:
+        server = names.api_server(record.endpoints.address)
+        return partial(clients.stream, server, read_session_bundle(clients, record))
+
     def read(api: ClusterApi) -> ApiView:
-        return read_api(api, record.uid, machines, failed_removals, check_joins=check_joins)
+        cache = WorkloadCache(record.uid, prepare_watch)
+        return read_api(api, record.uid, machines, failed_removals, check_joins=check_joins, cache=cache)
 
     try_once = partial(_try_api, clients, record, read)
     tries = [try_once()]

@@ -5,9 +5,11 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from functools import partial
 from logging import getLogger
 from typing import Any, Self, TypeVar
 
+from activities.observation.cache import NodeCache, WorkloadCache
 from activities.observation.join_check import describe_problems, find_join_problems
 from wdrip import names
 from wdrip.clients.errors import ThrottledError
@@ -20,7 +22,6 @@ from wdrip.clients.kubernetes.objects.nodes import (
     attachable_volumes,
     is_crashing,
     lease_renewal,
-    node_capacity,
     node_state,
     oom_victims_by_node,
     starts_by_node,
@@ -118,10 +119,10 @@ class ApiView:
     """None while a CRD is missing or terminating: no user asked to delete the objects that go with it."""
     terminating_pools: tuple[StoredObject, ...] = ()
     loads: Mapping[str, NodeLoad] = field(default_factory=dict)
-    raw_nodes: tuple[Json, ...] = ()
+    node_capacities: tuple[NodeCapacity, ...] = ()
     pods: tuple[PodState, ...] = ()
     budgets: tuple[BudgetState, ...] = ()
-    """Like `raw_nodes` and `pods`, empty unless a pool is autoscaled."""
+    """Like `node_capacities` and `pods`, empty unless a pool is autoscaled."""
     attachable: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     """The volume attach limits by Node name; empty unless a pod has claims."""
     leaders: Mapping[str, datetime | None] | None = None
@@ -131,9 +132,14 @@ class ApiView:
 
     def capacities(self, pools: Mapping[str, str]) -> tuple[NodeCapacity, ...]:
         """Return the Nodes as the scheduler sees them. pools: the pool of each Node, by Node name."""
-        named = [(node["metadata"]["name"], node) for node in self.raw_nodes]
         return tuple(
-            node_capacity(node, pools.get(name, ""), self.attachable.get(name, {})) for name, node in named
+            node.model_copy(
+                update={
+                    "pool": pools.get(node.name, ""),
+                    "allocatable": {**node.allocatable, **self.attachable.get(node.name, {})},
+                }
+            )
+            for node in self.node_capacities
         )
 
 
@@ -144,6 +150,7 @@ def read_api(
     failed_removals: Collection[str] = (),
     *,
     check_joins: bool = False,
+    cache: WorkloadCache | None = None,
 ) -> ApiView:
     """Read what decisions depend on. Failed reads are recorded; only a failing API server raises an error.
 
@@ -151,6 +158,7 @@ def read_api(
     failed_removals: see `_read_loads`.
     check_joins: check the join configuration even if no machine is about to join or to be replaced.
     """
+    cache = cache or WorkloadCache(cluster_uid)
     with ApiReads(api) as reads:
         masters = reads.get(ApiRead.MASTER_SET, lambda: _read_master_set(api))
         pools = reads.get(ApiRead.NODE_POOLS, lambda: _read_node_pools(api))
@@ -159,19 +167,18 @@ def read_api(
         node_pools = pools[1] if pools else None
         autoscaled = machines is not None and any(pool.spec.autoscaling for pool in node_pools or ())
         kubelet_starts, oom_killed = reads.get(ApiRead.EVENTS, lambda: _read_kubelet_events(api)) or ({}, {})
-        needs_full_nodes = autoscaled or any(
-            is_crashing(times, max(times)) for times in kubelet_starts.values()
-        )
-        raw_nodes, nodes = reads.get(ApiRead.NODES, lambda: _read_nodes(api, full=needs_full_nodes)) or (
-            (),
-            None,
-        )
+        pods = reads.get(ApiRead.PODS, lambda: cache.cached_pods(api)) if autoscaled else None
+        # A launch is decided only with the Nodes' current resources and taints.
+        may_launch = autoscaled and (pods is None or any(pod.unschedulable_since for pod in pods))
+        full = may_launch or any(is_crashing(times, max(times)) for times in kubelet_starts.values())
+        read_nodes = partial(_read_nodes, api, cache.nodes if autoscaled else None, full=full)
+        capacities, nodes = reads.get(ApiRead.NODES, read_nodes) or ((), None)
         view = ApiView(
             nodes=nodes,
             master_set=masters[1] if masters else None,
             node_pools=node_pools,
             crds=crds,
-            raw_nodes=raw_nodes if autoscaled else (),
+            node_capacities=capacities,
             ready_api_servers=reads.get(ApiRead.API_SERVERS, lambda: _read_api_servers(api)) or frozenset(),
             addons=reads.get(ApiRead.ADDONS, lambda: _read_addons(api)),
         )
@@ -179,8 +186,10 @@ def read_api(
             stored = _objects_to_store(cluster_uid, crds, masters[0] if masters else None, pools[0])
             view = replace(view, objects=stored, terminating_pools=_find_terminating_pools(crds, pools[0]))
         if autoscaled:
-            view = _with_pods(api, reads, view)
+            pods = pods or reads.get(ApiRead.PODS, lambda: cache.list_pods(api))
+            view = _with_pods(api, reads, view, pods or ())
         elif machines is not None:
+            cache.discard()
             arguments = node_pools or (), machines, nodes or (), failed_removals
             view = replace(view, loads=reads.get(ApiRead.PODS, lambda: _read_loads(api, *arguments)) or {})
         if machines is not None:
@@ -216,9 +225,15 @@ def _read_kubelet_events(api: ClusterApi) -> tuple[dict[str, list[datetime]], di
     return starts, oom_victims_by_node(api.list_kubelet_events(OUT_OF_MEMORY))
 
 
-def _read_nodes(api: ClusterApi, *, full: bool) -> tuple[tuple[Json, ...], tuple[NodeState, ...]]:
-    raw = tuple(api.list_nodes() if full else api.list_node_summaries())
-    return raw, tuple(node_state(node, manages_pod_network=api.manages_pod_network) for node in raw)
+def _read_nodes(
+    api: ClusterApi, cache: NodeCache | None, *, full: bool
+) -> tuple[tuple[NodeCapacity, ...], tuple[NodeState, ...]]:
+    """Return the capacities of the Nodes, which are empty without `cache`, and their states."""
+    if cache is not None:
+        raw, capacities = cache.read(api, full=full)
+    else:
+        raw, capacities = api.list_nodes() if full else api.list_node_summaries(), ()
+    return capacities, tuple(node_state(node, manages_pod_network=api.manages_pod_network) for node in raw)
 
 
 def _read_node_leases(api: ClusterApi) -> dict[str, datetime | None]:
@@ -243,9 +258,8 @@ def _read_api_servers(api: ClusterApi) -> frozenset[str]:
     return frozenset(filter(None, map(ready_api_server_node, api.list_api_server_pods())))
 
 
-def _with_pods(api: ClusterApi, reads: ApiReads, view: ApiView) -> ApiView:
+def _with_pods(api: ClusterApi, reads: ApiReads, view: ApiView, pods: tuple[PodState, ...]) -> ApiView:
     """Add everything that the autoscaler needs."""
-    pods = reads.get(ApiRead.PODS, lambda: tuple(map(pod_state, api.list_pods()))) or ()
     volumes = reads.get(ApiRead.VOLUMES, lambda: _read_volumes(api, pods))
     budgets = reads.get(ApiRead.BUDGETS, lambda: tuple(map(budget_state, api.list_budgets())))
     # Without the volumes, it is unknown in which zone a pending pod with claims can run.

@@ -130,6 +130,9 @@ class ScriptedApi(MemoryApi):
         self.pod_lists_from_etcd += bool(node) and not cached
         return [pod for pod in self.pods if node in ("", pod["spec"]["nodeName"])]
 
+    def list_pods_with_version(self) -> tuple[list[Json], str]:
+        return self.list_pods(), ""
+
     def list_namespace_pods(self, namespace: str) -> list[Json]:
         return [pod for pod in self.pods if pod["metadata"]["namespace"] == namespace]
 

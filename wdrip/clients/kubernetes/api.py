@@ -59,7 +59,7 @@ _LOG_SECONDS = 3
 _APPLY = "application/apply-patch+yaml"
 """Media type of a server-side apply; JSON is YAML, too."""
 
-_MAX_SINGLE_NODE_READS = 10
+MAX_SINGLE_NODE_READS = 10
 """To read more Nodes than this, one list request replaces the single reads."""
 
 _CRON_JOB_V1_SINCE = 21
@@ -183,7 +183,7 @@ class ClusterApi(ApiTransport):
         """
         rows = self._rows(NODES, "list the cluster's nodes", "includeObject=Metadata")
         not_ready = [row["Name"] for row in rows if row["Status"] != "Ready"]
-        if len(not_ready) > _MAX_SINGLE_NODE_READS:
+        if len(not_ready) > MAX_SINGLE_NODE_READS:
             return self.list_nodes()
         try:
             full = {name: self._call("GET", f"{NODES}/{name}", f"read node {name}") for name in not_ready}
@@ -230,6 +230,15 @@ class ClusterApi(ApiTransport):
         version = "&resourceVersion=0" if cached else ""
         selector = f"fieldSelector=spec.nodeName%3D{node}{version}" if node else "resourceVersion=0"
         return self._list(PODS, "list the pods", selector)
+
+    def list_pods_with_version(self) -> tuple[list[Json], str]:
+        """List all pods from the server's cache, with the resourceVersion from which to watch them."""
+        return self._list_with_version(PODS, "list the pods", "resourceVersion=0")
+
+    def list_unscheduled_pods(self) -> tuple[list[Json], str]:
+        """List the pods without a Node from the server's cache, with the cache's resourceVersion."""
+        selector = "fieldSelector=spec.nodeName%3D&resourceVersion=0"
+        return self._list_with_version(PODS, "list the unscheduled pods", selector)
 
     def list_namespace_pods(self, namespace: str) -> list[Json]:
         return self._list(f"/api/v1/namespaces/{quote(namespace)}/pods", f"list the pods of {namespace}")

@@ -105,6 +105,7 @@ class Kind:
 MASTER_SETS = Kind(kubernetes.MASTER_SETS)
 NODE_POOLS = Kind(kubernetes.NODE_POOLS)
 NODES = Kind(kubernetes.NODES, table=True)
+PODS = Kind(kubernetes.PODS)
 UNASSIGNED_PODS = Kind(kubernetes.PODS, selector="fieldSelector=spec.nodeName%3D")
 
 

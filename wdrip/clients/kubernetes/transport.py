@@ -78,12 +78,16 @@ class ApiTransport:
             return None
 
     def _list(self, path: str, action: str, selector: str = "") -> list[Json]:
-        items: list[Json] = []
+        return self._list_with_version(path, action, selector)[0]
+
+    def _list_with_version(self, path: str, action: str, selector: str) -> tuple[list[Json], str]:
+        items, version = list[Json](), ""
         for page in self._pages(path, action, selector):
             if "items" not in page:
                 raise UnreadableError(f"cannot {action}: the response is not a list")
             items += page["items"] or ()
-        return items
+            version = page.get("metadata", {}).get("resourceVersion", "")
+        return items, version
 
     def _rows(self, path: str, action: str, selector: str) -> list[Json]:
         """List as a table. A row has its cells by column name, and the included fields of its object."""

@@ -165,6 +165,23 @@ def node_capacity(
     )
 
 
+def capacity_signature(node: Json) -> object:
+    """Return a value that changes with a Node's labels, annotations, taints and kinds of resources.
+
+    It needs only the metadata, and heartbeats do not change it. None if the Node has no managedFields.
+    """
+    metadata, taints, resources = node["metadata"], [], set[str]()
+    if not metadata.get("managedFields"):
+        return None
+    for entry in metadata["managedFields"]:
+        fields = entry.get("fieldsV1") or {}
+        resources.update(get_map(fields, "f:status", "f:allocatable"))
+        # The taints are one field, which belongs to whoever has changed it last.
+        if "f:taints" in get_map(fields, "f:spec"):
+            taints.append((entry.get("manager"), entry.get("time")))
+    return metadata.get("uid"), metadata.get("labels"), metadata.get("annotations"), taints, resources
+
+
 def attachable_volumes(csi_node: Json) -> dict[str, int]:
     """Return a Node's volume limit for each CSI driver that has one, see ATTACHABLE_VOLUMES_PREFIX."""
     return {

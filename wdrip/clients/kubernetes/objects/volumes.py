@@ -72,6 +72,8 @@ def with_volumes(
         )
 
     def add_volumes(pod: PodState) -> PodState:
+        if not pod.claims:
+            return pod
         own = [(pod.namespace, claim) for claim in pod.claims]
         attached = Counter(f"{ATTACHABLE_VOLUMES_PREFIX}{drivers[key]}" for key in own if drivers.get(key))
         # The replacement of a running pod gets new ephemeral volumes, wherever it runs.
@@ -80,7 +82,7 @@ def with_volumes(
             "volumes": tuple(filter(None, (terms.get(key) for key in lasting))),
             "requests": {**pod.requests, **attached},
         }
-        return pod.model_copy(update=found) if own else pod
+        return pod.model_copy(update=found)
 
     return tuple(map(add_volumes, pods))
 

@@ -103,9 +103,11 @@ def decide_scaling(
     several, the pool with the smallest machines grows.
     """
     nodes, on_node = sorted(nodes, key=lambda node: node.name), group_by_node(pods)
-    layout = Layout(SimulatedNode.of(node, on_node.get(node.name, ())) for node in nodes if node.ready)
-    scale_ups = [ScaleUp(pool, layout, nodes, on_node, now) for pool in sorted(pools, key=_machine_size)]
     pending = sorted(find_pending_pods(pods, now), key=placement_order)
+    # Simulating the Nodes takes time for every pod of the cluster, and only pending pods need it.
+    simulated = [node for node in nodes if node.ready] if pending else []
+    layout = Layout(SimulatedNode.of(node, on_node.get(node.name, ())) for node in simulated)
+    scale_ups = [ScaleUp(pool, layout, nodes, on_node, now) for pool in sorted(pools, key=_machine_size)]
     # Do this before placing the pods: a placed pod's anti-affinity would also repel the pod itself.
     unhelped = {up.pool.name: up.find_pods_still_unplaced(pending) for up in scale_ups}
     unplaceable = [(pod, pod.unplaceable) for pod in pods if pod.unplaceable]

@@ -6,6 +6,7 @@ Each pod on the machine must have a controller and no local data, be evictable, 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import cached_property
 
 from wdrip.models.observation.workload import BudgetState, NodeCapacity, PodState, ScalingDecision
 from wdrip.planning.pools.autoscaler.pool import (
@@ -124,11 +125,16 @@ class ScaleDown:
             return unsafe
         if blocked := order_evictions(pods, self.budgets)[1]:
             return f"PodDisruptionBudget {blocked[0].budget} blocks {blocked[0].pod}"
-        others = [other for other in self.nodes if other.ready and other.name != node.name]
-        layout = Layout(SimulatedNode.of(other, self.on_node.get(other.name, ())) for other in others)
+        others = [other for other in self._simulated_nodes if other.node.name != node.name]
+        layout = Layout(SimulatedNode(other.node, dict(other.free), list(other.pods)) for other in others)
         pods.sort(key=placement_order)
         unplaced = [pod for pod in pods if not is_expendable(pod) and layout.place(pod) is None]
         return f"{describe_pods(unplaced)} would find no room elsewhere" if unplaced else ""
+
+    @cached_property
+    def _simulated_nodes(self) -> list[SimulatedNode]:
+        """The Ready Nodes with their pods. Each simulated removal changes its own copy."""
+        return [SimulatedNode.of(node, self.on_node.get(node.name, ())) for node in self.nodes if node.ready]
 
     def _pods_to_evict(self, node: NodeCapacity) -> list[PodState]:
         return [pod for pod in self.on_node.get(node.name, ()) if needs_eviction(pod)]

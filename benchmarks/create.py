@@ -12,14 +12,13 @@ from pathlib import Path
 from temporalio.api.enums.v1 import EventType
 from temporalio.client import Client
 
-from benchmarks.ratio import Ratio, read_megabytes, run_for_last_line, time_call
+from benchmarks.ratio import RUNS, Ratio, read_megabytes, run_for_last_line, time_call
 from tests.abandoned import if_killed
 from tests.world.examples import CONFIG, with_version
 from wdrip.package import NEWEST_VERSION
 
 _ROOT = Path(__file__).parents[1]
 _WDRIP = str(Path(sys.executable).with_name("wdrip"))
-_RUNS = 3
 
 _PYTHON_WITH_CLICK = "import click"
 _PYTHON_WITH_OSS = "import click, oss2, pydantic, rich.table, yaml"
@@ -33,7 +32,7 @@ Span = tuple[datetime, datetime]
 
 
 def measure(folder: Path) -> list[Ratio]:
-    """Measure on a separate stack below the folder: medians of three."""
+    """Measure on a separate stack below the folder."""
     folder.mkdir()
     stack = _Stack(folder)
     down = ("down", "--yes", "--state", str(stack.state))
@@ -74,7 +73,7 @@ class _Stack:
 def _measure(stack: _Stack) -> list[Ratio]:
     stack.run("build", "--kubernetes", NEWEST_VERSION, "--upload")
     creates, overheads = [], []
-    for run in range(_RUNS):
+    for run in range(RUNS.get()):
         # Alternating, so that a slow phase of the host affects both.
         script = _time_script()
         name = f"bench-{run}"
@@ -84,7 +83,7 @@ def _measure(stack: _Stack) -> list[Ratio]:
         create = time_call(stack.run, "create", "--wait", "--config", str(config))
         creates.append((create, script))
         overheads.append((asyncio.run(_time_outside_activities(stack.address(), name)), create))
-        if run == _RUNS - 1:
+        if run == RUNS.get() - 1:
             lists = _time_command(stack, "get", _PYTHON_WITH_OSS)
             memory = stack.worker_megabytes()
         stack.run("delete", "--name", name, "--yes", "--wait")
@@ -99,7 +98,7 @@ def _measure(stack: _Stack) -> list[Ratio]:
 
 
 def _time_command(stack: _Stack, argument: str, baseline: str) -> list[tuple[float, float]]:
-    return [(time_call(stack.run, argument), time_call(_run_python, baseline)) for _ in range(3 * _RUNS)]
+    return [(time_call(stack.run, argument), time_call(_run_python, baseline)) for _ in range(3 * RUNS.get())]
 
 
 def _run_python(code: str) -> str:

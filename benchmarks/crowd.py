@@ -5,6 +5,7 @@ etcd and the API server are real, from the software package. Nodes and pods are 
 real; ECS, ROS and the bucket are in memory. No backups are taken: they do not use the API server.
 
 The worker runs in this process. What the API server does for the kubelets is measured last, and left out.
+`--ratios-only` measures only the ratios of `benchmarks.autoscaler`, which takes a few minutes.
 """
 
 import argparse
@@ -29,8 +30,10 @@ from activities.reconcile.reconcile import Reconcile
 from activities.reconcile.tasks import Pass, PassTask
 from activities.tasks import StepResult, StepTask
 from activities.watch.streams import ClusterStreams
+from benchmarks import autoscaler
 from benchmarks.kubelets import LEASE_SECONDS, Crowd
-from tests.activities.scripted import ScriptedCloud
+from benchmarks.ratio import parse_with_runs, print_ratios
+from tests.activities.scripted import ScriptedCloud, join_config_maps
 from tests.activities.step_helpers import report
 from tests.temporal_server import temporal_server
 from tests.world.examples import example_config
@@ -50,6 +53,7 @@ from wdrip.models.api.resources import (
 )
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase, Versions
+from wdrip.nodes.secret_files import BOOTSTRAP_GROUP
 from wdrip.package import NEWEST_VERSION
 from wdrip.package.extract import extract_control_plane
 from wdrip.package.versions import companions
@@ -170,8 +174,11 @@ class _Activities:
         )
 
 
-def main(nodes: int, pods: int, passes: int, *, autoscaled: bool) -> None:
-    """Time edits, then measure `passes` idle passes, then the same time without wdrip; print the figures."""
+def main(nodes: int, pods: int, passes: int, *, autoscaled: bool, ratios_only: bool = False) -> int:
+    """Measure the autoscaler, edits, `passes` idle passes, and the same time without wdrip.
+
+    Print the figures, and return the exit code: 1 if a ratio is over its limit.
+    """
     with tempfile.TemporaryDirectory(prefix="wdrip-crowd-") as temporary, ExitStack() as cleanup:
         folder, bundle = Path(temporary), SecretsBundle.new("abcdef.0123456789abcdef")
         cloud, record = _cluster(folder, bundle, nodes)
@@ -199,6 +206,12 @@ def main(nodes: int, pods: int, passes: int, *, autoscaled: bool) -> None:
         print(f"{nodes} Nodes, {pods} pods, Kubernetes {NEWEST_VERSION}", flush=True)
         # Not through the relay: a user's edits are not wdrip's bytes.
         api = cleanup.enter_context(ClusterApi.open(names.api_server(_SERVER), bundle))
+        _allow_joins(api)
+        code = 0
+        if ratios_only or pods >= autoscaler.LIMITS_FROM_PODS:
+            code = print_ratios(asyncio.run(autoscaler.measure(cloud, api, record, nodes - 1, pods)))
+        if ratios_only:
+            return code
         if autoscaled:
             bounds = {"min": nodes - 1, "max": nodes}
             api.change_node_pool(DEFAULT_NODE_POOL, {"spec": {"autoscaling": bounds}})
@@ -209,6 +222,7 @@ def main(nodes: int, pods: int, passes: int, *, autoscaled: bool) -> None:
         before = used()
         time.sleep(idle.at)
         _print(nodes, idle, listed, used().since(before))
+        return code
 
 
 async def _measure_worker(
@@ -377,6 +391,23 @@ def _install_crds(bundle: SecretsBundle, workers: int) -> None:
         time.sleep(1)
 
 
+def _allow_joins(api: ClusterApi) -> None:
+    """Create the ConfigMaps and permissions that wdrip would otherwise try to repair before a launch."""
+    for name, config_map in join_config_maps().items():
+        metadata = {"name": name, "namespace": "kube-system"}
+        api.apply({**config_map, "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
+    rbac, groups = "rbac.authorization.k8s.io", (BOOTSTRAP_GROUP, "kubeadm:cluster-admins")
+    api.apply(
+        {
+            "apiVersion": f"{rbac}/v1",
+            "kind": "ClusterRoleBinding",
+            "metadata": {"name": "joins"},
+            "roleRef": {"apiGroup": rbac, "kind": "ClusterRole", "name": "cluster-admin"},
+            "subjects": [{"apiGroup": rbac, "kind": "Group", "name": group} for group in groups],
+        }
+    )
+
+
 @contextmanager
 def _kubelets(crowd: Crowd) -> Iterator[subprocess.Popen[str]]:
     """Start the simulated kubelets, and wait until they have created all objects."""
@@ -387,8 +418,10 @@ def _kubelets(crowd: Crowd) -> Iterator[subprocess.Popen[str]]:
         print(json.dumps(dataclasses.asdict(crowd)), file=process.stdin, flush=True)
         if not process.stdout.readline():
             raise RuntimeError("the API server could not be filled")
-        yield process
-        process.stdin.close()
+        try:
+            yield process
+        finally:
+            process.kill()
 
 
 def _processor_seconds(process: int) -> float:
@@ -402,8 +435,14 @@ if __name__ == "__main__":
     parser.add_argument("nodes", type=int, help="one master, and at least one worker")
     parser.add_argument("pods", type=int)
     parser.add_argument("--passes", type=int, default=1, help="idle ones to measure; each takes ten minutes")
-    parser.add_argument("--autoscaled", action="store_true", help="then each pass reads all pods")
-    given = parser.parse_args()
+    parser.add_argument(
+        "--autoscaled", action="store_true", help="measure edits and idle passes with autoscaling"
+    )
+    parser.add_argument("--ratios-only", action="store_true", help="measure only the autoscaler's ratios")
+    given = parse_with_runs(parser)
     allow_many_clusters()
-    main(given.nodes, given.pods, given.passes, autoscaled=given.autoscaled)
-    exit_process(0)
+    exit_process(
+        main(
+            given.nodes, given.pods, given.passes, autoscaled=given.autoscaled, ratios_only=given.ratios_only
+        )
+    )

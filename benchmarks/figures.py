@@ -4,17 +4,15 @@ Needs root, the machine image and the software package (`hack/prepare-machines.s
 local stack in a temporary directory and removes it at the end.
 """
 
+import argparse
 import sys
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
-from rich.console import Console
-from rich.table import Table
-
 from benchmarks import backup, continuous, create, growth, idle, install, objects, passes, recovery, upgrade
-from benchmarks.ratio import Ratio
+from benchmarks.ratio import Ratio, parse_with_runs, print_ratios
 from tests.abandoned import remove_abandoned
 
 _PARTS: Mapping[str, Callable[[Path], list[Ratio]]] = {
@@ -37,31 +35,24 @@ _PARTS: Mapping[str, Callable[[Path], list[Ratio]]] = {
 }
 
 
-def main(parts: Sequence[str]) -> int:
-    """Measure these parts, or all; exit code 1 if a ratio exceeds its limit, 2 for an unknown part."""
+def main(argv: Sequence[str]) -> int:
+    """Measure the named parts, or all; exit code 1 if a ratio exceeds its limit, 2 for an unknown part."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("parts", nargs="*", help=f"any of {', '.join(_PARTS)} (default: all)")
+    parts = parse_with_runs(parser, argv).parts
     if unknown := set(parts) - _PARTS.keys():
         print(f"unknown part {', '.join(sorted(unknown))}; choose from {', '.join(_PARTS)}", file=sys.stderr)
         return 2
     remove_abandoned()
     rows: list[Ratio] = []
-    with tempfile.TemporaryDirectory(prefix="wdrip-bench-") as folder:
-        for part in parts or _PARTS:
-            rows += _PARTS[part](Path(folder) / part)
-    _print(rows)
-    return 1 if any(row.value > row.limit for row in rows) else 0
-
-
-def _print(rows: Sequence[Ratio]) -> None:
-    table = Table("measured", "baseline", "ratio", "limit", "", show_lines=True)
-    for row in rows:
-        table.add_row(
-            f"{row.name}: {row.measured:,.4g} {row.unit}",
-            f"{row.baseline_name}: {row.baseline:,.5g} {row.unit}",
-            f"{row.value:.3g}",
-            f"{row.limit:g}",
-            "ok" if row.value <= row.limit else "OVER",
-        )
-    Console().print(table)
+    try:
+        with tempfile.TemporaryDirectory(prefix="wdrip-bench-") as folder:
+            for part in parts or _PARTS:
+                rows += _PARTS[part](Path(folder) / part)
+    finally:
+        # A part that fails must not lose the results of the hours before it.
+        code = print_ratios(rows)
+    return code
 
 
 if __name__ == "__main__":

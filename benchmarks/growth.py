@@ -13,7 +13,7 @@ from pathlib import Path
 from temporalio.client import Client
 
 from benchmarks.clusters import running
-from benchmarks.ratio import Ratio, run_for_last_line, time_call
+from benchmarks.ratio import Ratio, repeat, run_for_last_line, time_call
 from localcloud.images import default_cache
 from tests.e2e.bare import (
     ENDPOINT,
@@ -39,8 +39,8 @@ from wdrip.security.machine_files import worker_archive
 
 
 @dataclass(frozen=True)
-class _Baseline:
-    """Seconds that each change takes on machines without a cloud or a workflow."""
+class _Seconds:
+    """Seconds that each change takes."""
 
     masters: float
     one_worker: float
@@ -48,13 +48,29 @@ class _Baseline:
 
 
 def measure(folder: Path) -> list[Ratio]:
-    """Measure once, on a separate stack below the folder."""
+    """Measure each run on a separate stack below the folder."""
+    runs = repeat(lambda run: _time_both(folder / str(run)))
+    masters = [(own.masters, bare.masters) for own, bare, _ in runs]
+    reactions = [(reaction, own.masters) for own, _, reaction in runs]
+    one = [(own.one_worker, bare.one_worker) for own, bare, _ in runs]
+    five = [(own.five_workers, bare.five_workers) for own, bare, _ in runs]
+    return [
+        Ratio.median("1 to 3 masters", "without wdrip", masters, 1.2),
+        Ratio.median("kubectl edit until the first step", "1 to 3 masters", reactions, 0.02),
+        Ratio.median("one worker node", "without wdrip", one, 1.5),
+        Ratio.median("five worker nodes", "without wdrip", five, 1.3),
+    ]
+
+
+def _time_both(folder: Path) -> tuple[_Seconds, _Seconds, float]:
+    """Return the times with and without wdrip, and the seconds from the edit until wdrip's first step."""
     bare = _measure_baseline(folder / "bare")
     with running(folder) as cluster:
-        return _measure(cluster, bare)
+        own, reaction = _measure(cluster)
+    return own, bare, reaction
 
 
-def _measure(cluster: LiveCluster, bare: _Baseline) -> list[Ratio]:
+def _measure(cluster: LiveCluster) -> tuple[_Seconds, float]:
     stack = cluster.stack
     cluster.await_masters(1, JOINED_SECONDS)
     began, edited = datetime.now(UTC), time.monotonic()
@@ -65,13 +81,7 @@ def _measure(cluster: LiveCluster, bare: _Baseline) -> list[Ratio]:
     masters = time.monotonic() - edited
     cluster.await_masters(3, JOINED_SECONDS)
     reaction = asyncio.run(_time_first_activity(stack, "launch_master", began))
-    one, five = _time_pool(cluster, "one", 1), _time_pool(cluster, "five", 5)
-    return [
-        Ratio("1 to 3 masters", masters, "without wdrip", bare.masters, "s", 1.2),
-        Ratio("kubectl edit until the first step", reaction, "1 to 3 masters", masters, "s", 0.02),
-        Ratio("one worker node", one, "without wdrip", bare.one_worker, "s", 1.5),
-        Ratio("five worker nodes", five, "without wdrip", bare.five_workers, "s", 1.3),
-    ]
+    return _Seconds(masters, _time_pool(cluster, "one", 1), _time_pool(cluster, "five", 5)), reaction
 
 
 def _time_pool(cluster: LiveCluster, name: str, machines: int) -> float:
@@ -88,7 +98,7 @@ def _time_pool(cluster: LiveCluster, name: str, machines: int) -> float:
     return time.monotonic() - began
 
 
-def _measure_baseline(folder: Path) -> _Baseline:
+def _measure_baseline(folder: Path) -> _Seconds:
     """Run the same scripts as wdrip, in the same order of changes, on machines without a cloud."""
     rootfs = Path(run_for_last_line(sys.executable, "-m", "localcloud.images", "prepare"))
     package = build_package(default_cache(), NEWEST_VERSION, print)
@@ -118,7 +128,7 @@ def _measure_baseline(folder: Path) -> _Baseline:
         booted.enter_context(first.booted(rootfs, "bench"))
         hand_over_secrets(first, bundle)
         bring_up(first, package)
-        return _Baseline(
+        return _Seconds(
             time_call(add_masters, others[:2]),
             time_call(add_workers, others[2:3]),
             time_call(add_workers, others[3:]),

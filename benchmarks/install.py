@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from benchmarks.ratio import Ratio, run_for_last_line
+from benchmarks.ratio import Ratio, repeat, run_for_last_line
 from localcloud.images import default_cache
 from tests.contract.releases import unpack
 from tests.e2e.bare import REPOSITORY, BareMachine
@@ -18,7 +18,6 @@ from wdrip.package.extract import extract_worker_archive
 from wdrip.package.store import recorded_sha256
 
 _RELEASE = "92e35f4"
-_RUNS = 3
 _PORT = 8000
 _WAIT_SECONDS = 300
 _RENDER_RELEASED = f"""
@@ -32,7 +31,7 @@ _Render = Callable[[str, str, str, str], str]
 
 
 def measure(folder: Path) -> list[Ratio]:
-    """Install on a new machine each time: the median of three.
+    """Install on a new machine each time.
 
     The baseline is the release's script with the whole package, whose format and contents are the release's.
     """
@@ -41,14 +40,12 @@ def measure(folder: Path) -> list[Ratio]:
     rootfs = Path(run_for_last_line(sys.executable, "-m", "localcloud.images", "prepare"))
     package = build_package(default_cache(), NEWEST_VERSION, print)
     part = extract_worker_archive(package, print)
-    seconds = [
-        # Alternating, so that a slow phase of the host affects both.
-        (
+    seconds = repeat(
+        lambda _: (
             _install(folder / "machine", rootfs, part, _render),
             _install(folder / "machine", rootfs, package.archive, partial(_render_released, released)),
         )
-        for _ in range(_RUNS)
-    ]
+    )
     return [Ratio.median("CPU to install on a worker node", f"with {_RELEASE}", seconds, 0.5)]
 
 

@@ -23,14 +23,17 @@ from aiohttp import ClientSession, TCPConnector
 
 from wdrip import names
 from wdrip.clients.kubernetes.api import NODES
+from wdrip.models.observation.cluster import LEADER_LEASES
 
 Json = dict[str, Any]
 
 _LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+_SYSTEM_LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 _PODS = "/api/v1/namespaces/default/pods"
 _SYSTEM_PODS = "/api/v1/namespaces/kube-system/pods"
 _SYSTEM_APPS = "/apis/apps/v1/namespaces/kube-system"
 LEASE_SECONDS = 10
+_LEADER_SECONDS = 2
 _LEASES_PER_STATUS = 30
 _PARALLEL_REQUESTS = 20
 _IMAGES = 50
@@ -86,6 +89,10 @@ class _Kubelets:
         for plural, addon in (("daemonsets", "kube-proxy"), ("deployments", "coredns")):
             spec = {"selector": {"matchLabels": {"app": addon}}, "template": _pod(f"{addon}-0", "")}
             await self._send("POST", f"{_SYSTEM_APPS}/{plural}", {"metadata": {"name": addon}, "spec": spec})
+        for leader in LEADER_LEASES:
+            await self._send(
+                "POST", _SYSTEM_LEASES, {"metadata": {"name": leader}, "spec": _lease_spec(master)}
+            )
 
     async def _register(self, node: str) -> None:
         await self._send("POST", NODES, _node(node))
@@ -111,6 +118,12 @@ class _Kubelets:
                 await self._send("PATCH", f"{NODES}/{node}/status", {"status": {"conditions": _conditions()}})
             count += 1
             await asyncio.sleep(began + LEASE_SECONDS - time.monotonic())
+
+    async def lead(self, name: str) -> None:
+        """Renew a leader's lease until cancelled. Otherwise wdrip would restart the controllers."""
+        while True:
+            await self._send("PATCH", f"{_SYSTEM_LEASES}/{name}", {"spec": _lease_spec(self._crowd.nodes[0])})
+            await asyncio.sleep(_LEADER_SECONDS)
 
     async def _send(self, method: str, path: str, body: Json) -> None:
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
@@ -270,6 +283,7 @@ async def main() -> None:
         await kubelets.fill()
         server = await asyncio.start_server(kubelets.relay, crowd.relay, names.API_PORT)
         reports = [asyncio.create_task(kubelets.report(node)) for node in crowd.nodes]
+        reports += [asyncio.create_task(kubelets.lead(name)) for name in LEADER_LEASES]
         # Until each has renewed its lease: filling may take minutes.
         await asyncio.sleep(LEASE_SECONDS)
         print("filled", flush=True)

@@ -8,7 +8,7 @@ from http.client import HTTPSConnection
 from pathlib import Path
 
 from benchmarks.clusters import running
-from benchmarks.ratio import Ratio, read_megabytes, time_call
+from benchmarks.ratio import Ratio, read_megabytes, repeat, time_call
 from benchmarks.recovery import time_recovery
 from tests.e2e.live_cluster import NAME, LiveCluster
 from tests.e2e.writer import tls_context
@@ -39,6 +39,16 @@ _KINDS = (
 
 
 def measure_restore(folder: Path) -> list[Ratio]:
+    """Measure each run on a separate stack below the folder."""
+    closed, opened = zip(*repeat(lambda run: _time_restores(folder / str(run))), strict=True)
+    name = f"restore {_RESTORED} objects"
+    return [
+        Ratio.median(name, "recover in place", closed, 0.8),
+        Ratio.median(f"{name}, sandbox open", "recover in place", opened, 0.2),
+    ]
+
+
+def _time_restores(folder: Path) -> list[tuple[float, float]]:
     """Restore two namespaces of one backup: the first opens the sandbox, and the second finds it open."""
     namespaces = ("first", "second")
     with running(folder, _SETTINGS) as cluster:
@@ -49,14 +59,24 @@ def measure_restore(folder: Path) -> list[Ratio]:
         cluster.kubectl("delete", "namespace", *namespaces)
         closed, opened = (time_call(_restore, cluster, namespace) for namespace in namespaces)
         recovered = time_recovery(cluster)
-    name = f"restore {_RESTORED} objects"
-    return [
-        Ratio(name, closed, "recover in place", recovered, "s", 0.8),
-        Ratio(f"{name}, sandbox open", opened, "recover in place", recovered, "s", 0.2),
-    ]
+    return [(closed, recovered), (opened, recovered)]
 
 
 def measure_scale(folder: Path) -> list[Ratio]:
+    """Measure each run on a separate stack below the folder. For memory, the worst run counts."""
+    runs = repeat(lambda run: _measure_sizes(folder / str(run)))
+    few, many = (f"{size:,} objects" for size in _SIZES)
+    ratios = []
+    for index, command in enumerate(("diff", "export")):
+        seconds = [(large[index][0], small[index][0]) for small, large in runs]
+        memory = [(large[index][1], small[index][1]) for small, large in runs]
+        peak, baseline = max(memory, key=lambda pair: pair[0] / pair[1])
+        ratios.append(Ratio.median(f"{command} of {many}", few, seconds, 12))
+        ratios.append(Ratio(f"worker's peak memory, {command} of {many}", peak, few, baseline, "MB", 2))
+    return ratios
+
+
+def _measure_sizes(folder: Path) -> list[list[tuple[float, float]]]:
     """Measure with the backup open, so that the time to start a machine does not hide the growth."""
     figures, created = [], 0
     with running(folder, _SETTINGS) as cluster:
@@ -69,12 +89,7 @@ def measure_scale(folder: Path) -> list[Ratio]:
             calls = (partial(_diff, cluster), partial(_export, cluster, folder / f"{size}.yaml", size))
             figures.append([measure_worker(cluster, call) for call in calls])
             created = size
-    few, many = (f"{size:,} objects" for size in _SIZES)
-    ratios = []
-    for command, small, large in zip(("diff", "export"), *figures, strict=True):
-        ratios.append(Ratio(f"{command} of {many}", large[0], few, small[0], "s", 12))
-        ratios.append(Ratio(f"worker's peak memory, {command} of {many}", large[1], few, small[1], "MB", 2))
-    return ratios
+    return figures
 
 
 def _restore(cluster: LiveCluster, namespace: str) -> None:

@@ -13,7 +13,7 @@ from temporalio.client import Client, WorkflowHistory
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.worker import Replayer, UnsandboxedWorkflowRunner
 
-from benchmarks.ratio import Ratio
+from benchmarks.ratio import RUNS, Ratio
 from tests.temporal_server import temporal_server
 from tests.workflows.failed_joins import a_day_of_failed_joins
 from tests.world.history_size import (
@@ -70,10 +70,14 @@ async def _measure_pass(size: Size) -> list[Ratio]:
     ratios = [Ratio(f"history of a pass, {size.title}", largest, _RUN, MAX_HISTORY_BYTES / 1000, "kB", limit)]
     if size.ill:
         # The worker has stopped: its threads would count as well.
-        workflow, (deciding, parsing) = await _time_workflow(history), _time_decision(stage)
+        workflow, deciding = [], []
+        for _ in range(RUNS.get()):
+            replaying, (decision, parsing) = await _time_workflow(history), _time_decision(stage)
+            workflow.append((replaying, parsing))
+            deciding.append((decision, parsing))
         baseline = "parsing the observation"
-        ratios.append(Ratio(f"workflow CPU per pass, {size.title}", workflow, baseline, parsing, "s", 3))
-        ratios.append(Ratio(f"CPU to decide, {size.title}", deciding, baseline, parsing, "s", 20))
+        ratios.append(Ratio.median(f"workflow CPU per pass, {size.title}", baseline, workflow, 3))
+        ratios.append(Ratio.median(f"CPU to decide, {size.title}", baseline, deciding, 20))
     return ratios
 
 

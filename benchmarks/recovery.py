@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks.clusters import running
-from benchmarks.ratio import Ratio, run_for_last_line, time_call
+from benchmarks.ratio import Ratio, repeat, run_for_last_line, time_call
 from tests.e2e.live_cluster import NAME, LiveCluster
 from tests.e2e.stack import BIN
 from wdrip.clients.oss import Bucket
@@ -24,7 +24,7 @@ _SECONDS = 900
 
 
 def measure(folder: Path) -> list[Ratio]:
-    """Measure once, on a separate stack below the folder."""
+    """Measure each run on a separate stack below the folder."""
     return [_compare(folder, "recover in place", 0, 0.85)]
 
 
@@ -34,11 +34,16 @@ def measure_large(megabytes: int, folder: Path) -> list[Ratio]:
 
 
 def _compare(folder: Path, name: str, megabytes: int, limit: float) -> Ratio:
+    seconds = repeat(lambda run: _time_both(folder / str(run), megabytes))
+    return Ratio.median(name, "shell script", seconds, limit)
+
+
+def _time_both(folder: Path, megabytes: int) -> tuple[float, float]:
     with running(folder, _SETTINGS) as cluster:
         _fill(cluster, megabytes * 10**6 // _OBJECT_BYTES)
         bare = _time_script(_download_backup(cluster, folder / "snapshot.db"))
-        recovered = time_recovery(cluster)
-    return Ratio(name, recovered, "shell script", bare, "s", limit)
+        (folder / "snapshot.db").unlink()
+        return time_recovery(cluster), bare
 
 
 def _fill(cluster: LiveCluster, count: int) -> None:

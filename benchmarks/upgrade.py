@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from benchmarks.clusters import running
-from benchmarks.ratio import Ratio, time_call
+from benchmarks.ratio import Ratio, repeat, time_call
 from tests.e2e.live_cluster import JOINED_SECONDS, NAME, POOL, LiveCluster
 from tests.e2e.writer import Writer
 from wdrip.package import NEWEST_VERSION
@@ -103,8 +103,8 @@ def measure(folder: Path) -> list[Ratio]:
 
 
 def measure_one_master(folder: Path) -> list[Ratio]:
-    """Compare a single master's upgrade with growing by one and shrinking by one: the median of three."""
-    seconds = [_time_one_master(folder / str(number)) for number in range(3)]
+    """Compare a single master's upgrade with growing by one and shrinking by one."""
+    seconds = repeat(lambda run: _time_one_master(folder / str(run)))
     return [Ratio.median("one master upgraded", "1 to 2 to 1 masters", seconds, 1.2)]
 
 

@@ -15,6 +15,7 @@ COPY wdrip wdrip
 COPY workflows workflows
 COPY activities activities
 COPY starters starters
+COPY deploy deploy
 RUN /opt/wdrip/bin/pip install --no-cache-dir --no-deps --no-build-isolation .
 
 FROM python:3.11-slim

@@ -26,7 +26,7 @@ GROUPS = {
     "Hold still": ("pause", "resume", "maintenance"),
     "Back up and recover": ("backup", "restore", "recover", "approve"),
     "Run wdrip itself": ("key", "notify", "build", "rollout", "adopt", "migrate", "up", "down"),
-    "Set up": ("doctor", "config", "token", "schema", "completion", "version", "help"),
+    "Set up": ("doctor", "config", "deploy", "token", "schema", "completion", "version", "help"),
 }
 
 EXAMPLES = {
@@ -112,6 +112,7 @@ EXAMPLES = {
     "down": {"": ""},
     "config get-contexts": {"": ""},
     "config use-context": {"local": ""},
+    "deploy export": {"./deploy": ""},
     "token new": {"": ""},
     "schema": {"cluster": "", "config": "", "api": ""},
     "completion": {"bash": ""},

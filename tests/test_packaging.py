@@ -47,7 +47,7 @@ def test_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Pat
     ignored = shutil.ignore_patterns(
         ".git", ".venv", "*.egg-info", "tests", "build", ".*cache*", "__pycache__"
     )
-    shutil.copytree(ROOT, source, ignore=ignored)
+    shutil.copytree(ROOT, source, ignore=ignored, symlinks=True)
     # What pip calls, without pip's own start and its separate run for the metadata.
     backend = PYPROJECT["build-system"]["build-backend"]
     build = f"from {backend} import build_wheel; build_wheel({str(tmp_path)!r})"
@@ -55,6 +55,7 @@ def test_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Pat
     (wheel,) = tmp_path.glob("wdrip-*.whl")
     with zipfile.ZipFile(wheel) as archive:
         files = archive.namelist()
+        archive.extractall(tmp_path / "installed")
         (path,) = (file for file in files if file.endswith(".dist-info/METADATA"))
         metadata = Parser().parsestr(archive.read(path).decode())
     assert metadata.get_all("Provides-Extra") == ["local"]
@@ -66,6 +67,11 @@ def test_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Pat
     old_paths = "from wdrip.models import cluster_config, kept_objects; print(kept_objects.__file__)"
     program = f"import sys; sys.path.insert(0, {str(wheel)!r}); {old_paths}"
     assert str(wheel) in subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, text=True)
+    shutil.rmtree(source)
+    export = [sys.executable, "-m", "starters.deploy", "export", tmp_path / "deploy"]
+    subprocess.run(export, cwd=tmp_path / "installed", check=True)
+    for path in ROOT.glob("deploy/*/*"):
+        assert (tmp_path / path.relative_to(ROOT)).read_bytes() == path.read_bytes()
 
 
 def test_up_says_how_to_install_what_it_lacks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

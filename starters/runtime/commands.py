@@ -17,6 +17,7 @@ COMMANDS = {
     "config": "list the contexts, or make another one current",
     "create": "create a Kubernetes cluster",
     "delete": "delete a cluster and everything that belongs to it",
+    "deploy": "write the systemd unit, Temporal's scripts and the alerts",
     "diagnose": "write an archive with a cluster's status, history and logs",
     "doctor": "check the account, the bucket and Temporal; buys nothing",
     "down": "stop the local stack and remove it with its clusters",

@@ -398,6 +398,7 @@ def test_context_option_is_accepted_by_commands(user: User, capsys: Output) -> N
     for command in set(COMMANDS) - {
         "completion",
         "config",
+        "deploy",
         "down",
         "help",
         "schema",

@@ -4,12 +4,15 @@ from itertools import islice
 
 from temporalio import activity
 
+from activities.backup.drills import check_object_size
 from activities.objects.live import open_cluster
 from activities.objects.store import OVERWRITTEN, delete_expired_lists
 from activities.store.index import parse_uid
+from activities.store.records import find_backup_bucket
 from activities.support.clients import ActivityGroup
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
+from wdrip.models.backup.index import Quality
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.cluster.record import ClusterRecord
@@ -98,6 +101,18 @@ class ObjectSearches(ActivityGroup):
             ),
             is_continuous=_is_continuous(source, record),
         )
+
+    @activity.defn(no_thread_cancel_exception=True)
+    def is_backup_bad(self, request: DumpRequest) -> bool:
+        """Return True if the backup has failed a verification, or its snapshot is missing or incomplete."""
+        store = BackupStore(self._clients.bucket(request.provider), request.source or request.cluster)
+        entry = store.index().find_entry(request.date)
+        if entry is None:
+            return False
+        if entry.quality is Quality.BAD:
+            return True
+        bucket = find_backup_bucket(self._clients, request.provider, entry)
+        return check_object_size(bucket, entry) is not None
 
     @activity.defn(no_thread_cancel_exception=True)
     def inspect_backup(self, task: InspectTask) -> Inspection:

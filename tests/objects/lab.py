@@ -29,7 +29,7 @@ from tests.world.examples import example_config
 from wdrip import names
 from wdrip.clients.kubernetes.any_objects import ObjectsApi
 from wdrip.clients.kubernetes.api import ClusterApi
-from wdrip.errors import UnreachableError, WdripError
+from wdrip.errors import InvalidInput, UnreachableError, WdripError
 from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, Quality
 from wdrip.models.backup.requests import RetentionResult
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Endpoints, Phase, Versions
@@ -72,6 +72,8 @@ class Cluster:
     closed: int = 0
     failures: dict[str, WdripError] = field(default_factory=dict)
     """Why the sandbox cannot open a backup, by date."""
+    corrupt: set[str] = field(default_factory=set)
+    """The dates of the backups that the sandbox finds to be bad."""
     states: dict[int, tuple] = field(default_factory=dict)
     """Like `backups`, for each recorded revision."""
 
@@ -95,9 +97,9 @@ class Cluster:
         bucket, name = self.lab.user.bucket, self.name
         bucket.put(names.backup_secrets_key(name, date), bucket.get(names.secrets_key(name)))
         bucket.put(names.backup_config_key(name, date), bucket.get(names.cluster_key(name)))
-        BackupStore(bucket, name).write_entry(
-            entry(date, quality, name=name, cluster_uid=self.record.uid, **fields)
-        )
+        backup = entry(date, quality, name=name, cluster_uid=self.record.uid, **fields)
+        bucket.put(backup.path, bytes(backup.stored.size))
+        BackupStore(bucket, name).write_entry(backup)
         return date
 
     def restore(self, *arguments: str, fails: int = 0) -> Output:
@@ -179,6 +181,10 @@ class Lab(ConfiguredClients):
     def request_dump(self, request: DumpRequest) -> ObjectDump:
         source = self._clusters[request.source or request.cluster]
         source.opened.append(request.date)
+        if request.date in source.corrupt:
+            (verdict,) = entry(request.date, Quality.BAD).verdicts
+            BackupStore(self.user.bucket, source.name).record_verification(request.date, verdict)
+            raise InvalidInput("--backup", verdict.reason, "choose another")
         if request.date in source.failures:
             raise source.failures[request.date]
         point = request.point

@@ -16,13 +16,11 @@ from tests.objects.items import TERMINATING, item, owned_by, token
 from tests.objects.lab import open_lab
 from tests.objects.memory_api import MemoryApi
 from tests.starters.errors import assert_invalid, error_line
-from tests.wdrip.backup_entries import entry
 from wdrip import names
 from wdrip.errors import InvalidInput, UnreachableError
-from wdrip.models.backup.index import BackupIndex, Quality
+from wdrip.models.backup.index import Quality
 from wdrip.models.cluster.record import Phase
 from wdrip.models.objects.requests import RestoreRequest
-from wdrip.planning.sandbox.backups import bad_backup_error
 from wdrip.security.bundle import SecretsBundle
 
 slow = pytest.mark.slow
@@ -77,12 +75,14 @@ def test_a_namespace_is_restored_from_the_newest_backup_in_which_it_is_whole(clu
     terminating = cluster.back_up()
     cluster.back_up(Quality.BAD)
     api.delete(*ALL)
-    corrupt, gone = cluster.back_up(), cluster.back_up()
-    cluster.failures[corrupt] = bad_backup_error(BackupIndex(), entry(corrupt), "its sha256 differs")
+    truncated, corrupt, gone = cluster.back_up(), cluster.back_up(), cluster.back_up()
+    cluster.corrupt.add(corrupt)
+    cluster.lab.user.bucket.put(names.backup_key(cluster.name, truncated), b"x")
+    cluster.failures[truncated] = InvalidInput("--backup", "it has one byte", "choose another")
 
     printed = cluster.restore(*SHOP, "--yes", *JSON)
 
-    assert cluster.opened == [gone, corrupt, terminating, whole]
+    assert cluster.opened == [gone, corrupt, truncated, terminating, whole]
     assert f"backup {terminating} is not used: namespace shop is terminating" in printed.err
     assert api.writes[:2] == ["POST Namespace/shop", "POST Secret/db"]
     assert {name for name, outcome in outcomes(printed).items() if outcome != "restored"} == {"Pod/web-1"}

@@ -78,9 +78,10 @@ class ObjectsRun:
                 dump, inspection = await _inspect(request, wanted, namespace_only)
                 why_unusable = inspection.lack
             except ActivityError as error:
-                if not (why_unusable := _describe_tolerable(error, search)):
+                if len(search.dates) <= 1 or not await _is_backup_bad(wanted, error):
                     await close_sandbox(request.cluster)
                     raise
+                why_unusable = "the snapshot is bad"
             if not why_unusable:
                 others = sorted((search.passed_over | problems).items(), reverse=True)
                 unused = (f"backup {date} is not used: {why}" for date, why in others if date > wanted.date)
@@ -142,11 +143,16 @@ async def _inspect(
     return await _inspect(request, wanted.model_copy(update={"cluster_resources": more}), namespace_only)
 
 
-def _describe_tolerable(error: ActivityError, search: BackupSearch) -> str:
-    """Return why a backup could not be opened, if the search can go on with another; else an empty string."""
+async def _is_backup_bad(wanted: DumpRequest, error: ActivityError) -> bool:
+    """Return True if the sandbox rejected the backup because it is bad, so that another one may work."""
     cause = unwrap(error)
-    is_bad = cause.type == INVALID_INPUT and " is bad: " in cause.message
-    return "the snapshot is bad" if is_bad and len(search.dates) > 1 else ""
+    if cause.type != INVALID_INPUT or list(cause.details[:1]) != ["--backup"]:
+        return False
+    if not workflow.patched("read-backup-quality"):
+        # Only for the histories of wdrip 0.4.0, which decided by the message.
+        return " is bad: " in cause.message
+    summary = f"Check whether backup {wanted.date} is bad"
+    return await run_check(ObjectSearches.is_backup_bad, wanted, summary, CHECK_DEADLINE)
 
 
 async def _request_dump(request: DumpRequest) -> ObjectDump:

@@ -366,6 +366,8 @@ async def test_a_delete_during_a_step_ends_it_and_leaves_nothing(stage: Stage, s
     progress = await stage.progress()
     assert progress.operation == "delete"
     assert progress.phase in (Phase.DELETING, Phase.DELETED)
+    ended = [shown.name for shown in progress.steps if shown.finished]
+    assert ended[:1] in ([], ["mark-deleting"])
 
     assert "deleted" in await stage.result()
     assert stage.world.billed() == []

@@ -15,7 +15,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.apply.plan import ChangePlan, ChangeRequest
     from wdrip.models.cluster.operation import OperationReport, Operations
     from wdrip.models.cluster.pause import PauseRequest, ResumeRequest
-    from wdrip.models.cluster.progress import ChangeProgress, Progress
+    from wdrip.models.cluster.progress import ChangeProgress, Progress, StepStatus
     from wdrip.models.cluster.record import ClusterRecord
     from wdrip.models.cluster.reference import ClusterRef
     from wdrip.models.cluster.requests import (
@@ -246,7 +246,11 @@ class Cluster:
     @workflow.query(description="The steps of the current operation, and what it is waiting for")
     def progress(self) -> Progress:
         """Return the progress without `pause` and `change`, which the command of 0.3.0 would reject."""
-        return self._state.progress.model_copy(update=dict(self._cluster.ref))
+        progress = self._state.progress.model_copy(update=dict(self._cluster.ref))
+        if self._delete.is_waiting or (self._recover.is_queued and not self._delete.is_queued):
+            # The steps are still those of earlier operations. The queued one waits for those that run.
+            progress.steps = [step for step in progress.steps if step.status is StepStatus.RUNNING]
+        return progress
 
     @workflow.query(description="The same as `progress`, with the pause and the stages of a change")
     def full_progress(self) -> Progress:

@@ -139,6 +139,7 @@ async def test_recovery_waits_for_the_running_step(stage: Stage) -> None:
     await stage.recover(consented=True)
     progress = await stage.progress()
     assert (progress.operation, progress.phase) == ("recover", Phase.RECOVERING)
+    assert [step.status for step in progress.steps] == ["Running"]
     assert "pause_backups" not in stage.world.calls
     stage.world.lift_faults()
     assert (await until_recovery_ends(stage)).failure == ""

@@ -67,6 +67,12 @@ class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
     def is_queued(self) -> bool:
         return self.state.delete is not None
 
+    @property
+    def is_waiting(self) -> bool:
+        """True if a delete is queued, and the progress does not have its steps yet."""
+        steps = self.state.progress.steps
+        return self.is_queued and all(step.name != teardown.MARK_DELETING.name for step in steps)
+
     def plan_progress(self) -> Sequence[StepInfo]:
         # `tear_down` adds the other steps once the index entry is known to be this cluster's.
         return [teardown.MARK_DELETING]

@@ -34,7 +34,8 @@ services:
     volumes:
       - postgresql:/var/lib/postgresql/data
     healthcheck:
-      test: ["CMD-SHELL", "pg_isready --username temporal"]
+      # Over TCP: at its first start, the image runs a temporary server that has only a Unix socket.
+      test: ["CMD-SHELL", "pg_isready --host 127.0.0.1 --username temporal"]
       interval: 5s
       timeout: 5s
       retries: 24

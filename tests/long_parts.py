@@ -104,7 +104,8 @@ PARTS = {
     "examples": Part(
         "the programs in examples/, the dashboard", 15, (*_e2e("examples"), "tests/examples"), _BOTH
     ),
-    "install": Part("install.sh, and compose with its .env", 5, ("tests/deploy",)),
+    "install": Part("install.sh, compose with its .env, actionlint", 5, ("tests/deploy",)),
+    "deployment": Part("Temporal on PostgreSQL, the worker's image", 25, _e2e("deployment")),
     "migrate": Part("a cluster of wdrip 0.2.0", 10, _e2e("migrate")),
     "rollout": Part("a cluster of the last release moves to this code and back", 25, _e2e("released")),
 }

@@ -12,8 +12,9 @@ from click.shell_completion import CompletionItem
 from starters.runtime.commands import find_similar, unknown_word_error
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
-from starters.runtime.times import at_option, format_utc_and_local, parse_since
+from starters.runtime.times import format_utc_and_local, parse_since
 from starters.shared.options import (
+    at_option,
     backup_option,
     complete_names,
     context_option,

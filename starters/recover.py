@@ -9,8 +9,8 @@ import click
 
 from starters.runtime.run import make_main
 from starters.runtime.terminal import require_terminal
-from starters.runtime.times import at_option
 from starters.shared.options import (
+    at_option,
     complete_dates,
     complete_names,
     context_option,

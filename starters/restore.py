@@ -9,9 +9,9 @@ import click
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
 from starters.runtime.terminal import require_terminal, wrap_for_terminal
-from starters.runtime.times import at_option
 from starters.shared.options import (
     Seconds,
+    at_option,
     complete_names,
     context_option,
     output_option,

@@ -212,6 +212,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The newest delta of cluster {{ $labels.cluster }} is {{ $value | humanizeDuration }} old.
+          description: >-
+            {{ $cluster := printf "{job=%q, cluster=%q}" $labels.job $labels.cluster -}}
+            {{ with printf "max(wdrip_recoverable_since_timestamp_seconds%s)" $cluster | query -}}
+            The newest recoverable range is {{ . | first | value | humanizeTimestamp }} to
+            {{ printf "max(wdrip_newest_delta_timestamp_seconds%s)" $cluster | query | first | value | humanizeTimestamp }}.
+            {{- else }}Only snapshots can be recovered.{{ end }}
           runbook_url: docs/operations/runbook.md#wdriprecordingbehind
 
       - alert: WdripCertificatesExpiring

@@ -385,8 +385,18 @@ tests:
       - *up
       - *running
       - *observed
-      - {series: 'wdrip_newest_delta_timestamp_seconds{job="wdrip", instance="a", cluster="k8s"}', values: 0x20}
+      - {series: 'wdrip_recoverable_since_timestamp_seconds{job="wdrip", instance="a", cluster="k8s"}', values: 0x20}
+      - {series: 'wdrip_newest_delta_timestamp_seconds{job="wdrip", instance="a", cluster="k8s"}', values: 60x20}
       - {series: 'wdrip_cluster_backups_healthy{job="wdrip", instance="a", cluster="k8s", reason="RecordingBehind"}', values: _x6 0x6 stale}
+    alert_rule_test:
+      - alertname: WdripRecordingBehind
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: wdrip, cluster: k8s, severity: warning}
+            exp_annotations:
+              summary: The newest delta of cluster k8s is 10m 0s old.
+              description: The newest recoverable range is 1970-01-01 00:00:00 +0000 UTC to 1970-01-01 00:01:00 +0000 UTC.
+              runbook_url: docs/operations/runbook.md#wdriprecordingbehind
     promql_expr_test:
       - expr: *firing
         eval_time: 10m

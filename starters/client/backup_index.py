@@ -5,7 +5,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from starters.client.session import find_record, no_such_cluster
+from starters.client.session import find_record, load_config, no_such_cluster, open_bucket
 from starters.runtime.logging import log, log_verbose
 from wdrip import names
 from wdrip.errors import InvalidInput, WdripError
@@ -85,6 +85,21 @@ def report_recording(bucket: "Bucket", index: BackupIndex) -> Recording | None:
     if recording and recording.reason:
         log(f"warning: {recording.reason}: {recording.message}")
     return recording
+
+
+def with_recoverable_times(error: InvalidInput, cluster: str) -> InvalidInput:
+    """Return an error of --at with the cluster's newest recoverable ranges, if they can be read."""
+    from wdrip.store.backups import BackupStore
+    from wdrip.store.timeline import TimelineStore
+
+    with suppress(WdripError):
+        bucket = open_bucket(load_config().provider())
+        index = BackupStore(bucket, cluster).index()
+        uid = index.entries[0].cluster_uid if index.entries else ""
+        if ranges := TimelineStore(bucket, cluster, uid, index).load().ranges:
+            times = " and ".join(map(str, ranges[-3:]))
+            return InvalidInput(error.field, error.problem, f"{error.remedy}; you can recover {times}")
+    return error
 
 
 def read_backup_details(

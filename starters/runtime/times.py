@@ -1,12 +1,7 @@
-"""The options that name a time in the past: --at and --since."""
+"""Parses the options that name a time in the past: --at and --since."""
 
 import re
-from collections.abc import Callable
 from datetime import UTC, datetime
-from functools import wraps
-from typing import Any
-
-import click
 
 from wdrip import names
 from wdrip.errors import InvalidInput
@@ -15,28 +10,13 @@ from wdrip.models.base.times import DURATION_EXAMPLES, TIME_EXAMPLES, parse_dura
 _ZONE_NAME = re.compile(r".*:\d\d(?:\.\d+)?\s*\[?(?P<zone>(?!UTC)[A-Z]{3,5}|[A-Za-z]+/[\w/-]+)\]?")
 
 
-def at_option(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Add --at as the parameter `at`: a time in UTC, or None. It excludes --backup, the parameter `date`."""
-
-    @click.option(
-        "--at",
-        metavar="TIME",
-        help="The state at TIME: 15m (ago) or 2026-01-31T14:02:31+08:00. A time without a zone is in UTC.",
-    )
-    @wraps(function)
-    def command(*arguments: Any, at: str | None, **options: Any) -> Any:
-        if at is not None and options.get("date"):
-            raise InvalidInput("--at", "conflicts with --backup", "leave one of them out")
-        return function(*arguments, at=None if at is None else parse_at(at, datetime.now(UTC)), **options)
-
-    return command
-
-
-def parse_at(text: str, now: datetime) -> datetime:
-    """Parse --at. Raises InvalidInput.
+def parse_at(text: str, now: datetime, backup: str | None = None) -> datetime:
+    """Parse --at. Raises InvalidInput, also if --backup is given too.
 
     A time in the future is returned, so that it is rejected together with the times that can be recovered.
     """
+    if backup:
+        raise InvalidInput("--at", "conflicts with --backup", "leave one of them out")
     text = text.strip()
     if re.fullmatch(names.BACKUP_DATE, text):
         # In ISO 8601, this is a day's midnight with a UTC offset.

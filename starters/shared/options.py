@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from functools import wraps
 from typing import Any
 
@@ -11,6 +11,7 @@ from click.shell_completion import CompletionItem
 
 from starters.runtime.logging import verbose_option
 from starters.runtime.run import CONTEXT
+from starters.runtime.times import parse_at
 from starters.view.documents import TABLES
 from wdrip.errors import InvalidInput
 from wdrip.models.base.times import DURATION_EXAMPLES, duration_to_seconds, parse_duration
@@ -74,6 +75,27 @@ def wait_option(default: bool) -> Decorator:
         show_default=True,
         help="Wait until the operation ends; the exit code is its result.",
     )
+
+
+def at_option(function: _Function) -> _Function:
+    """Add --at as the parameter `at`: a time in UTC, or None. It excludes --backup, the parameter `date`."""
+
+    @click.option(
+        "--at",
+        metavar="TIME",
+        help="The state at TIME: 15m (ago) or 2026-01-31T14:02:31+08:00. A time without a zone is in UTC.",
+    )
+    @wraps(function)
+    def command(*arguments: Any, at: str | None, **options: Any) -> Any:
+        try:
+            time = None if at is None else parse_at(at, datetime.now(UTC), options.get("date"))
+        except InvalidInput as error:
+            from starters.client.backup_index import with_recoverable_times
+
+            raise with_recoverable_times(error, options.get("source") or options["name"]) from None
+        return function(*arguments, at=time, **options)
+
+    return command
 
 
 def backup_option(default: str) -> Decorator:

@@ -99,3 +99,13 @@ def test_a_download_at_a_time_gets_the_changes_until_then(
     assert backup.main([*command, "2021-10-02T10:25:00"]) == 2
     assert backup.main([*command, "2021-10-02T18:24:02+08:00"]) == 0
     assert [change.value for change in appended] == [b"2"]
+
+
+@pytest.mark.parametrize("arguments", [["2021-10-02 10:24 Europe/Berlin"], ["15m", "--backup", NEWEST]])
+def test_an_unclear_time_is_answered_with_the_recoverable_times(
+    back_up, user_without_worker, name, folder, capsys, arguments
+):
+    events = [put(101, moment(NEWEST) + timedelta(seconds=3), "/registry/a")]
+    write_delta(user_without_worker.bucket, name, UID, back_up(history=HISTORY).backup_key, events)
+    assert backup.main(["download", name, "-w", str(folder / "snapshot.db"), "--at", *arguments]) == 2
+    assert "you can recover 2021-10-02T10:24:00Z to 2021-10-02T10:24:03Z" in capsys.readouterr().err

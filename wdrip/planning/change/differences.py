@@ -99,6 +99,8 @@ def complete_config(present: ClusterConfig, written: ClusterConfig) -> ClusterCo
         desired = with_value(desired, "deletionProtection", present.deletion_protection)
     if written.backup.continuous is None:
         desired = with_value(desired, "backup.continuous", present.backup.continuous)
+    # Off is stored as no key, so that 0.4.0 knows the whole policy again.
+    desired = with_value(desired, "backup.continuous", desired.backup.continuous or None)
     times = filter(None, (present.certificates_after, written.certificates_after))
     return with_value(desired, "certificatesAfter", max(times, default=None))
 

@@ -91,7 +91,7 @@ class _Stage:
     def _follow(self, rollout: RolloutStatus) -> Act | Wait:
         """Finish the stage, stop the change, or wait, depending on the rollout's status."""
         if rollout.done and not rollout.failure:
-            return self._act(StepKind.FINISH_STAGE)
+            return self._back_up_new_masters() or self._act(StepKind.FINISH_STAGE)
         if why := self.change.message or (rollout.failure and f"{self.stage.title}: {rollout.failure}"):
             # Roll back only while an old master is left: after that, etcd may have upgraded its data.
             return self._stop(why, self.change.previous if rollout.outdated else None)
@@ -100,6 +100,15 @@ class _Stage:
         if rollout.outdated:
             return self._wait(f"{len(rollout.outdated)} of {rollout.total} machines are outdated")
         return self._wait("no machine is outdated, but not all are ready")
+
+    def _back_up_new_masters(self) -> Act | Wait | None:
+        """Return the backup that gives the following deltas a base with the new masters' versions."""
+        record = self.plane.record
+        is_recording = record is not None and record.config.backup.continuous
+        if not is_recording or self.stage.kind is not StageKind.ROLL_MASTERS:
+            return None
+        # As for a dead member, there is one short attempt: the change does not depend on this backup.
+        return backup_first(self.plane, "", "the change continues", dead=True)
 
     def _back_up(self) -> Act | Wait:
         attempts = self.plane.memory.tried("", (StepKind.BACK_UP,), self.change.started)[-MAX_TRIES:]

@@ -19,3 +19,4 @@ def test_only_a_written_value_changes_the_setting(present, written, is_on):
     differences = list_differences(before, complete_config(before, after))
     assert [one.field for one in differences] == ([] if is_on == bool(present) else ["backup.continuous"])
     assert Settings(backup=after.backup).apply_to(before).backup.continuous is (is_on or None)
+    assert complete_config(before, after).backup.continuous is (is_on or None)

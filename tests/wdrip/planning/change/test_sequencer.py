@@ -196,3 +196,17 @@ def test_only_the_stack_is_updated_while_the_api_server_is_unreachable():
 @pytest.mark.parametrize("kind", [StageKind.REHEARSE, StageKind.ROLL_POOLS])
 def test_changing_cluster_does_not_go_to_a_version_of_wdrip_that_would_ignore_that(kind):
     assert "change" in find_blocker(StoredCluster(upgrading(kind)), present=SUPPORTED, target=())
+
+
+@pytest.mark.parametrize("outcome", [Outcome.DONE, Outcome.FAILED])
+def test_new_masters_get_one_attempt_at_a_base_for_their_deltas(outcome):
+    stage = ChangeStage(kind=StageKind.ROLL_MASTERS, title="Replace the masters")
+    change, world = Change(id="a", summary="a change", started=NOW, stages=[stage]), PlannedCluster.of(3)
+    assert next_step(world, begin_change(cluster(), change)).step is StepKind.FINISH_STAGE
+    record = begin_change(cluster(edits={"backup.continuous": True}), change)
+    assert next_step(world, record).step is StepKind.BACK_UP
+    now = world.now()
+    world.memory = world.memory.record(
+        Attempt(subject="", step=StepKind.BACK_UP, started=now, finished=now, outcome=outcome)
+    )
+    assert next_step(world, record).step is StepKind.FINISH_STAGE

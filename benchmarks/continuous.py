@@ -10,26 +10,31 @@ from benchmarks.objects import create_objects, measure_worker
 from benchmarks.ratio import Ratio, time_call
 from tests.e2e import recording
 from tests.e2e.live_cluster import NAME, LiveCluster
+from tests.e2e.serving import back_up
 
 _SETTINGS = "backup: {intervalSeconds: 86400, keep: 10, continuous: true}\n"
 """A scheduled snapshot would shorten the replay, and those after a recovery must not displace its base."""
 
 _LOSS_RUNS = 5
+_LOSS_WRITES = 300
+"""They take at least 15 s, so a recovery without deltas would miss the limit."""
 _RATE_RUNS = 3
 _WRITES = 5_000
 _IDLE_MINUTES = 5
+"""A kubelet writes its Node's status that often."""
 _CHANGES = 60_000
 _KEYS = 10_000
 _SECONDS = 900
 
 _CHANGE_ALL_KEYS = f"""
-for group in {{1..{_KEYS // 100}}}; do
-    head -c 38400 /dev/urandom | base64 -w 512 |
+set -eo pipefail
+for group in {{1..{_KEYS // 125}}}; do
+    head -c 48000 /dev/urandom | base64 -w 512 |
         awk -v g=$group 'BEGIN {{ print "" }} {{ print "put /bench/" g "/" NR, $0 }} END {{ print "\\n" }}' |
         etcdctl txn >/dev/null
 done
 """
-"""Writes 512 random characters to each key, 100 keys at a time. The API server would take too long."""
+"""Writes 512 random characters to each key, 125 keys at a time. The API server would take too long."""
 
 
 def measure_loss(folder: Path) -> list[Ratio]:
@@ -38,12 +43,11 @@ def measure_loss(folder: Path) -> list[Ratio]:
     with running(folder, _SETTINGS) as cluster:
         for masters, name in ((1, "the only master"), (3, "three masters")):
             cluster.scale_masters(masters)
-            cluster.await_healthy(masters)
             seconds = []
             for run in range(_LOSS_RUNS):
-                # Each run ends at another moment between two uploads.
-                seconds.append(recording.measure_loss(cluster, 500 + 14 * run))
                 cluster.await_healthy(masters)
+                # Each run ends at another moment between two uploads.
+                seconds.append(recording.measure_loss(cluster, _LOSS_WRITES + 14 * run))
             ratios.append(Ratio(f"writes lost with {name}", max(seconds), "allowed", 10, "s", 1))
     return ratios
 
@@ -52,12 +56,14 @@ def measure_replay(folder: Path) -> list[Ratio]:
     """Compare a recovery with and without a replay, and two replays in a sandbox that is already open."""
     with running(folder, _SETTINGS) as cluster:
         cluster.with_etcdctl(_CHANGE_ALL_KEYS)
+        # The recoveries come first, so that neither a sandbox nor the hashing of many deltas slows one down.
+        replayed, alone = _compare_recoveries(cluster)
+        cluster.await_healthy(1)
         base = recording.start_recording(cluster)
         times = [_change(cluster, count) for count in (_CHANGES, 9 * _CHANGES)]
         recording.await_recorded(cluster)
         _open(cluster, base, "--backup", base)
         small, large = (measure_worker(cluster, partial(_open, cluster, base, "--at", at)) for at in times)
-        replayed, alone = _time_recovery(cluster, "--at", times[0]), _time_recovery(cluster, "--backup", base)
     few, many = f"{_CHANGES:,} changes", f"{10 * _CHANGES:,} changes"
     return [
         Ratio(f"recover with {few}", replayed, "the snapshot alone", alone, "s", 1.2),
@@ -71,7 +77,7 @@ def measure_recording(folder: Path) -> list[Ratio]:
     with running(folder, _SETTINGS) as cluster:
         recording.start_recording(cluster)
         # The status of a new cluster's objects still changes.
-        time.sleep(60)
+        time.sleep(30)
         before = len(cluster.stack.admin.calls("oss", "PostObject"))
         time.sleep(60 * _IDLE_MINUTES)
         uploads = len(cluster.stack.admin.calls("oss", "PostObject")) - before
@@ -101,10 +107,25 @@ def _open(cluster: LiveCluster, base: str, *state: str) -> None:
         raise RuntimeError("a newer snapshot has shortened the replay")
 
 
-def _time_recovery(cluster: LiveCluster, *state: str) -> float:
+def _compare_recoveries(cluster: LiveCluster) -> tuple[float, float]:
+    """Return the seconds of a recovery with a replay, and of one from the same snapshot alone."""
+    base = recording.start_recording(cluster)
+    at = _change(cluster, _CHANGES)
+    recording.await_recorded(cluster)
+    replayed = _time_recovery(cluster, base, "--at", at)
+    # A backup ends only when the worker has hashed the deltas, which would slow the baseline down.
+    back_up(cluster)
+    return replayed, _time_recovery(cluster, base, "--backup", base)
+
+
+def _time_recovery(cluster: LiveCluster, base: str, *state: str) -> float:
     cluster.await_healthy(1)
     recording.delete_masters(cluster)
-    return time_call(partial(cluster.stack.wdrip, seconds=_SECONDS), "recover", NAME, "--yes", *state)
+    began = time.monotonic()
+    plan = cluster.stack.wdrip("recover", NAME, "--yes", *state, "-o", "json", seconds=_SECONDS).out
+    if json.loads(plan)["backup"]["date"] != base:
+        raise RuntimeError("a newer snapshot has shortened the replay")
+    return time.monotonic() - began
 
 
 def _time_writes(cluster: LiveCluster, namespace: str) -> float:

@@ -6,7 +6,7 @@ from temporalio import activity
 
 from activities.backup.shared_resources import list_shared_resources
 from activities.backup.snapshots import LocalSnapshot, Snapshots
-from activities.backup.timeline import digest_settings, mark_bases, record_new_deltas
+from activities.backup.timeline import digest_settings, has_mixed_deltas, mark_bases, record_new_deltas
 from activities.machine.recorders import Recorders
 from activities.store.index import require_own_entry
 from activities.store.memory import read_memory
@@ -134,7 +134,8 @@ class Backups(ActivityGroup):
         copy = self._plan_copy(record, store, entry)
         entry = entry.model_copy(update={"second_copy": copy, "shared_resources": shared})
         if record.config.backup.continuous:
-            entry = entry.model_copy(update={"settings_digest": digest_settings(bucket, source, entry)})
+            digest, split = digest_settings(bucket, source, entry), has_mixed_deltas(self._clients, record)
+            entry = entry.model_copy(update={"settings_digest": digest, "during_split": split})
         else:
             # No delta follows it, and 0.4.0 does not use the second copy of an entry with an unknown field.
             entry = entry.model_copy(update={"history": ""})

@@ -13,7 +13,14 @@ from activities.support.clients import ActivityGroup
 from activities.tasks import VerifyTask
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality, Verification, VerificationKind
+from wdrip.models.backup.index import (
+    BackupEntry,
+    BackupIndex,
+    ProofOutcome,
+    Quality,
+    Verification,
+    VerificationKind,
+)
 from wdrip.models.backup.requests import BackupRequest, VerifyResult
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.nodes.replay import NO_CHANGES, ReplayFile
@@ -73,7 +80,11 @@ class Drills(ActivityGroup):
         timeline = TimelineStore(self._clients.bucket(record.provider), entry.name, entry.cluster_uid)
         replay = partial(self._run_drill, record, base, hash_keys=True)
         with store.use(entry.date):
-            update = {"delta_proof": prove_deltas(timeline, base, entry, log, replay)}
+            proof = prove_deltas(timeline, base, entry, log, replay)
+            if entry.delta_proof and entry.delta_doubt and proof.outcome is not ProofOutcome.MATCH:
+                # A comparison that could not be repeated does not refute a mismatch.
+                proof = entry.delta_proof
+            update = {"delta_proof": proof}
             # The entry may have got its second copy meanwhile.
             if current := store.entry(entry.date):
                 store.write_entry(current.model_copy(update=update))

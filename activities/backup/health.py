@@ -33,7 +33,7 @@ from wdrip.errors import WdripError
 from wdrip.models.backup.health import BackupDue, BackupHealth
 from wdrip.models.backup.index import BackupIndex
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
-from wdrip.planning.backup.continuous import assess_recording, needs_snapshot
+from wdrip.planning.backup.continuous import assess_recording, is_full, needs_snapshot
 from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup, find_public_access
 from wdrip.store.backups import BackupStore
 
@@ -92,6 +92,9 @@ class BackupHealthChecks(ActivityGroup):
             and needs_snapshot(timeline, record.config.backup, clock.now())
         ):
             await start_recording_backup(client, record, action.task_queue)
+        if is_full(timeline):
+            # Without a new credential, the recorders stop.
+            return health
         with suppress(TimeoutError):
             # A slow cloud must not make this check miss its deadline.
             await asyncio.wait_for(asyncio.to_thread(Recorders(self._clients, record).renew), COMMAND_SECONDS)

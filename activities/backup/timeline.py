@@ -2,14 +2,16 @@
 
 import hashlib
 from collections.abc import Collection
+from contextlib import suppress
 from functools import partial
 
 from temporalio import activity
 
+from activities.store.memory import read_memory
 from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.oss import Bucket
-from wdrip.errors import WdripError
+from wdrip.errors import PermanentError, WdripError
 from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.backup.timeline import Recording
 from wdrip.models.cluster.record import ClusterRecord
@@ -24,14 +26,22 @@ _CHECK_SECONDS = 5
 
 
 def record_new_deltas(clients: Clients, record: ClusterRecord) -> None:
-    """Record the hashes of the deltas since the last backup, if the cluster has ever had a recorder."""
-    if record.config.backup.continuous is not None:
-        _try_recording(_open(clients, record), _BACKUP_SECONDS)
+    """Record the hashes of the deltas since the last backup, also after recording was turned off."""
+    _try_recording(_open(clients, record), _BACKUP_SECONDS)
+
+
+def has_mixed_deltas(clients: Clients, record: ClusterRecord) -> bool:
+    """True if a recording cluster's etcd is known to be split. Both sides then have the same history."""
+    with suppress(PermanentError):
+        return bool(record.config.backup.continuous) and read_memory(clients, record.key).memory.split
+    return False
 
 
 def read_timeline(clients: Clients, record: ClusterRecord, index: BackupIndex) -> Timeline:
     """Return the timeline for a health check; it is empty without continuous backup."""
     if not record.config.backup.continuous:
+        # The recorders stop only some seconds after the backup that turns them off.
+        _try_recording(_open(clients, record, index), _CHECK_SECONDS)
         return Timeline()
     store = _open(clients, record, index)
     # With hours between backups, every check and `wdrip status` would otherwise list thousands of deltas.
@@ -43,6 +53,8 @@ def read_timeline(clients: Clients, record: ClusterRecord, index: BackupIndex) -
 def digest_settings(bucket: Bucket, source: ClusterRecord, entry: BackupEntry) -> str:
     """Return the `settings_digest` of a new backup. source: the record that is stored with it."""
     settings = f"{entry.kubernetes_version} {entry.etcd_version} {source.config.kubernetes.model_dump_json()}"
+    # Only a transition lets an API server read what the masters of the next phase write.
+    settings += source.transition.model_dump_json() if source.transition else ""
     secrets = bucket.get(names.backup_secrets_key(entry.name, entry.date)) or b""
     return hashlib.sha256(settings.encode() + secrets).hexdigest()[:16]
 
@@ -76,6 +88,8 @@ def _open(clients: Clients, record: ClusterRecord, index: BackupIndex | None = N
 
 def _try_recording(store: TimelineStore, seconds: float) -> None:
     """Record hashes. A failure must not stop the retention or the check that follows."""
+    if not any(entry.history for entry in store.index.entries):
+        return
     try:
         record_hashes(store, seconds)
     except WdripError as error:

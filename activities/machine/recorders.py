@@ -13,6 +13,7 @@ from functools import partial
 from temporalio import activity
 
 from activities.machine.run_command import query_machine
+from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from wdrip import names
@@ -25,6 +26,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.nodes import recorder_operations as operations
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.planning.backup.recorder import is_renewal_due
+from wdrip.security.snapshot_cipher import encrypt_for_command
 
 COMMAND_SECONDS = 10
 """How long to wait for a machine. It continues an operation that takes longer."""
@@ -47,6 +49,7 @@ class Recorders:
         if self._enabled:
             with self._logging_failure():
                 credential, facts = self._sign()
+                credential = self._encrypt(credential)
                 snapshot = operations.with_credential(snapshot, credential)
         output = run(snapshot)
         if operations.is_delivered(credential, output):
@@ -97,6 +100,7 @@ class Recorders:
     def _renew_if_due(self, state: RecorderState, instance_id: str) -> None:
         credential, facts = self._sign()
         if is_renewal_due(state.credential, facts):
+            credential = self._encrypt(credential)
             output = self._run(instance_id, operations.renew_recorder(credential))
             if operations.is_delivered(credential, output or ""):
                 state.credential = facts
@@ -107,6 +111,10 @@ class Recorders:
         signer = hashlib.sha256(form.access_key_id.encode()).hexdigest()[:16]
         facts = CredentialFacts(signer=signer, signed_at=form.signed_at, expires_at=form.expires_at)
         return operations.render_credential(form.url, form.fields, folder, form.expires_at), facts
+
+    def _encrypt(self, credential: str) -> str:
+        """Encrypt it for the masters. Unlike a pre-signed URL, it lasts days and writes many objects."""
+        return encrypt_for_command(credential, read_bundle(self._clients, self._record).backup_key)
 
     def _run(self, instance_id: str, operation: NodeOperation) -> str | None:
         """Return the operation's output, or None if it did not succeed in time."""

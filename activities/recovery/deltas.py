@@ -17,7 +17,7 @@ from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.backup.timeline import PointInTime, Span
 from wdrip.models.base.text import truncate
 from wdrip.models.recovery.plan import RecoveryPlan
-from wdrip.planning.backup.timeline import format_time, resolve_newest
+from wdrip.planning.backup.timeline import find_doubt, format_time, resolve_newest
 from wdrip.store.deltas import DamagedDeltaError
 from wdrip.store.timeline import TimelineStore
 
@@ -45,13 +45,20 @@ class _TimeLimitedStore(TimelineStore):
             yield downloaded
 
 
-def find_newest_point(bucket: Bucket, base: BackupEntry, index: BackupIndex) -> PointInTime | None:
+def find_newest_point(
+    bucket: Bucket, base: BackupEntry, index: BackupIndex, *, split: bool = False
+) -> PointInTime | None:
     """Return the newest state after the snapshot; None if nothing was recorded after it.
 
     If the deltas cannot be used, this is the snapshot's own state, with a warning.
+    split: True if etcd is split now.
     """
     if not base.history:
         return None
+    doubted = find_doubt(index.of_cluster(base.cluster_uid).entries, base.history)
+    if doubted or split:
+        doubt = doubted.delta_doubt if doubted else "etcd is split, so the deltas of both sides may be mixed"
+        return _without_deltas(base, f"{doubt}; `--at TIME` replays them anyway")
     try:
         if (failure := bucket.get(_failure_key(base))) is not None:
             return _without_deltas(base, failure.decode(errors="replace"))

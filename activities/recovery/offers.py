@@ -7,6 +7,7 @@ from dataclasses import replace
 from temporalio import activity
 
 from activities.api.session import cluster_api
+from activities.backup.timeline import has_mixed_deltas
 from activities.machine.local_data import read_workload
 from activities.machine.lookup import list_by_tags, machines_in_service
 from activities.recovery.deltas import find_newest_point
@@ -107,7 +108,8 @@ class RecoveryOffers(ActivityGroup):
             only_while_lost=task.only_while_lost,
         )
         if point is None and request.date is None:
-            point = find_newest_point(bucket, plan.backup, index)
+            split = plan.in_place and has_mixed_deltas(self._clients, record)
+            point = find_newest_point(bucket, plan.backup, index, split=split)
         return with_deltas(plan.model_copy(update={"at": request.at}), point, now, task.last_revision)
 
     def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:

@@ -45,7 +45,7 @@ def render_credential(url: str, fields: Mapping[str, str], folder: str, expires_
 
 
 def renew_recorder(credential: str) -> NodeOperation:
-    """On any master: give all recorders this credential. Fails with NOT_IN_TIME if etcd accepts no write."""
+    """On any master: give all recorders this encrypted credential. Fails with NOT_IN_TIME if it cannot."""
     return render(
         "renew-recorder",
         {"PREFIX": RECORDER_PREFIX},

@@ -1,5 +1,7 @@
 """Reads and writes the format of the machines' `openssl enc -aes-256-cbc -md sha256`."""
 
+import base64
+import gzip
 import hashlib
 import io
 import os
@@ -44,6 +46,11 @@ def encrypt(chunks: Iterable[bytes], password: str) -> Iterator[bytes]:
     for chunk in chunks:
         yield cipher.update(padding.update(chunk))
     yield cipher.update(padding.finalize()) + cipher.finalize()
+
+
+def encrypt_for_command(text: str, password: str) -> str:
+    """Return the text compressed, encrypted and in base64. Cloud Assistant retains a command's content."""
+    return base64.b64encode(b"".join(encrypt([gzip.compress(text.encode())], password))).decode()
 
 
 def _derive_cipher(password: str, salt: bytes) -> Cipher[modes.CBC]:

@@ -30,6 +30,7 @@ from wdrip.planning.backup.timeline import (
     locate_time,
     place_deltas,
     resolve_newest,
+    with_doubt,
 )
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
@@ -99,13 +100,15 @@ class TimelineStore:
 
     def resolve_time(self, at: datetime, now: datetime) -> PointInTime:
         """Return the verified state at a time. Raises InvalidInput with the nearest recoverable times."""
-        return self._resolve(lambda timeline: self._find_time(locate_time(timeline, at, now), at))
+        point = self._resolve(lambda timeline: self._find_time(locate_time(timeline, at, now), at))
+        return with_doubt(point, self.index.entries)
 
     def resolve_revision(self, history: str, revision: int) -> PointInTime:
         """Return the verified state at a revision. Raises InvalidInput if it cannot be recovered."""
-        return self._resolve(
+        point = self._resolve(
             lambda timeline: self._find_revision(locate_revision(timeline, history, revision), revision)
         )
+        return with_doubt(point, self.index.entries)
 
     def resolve_newest(self, base: BackupEntry) -> PointInTime | None:
         """Return the newest verified state after this snapshot; None if no delta is newer than the snapshot.

@@ -96,7 +96,7 @@ class BackupMachines(ScriptedMachines):
 
 
 def _confirm_credential(content: str) -> str:
-    found = re.search(r"'(# wdrip/deltas/[^']+)'", content)
+    found = re.search(r'(\S+) >"\$private/credential"', content)
     return "\nwdrip-credential " + hashlib.sha256(f"{found[1]}\n".encode()).hexdigest() if found else ""
 
 

@@ -15,6 +15,7 @@ from tests.activities.backup.health_checks import check
 from tests.activities.backup.schedules import schedule
 from tests.recorded import RecordedCluster, TimedBucket, at
 from wdrip import names
+from wdrip.models.backup.index import DeltaProof
 from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
@@ -65,6 +66,16 @@ def test_a_time_after_an_upgrade_keeps_a_base_of_the_new_version(cluster, record
     run_hours(cluster, record, 8, settings_digest="upgraded")
     dates = [cluster.store().resolve_time(at(hours * HOUR), cluster.now).date for hours in (1.5, 3.5)]
     assert dates == ["20240301-0000", "20240301-0200"]
+
+
+def test_a_mismatch_is_retained_until_a_drill_matches(cluster, record):
+    failed = run_hours(cluster, record, 1, delta_proof=DeltaProof(base="20240301-0000", outcome="mismatch"))[
+        0
+    ]
+    entries = run_hours(cluster, record, 30)
+    assert failed.date in [entry.date for entry in entries]
+    entries = run_hours(cluster, record, 1, delta_proof=DeltaProof(base=entries[0].date, outcome="match"))
+    assert failed.date not in [entry.date for entry in entries]
 
 
 def test_an_abandoned_history_expires_with_the_window(cluster, record):

@@ -17,6 +17,7 @@ from activities.recovery import deltas
 from activities.recovery.masters import RecoveryMasters
 from activities.tasks import VerifyTask
 from starters.view.offers import describe_plan
+from tests.activities.backup.harness import store_members
 from tests.activities.indexed import add_to_index
 from tests.activities.recovery.offers import make_offer
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, OLDER, secrets_of
@@ -25,9 +26,10 @@ from tests.wdrip.backup_entries import moment
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.failures import BACKUP_REFUSED
-from wdrip.models.backup.index import Quality
+from wdrip.models.backup.index import DeltaProof, Quality
 from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.nodes.backup_operations import REVISION_BUMP
+from wdrip.planning.change.differences import with_value
 from wdrip.security.snapshot_cipher import decrypt_bytes
 
 
@@ -142,6 +144,33 @@ def test_after_a_failed_replay_the_snapshot_is_offered_unless_a_time_was_chosen(
     restore(recovery, plan)
 
 
+@pytest.mark.parametrize(
+    "doubt", [{"delta_proof": DeltaProof(base=OLDER, outcome="mismatch")}, {"during_split": True}]
+)
+@pytest.mark.parametrize("next_drill", ["gap", "match"])
+def test_doubted_deltas_are_replayed_only_on_request_until_a_drill_matches(recovery, keys, doubt, next_drill):
+    recovery.back_up(OLDER, history=HISTORY, **doubt)
+    recovery.back_up(
+        NEWEST, history=HISTORY, revision=102, delta_proof=DeltaProof(base=OLDER, outcome=next_drill)
+    )
+    default, chosen = make_offer(recovery), make_offer(recovery, at=after(15))
+    assert chosen.point.revision == 101
+    if next_drill == "match":
+        assert (default.point.revision, chosen.refused) == (103, ())
+    else:
+        assert default.point is None
+        assert "the deltas are not used" in default.refused[0]
+        assert "may be wrong" in chosen.refused[0]
+
+
+def test_no_delta_is_offered_while_etcd_is_split(recovery, keys):
+    recovery.record = with_value(recovery.record, "config.backup.continuous", True)
+    store_members(recovery, True, True, split=True)
+    plan = make_offer(recovery)
+    assert plan.point is None
+    assert "etcd is split" in plan.refused[0]
+
+
 def test_deltas_that_cannot_be_listed_are_retried_and_then_left_out(recovery, keys):
     def fail(*_):
         raise TemporaryError("no response")
@@ -188,3 +217,7 @@ def test_a_drill_records_its_comparison_and_the_snapshot_stays_good(
     )
     assert recovery.store("c1").entry(NEWEST) == entry
     assert list(map(replayed_values, uploads)) == ([] if outcome in ("gap", "damaged") else [[b"edit 2"]])
+    if outcome == "mismatch":
+        del recovery.objects[keys[0]]
+        recovery.run(Drills(recovery.cloud.clients()).verify_backup, VerifyTask(cluster=cluster, date=""))
+        assert recovery.store("c1").entry(NEWEST).delta_proof == entry.delta_proof

@@ -15,9 +15,10 @@ from wdrip.models.backup.deltas import MAX_DELTA_BYTES, Delta, DeltaEvent, delta
 from wdrip.models.backup.index import SnapshotFacts
 from wdrip.nodes import backup_operations, recorder_operations
 from wdrip.security.bundle import SecretsBundle
+from wdrip.security.snapshot_cipher import encrypt_for_command
 from wdrip.store.deltas import list_deltas, read_delta
 
-STATE = "/var/lib/wdrip/recorder"
+PLAIN = "/run/wdrip-recorder"
 
 
 @dataclass
@@ -47,7 +48,8 @@ class Recording:
     def credential(self) -> str:
         folder = deltas_folder("c1", "uid")
         form = sign_upload_form(self.bucket.provider, folder, MAX_DELTA_BYTES)
-        return recorder_operations.render_credential(form.url, form.fields, folder, form.expires_at)
+        text = recorder_operations.render_credential(form.url, form.fields, folder, form.expires_at)
+        return encrypt_for_command(text, self.bundle.backup_key)
 
     def take_snapshot(self, *, continuous: bool = True) -> SnapshotFacts:
         master, credential = self.masters[0], self.credential()

@@ -8,7 +8,7 @@ import pytest
 
 from tests.localcloud.running import running_cloud, wait_until
 from tests.wdrip.clients.conftest import provider_of
-from tests.wdrip.nodes.recording import STATE, Recording, await_log, read_log, start_recorder, stop_recorder
+from tests.wdrip.nodes.recording import PLAIN, Recording, await_log, read_log, start_recorder, stop_recorder
 from wdrip.clients.oss import Bucket
 from wdrip.models.backup.deltas import RECORDER_PREFIX
 from wdrip.nodes.recorder_operations import renew_recorder
@@ -110,7 +110,7 @@ def test_no_change_is_lost_when_the_watch_or_etcd_restarts(recording):
     start_recorder(master)
     write_large_values(recording, 20)
     recording.await_revision(recording.write("put", "/a", "1"))
-    watch = master.path(f"{STATE}/watch")
+    watch = master.path(f"{PLAIN}/watch")
     assert wait_until(lambda: master.run(f"test $(stat -c %s {watch}) -lt 30000000").code == 0)
     master.run(
         "systemctl stop etcd; while ! flock -n /var/lib/etcd/member-data/member/snap/db true; do :; done"

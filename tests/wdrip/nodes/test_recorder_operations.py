@@ -15,6 +15,7 @@ from wdrip.models.backup.deltas import UNRECORDED_PREFIXES, is_recorded
 from wdrip.nodes import recorder_operations as operations
 from wdrip.nodes.backup_operations import PARTS_AHEAD, take_snapshot
 from wdrip.nodes.launcher import MAX_TOKEN_CHARACTERS, launch
+from wdrip.security.snapshot_cipher import encrypt_for_command
 
 
 def test_the_machine_leaves_out_exactly_the_unrecorded_keys():
@@ -30,6 +31,7 @@ def test_only_a_very_long_token_needs_a_command_of_its_own(tmp_path, characters,
     provider = replace(MemoryCloud(tmp_path).provider(""), security_token=SecretStr(token))
     form = sign_upload_form(provider, "folder/", 1)
     credential = operations.render_credential(form.url, form.fields, "folder/", form.expires_at)
+    credential = encrypt_for_command(credential, "the key")
     urls = {n + 1: Bucket(provider).presigned_part("key", "upload", n + 1, 60) for n in range(PARTS_AHEAD)}
     snapshot = take_snapshot("20260101-0000", "192.168.0.1", "uid", continuous=True, urls=urls)
 

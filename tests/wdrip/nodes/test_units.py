@@ -31,6 +31,8 @@ SINCE = {
         "RemainAfterExit": 1,
         "Restart": 1,
         "RestartSec": 1,
+        "RuntimeDirectory": 211,
+        "RuntimeDirectoryMode": 211,
         "TasksMax": 227,
         "TimeoutStartSec": 188,
         "TimeoutStopSec": 188,

@@ -250,7 +250,7 @@ class Reason(StrEnum):
     RECORDING_CLOCK_WRONG = "RecordingClockWrong"
     """The newest deltas have wrong times. Their changes can be recovered, but not selected with `--at`."""
     RECORDING_BAD = "RecordingBad"
-    """The last drill of the deltas found them damaged, or they did not reproduce the next snapshot."""
+    """A drill found the deltas damaged or different from the next snapshot, or etcd was split."""
     DRILL_MISSED = "DrillMissed"
     """A restore test (drill) is overdue."""
     BACKUPS_NOT_UNDERSTOOD = "BackupsNotUnderstood"

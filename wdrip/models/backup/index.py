@@ -155,6 +155,8 @@ class BackupEntry(SnapshotFacts):
     """None unless a drill has checked the deltas before it. It does not affect the snapshot's quality."""
     settings_digest: str = Field("", exclude_if=lambda digest: not digest)
     """Changes with the versions, settings and keys that open the backup. Empty without continuous backup."""
+    during_split: bool = Field(False, exclude_if=lambda split: not split)
+    """True if etcd was split, so that both sides may have written deltas of its history."""
     base_only: bool = Field(False, exclude_if=lambda only: not only)
     """True if the backup is retained only as a base for point-in-time recovery."""
 
@@ -206,6 +208,14 @@ class BackupEntry(SnapshotFacts):
         if size is None:
             return "its object is missing from the bucket"
         return "" if size == self.stored.size else f"it has {size} bytes, not {self.stored.size}"
+
+    @property
+    def delta_doubt(self) -> str:
+        """Why this backup suggests that even intact deltas of its history are wrong; normally empty."""
+        if self.during_split:
+            return f"etcd was split at backup {self.date}, so the deltas of both sides may be mixed"
+        proof = self.delta_proof
+        return proof.describe() if proof and proof.outcome is ProofOutcome.MISMATCH else ""
 
     @property
     def rejection(self) -> str:

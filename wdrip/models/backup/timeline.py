@@ -30,7 +30,7 @@ class PointInTime(BaseModel):
     time: AwareDatetime
     """When etcd had this state."""
     warning: Text = Field("", exclude_if=lambda warning: not warning)
-    """Why this state is older than the requested one, and what is lost; normally empty."""
+    """Why this state is older than the requested one, or may be wrong; normally empty."""
 
 
 class RecoverableRange(BaseModel):

@@ -9,7 +9,7 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.timeline import Recording, RecoverableRange
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.planning.backup.timeline import Timeline, format_time, resolve_newest
+from wdrip.planning.backup.timeline import Timeline, find_doubt, format_time, resolve_newest
 
 MAX_LAG = timedelta(minutes=5)
 """The age of the newest delta at which the recording counts as behind. A reboot takes less."""
@@ -19,6 +19,8 @@ BASES_PER_WINDOW = 6
 MAX_BASES = 24
 MAX_RETAINED_BYTES = 16 << 30
 """The limit for all deltas of a cluster. Those after its newest snapshot are retained in any case."""
+MAX_REPLAY_BYTES = 2 << 30
+"""More deltas than this after the newest snapshot cause another one, after which they can be deleted."""
 
 _MIN_SNAPSHOT_AGE = timedelta(minutes=1)
 """Prevents a loop of snapshots if they do not solve the problem."""
@@ -53,12 +55,27 @@ def needs_snapshot(timeline: Timeline, policy: BackupPolicy, now: datetime) -> b
     newest, last = timeline.snapshots[0], _find_last_progress(timeline)
     if now - newest.uploaded_at < _MIN_SNAPSHOT_AGE:
         return False
-    if last is None:
+    if last is None or _count_new_bytes(timeline) > MAX_REPLAY_BYTES:
         return True
     reason, _ = _find_problem(timeline, now)
     # If one snapshot has not restarted the recording, more of them would not either.
     is_untried = reason == Reason.RECORDING_BEHIND and newest.uploaded_at <= last + MAX_LAG
     return is_untried or reason == Reason.RECORDING_GAP
+
+
+def is_full(timeline: Timeline) -> bool:
+    """True if recording must end, because the deltas that cannot be deleted exceed the limit."""
+    return _count_new_bytes(timeline) > MAX_RETAINED_BYTES
+
+
+def _count_new_bytes(timeline: Timeline) -> int:
+    """Return the size of the deltas after the newest snapshot."""
+    if not timeline.snapshots:
+        return 0
+    newest = timeline.snapshots[0]
+    spans = timeline.list_after(newest.history, newest.revision)
+    # A forged delta can name a revision that no snapshot ever passes.
+    return sum(span.size for span in spans if span.end > newest.uploaded_at)
 
 
 def _find_last_progress(timeline: Timeline) -> datetime | None:
@@ -88,6 +105,13 @@ def _find_problem(timeline: Timeline, now: datetime) -> tuple[str, str]:
     chain = timeline.find_chain(base.history, base.revision)
     if chain is not None and not chain.spans[-1].timed:
         return Reason.RECORDING_CLOCK_WRONG, "the times of the newest deltas contradict the bucket's clock"
+    return _find_bad_deltas(timeline)
+
+
+def _find_bad_deltas(timeline: Timeline) -> tuple[str, str]:
+    """Return the reason and message if a drill or a split shows that deltas may be wrong."""
+    if doubted := find_doubt(timeline.snapshots, timeline.snapshots[0].history):
+        return Reason.RECORDING_BAD, doubted.delta_doubt
     proof = next((entry.delta_proof for entry in timeline.snapshots if entry.delta_proof), None)
     if proof is not None and proof.failed:
         return Reason.RECORDING_BAD, proof.describe()
@@ -117,6 +141,9 @@ def plan_delta_retention(
     wanted = {base.date for base in _select_bases(timeline, cutoff, policy.recovery_window)}
     # A base outlives a listing that happens to omit its deltas.
     wanted |= {entry.date for entry in timeline.snapshots if entry.base_only and entry.uploaded_at > cutoff}
+    # The times before a failed drill keep their warning.
+    recent = (entry for entry in timeline.snapshots if entry.uploaded_at > cutoff)
+    wanted |= {entry.date for entry in recent if entry.delta_proof and entry.delta_doubt}
     bases = list(timeline.snapshots[:1])
     candidates = [entry for entry in timeline.snapshots[1:] if entry.date in wanted]
     for entry in candidates[: MAX_BASES - 1]:
@@ -132,6 +159,9 @@ def plan_delta_retention(
         # A manifest stays complete, or its deleted deltas would count as recoverable.
         later = (s for s in timeline.spans if s.history == history and s.last_revision > revision)
         expired[history] = min([revision, *(span.first_revision - 1 for span in later)])
+    # Only its entry keeps a recovery from replaying the deltas.
+    if bases and (doubted := find_doubt(timeline.snapshots, bases[0].history)):
+        bases.append(doubted)
     return DeltaRetention(frozenset(base.date for base in bases), expired, cutoff)
 
 

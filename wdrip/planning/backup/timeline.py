@@ -12,7 +12,7 @@ from itertools import groupby
 
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.deltas import Delta
-from wdrip.models.backup.index import BackupEntry
+from wdrip.models.backup.index import BackupEntry, ProofOutcome
 from wdrip.models.backup.timeline import PointInTime, Span
 
 CLOCK_TOLERANCE = timedelta(seconds=10)
@@ -138,6 +138,33 @@ class Timeline:
 def format_time(time: datetime) -> str:
     """Format a time as `--at` accepts it: in UTC, rounded down to the second."""
     return time.astimezone(UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
+
+
+def find_doubt(snapshots: Iterable[BackupEntry], history: str) -> BackupEntry | None:
+    """Return the snapshot with a `delta_doubt` about this history, unless a later drill found a match.
+
+    snapshots: newest first.
+    """
+    for entry in (entry for entry in snapshots if entry.history == history):
+        if entry.delta_doubt:
+            return entry
+        if entry.delta_proof and entry.delta_proof.outcome is ProofOutcome.MATCH:
+            break
+    return None
+
+
+def with_doubt(point: PointInTime, snapshots: Sequence[BackupEntry]) -> PointInTime:
+    """Return the point, with a warning if its deltas may be wrong. snapshots: newest first."""
+    # A drill's match says nothing about the times before the deltas that it replayed.
+    relevant = (
+        entry
+        for entry in snapshots
+        if entry.delta_doubt or (entry.delta_proof and entry.delta_proof.base <= point.date)
+    )
+    if (found := find_doubt(relevant, point.history)) is None:
+        return point
+    warnings = point.warning, f"this state may be wrong: {found.delta_doubt}"
+    return point.model_copy(update={"warning": "; ".join(filter(None, warnings))})
 
 
 def group_consecutive(spans: Iterable[Span]) -> list[list[Span]]:

@@ -9,7 +9,7 @@ from tests.recorded import RecordedCluster, at
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import DeltaProof, ProofOutcome
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.planning.backup.continuous import assess_recording, needs_snapshot
+from wdrip.planning.backup.continuous import assess_recording, is_full, needs_snapshot
 from wdrip.store.delta_maintenance import record_hashes
 
 POLICY = BackupPolicy(continuous=True)
@@ -208,3 +208,15 @@ def test_recording_hashes_resumes_after_its_deadline(cluster):
     record_hashes(cluster.store(), seconds=0)
     cluster.record_hashes()
     assert [manifest.last_revision for manifest in cluster.store().list_manifests()] == [102, 106]
+
+
+def test_too_many_new_deltas_cause_a_snapshot_and_then_end_the_recording(cluster, monkeypatch):
+    size = cluster.record()[0].size
+    monkeypatch.setattr("wdrip.planning.backup.continuous.MAX_REPLAY_BYTES", 1.5 * size)
+    monkeypatch.setattr("wdrip.planning.backup.continuous.MAX_RETAINED_BYTES", 2.5 * size)
+    found = []
+    for step in (cluster.record_hashes, cluster.record, cluster.record, cluster.snapshot):
+        step()
+        timeline = cluster.store().load()
+        found.append((needs_snapshot(timeline, POLICY, at(300)), is_full(timeline)))
+    assert found == [(False, False), (True, False), (True, True), (False, False)]

@@ -3,7 +3,9 @@
 # holder of a lock in etcd records. `etcdctl watch` writes to a file, so a slow upload never makes etcd wait. Between
 # two reads of that file only builtins run, so that an idle cluster costs almost no CPU.
 umask 077
-mkdir -p /var/lib/wdrip/recorder/spool
+# Whatever is not encrypted stays in memory.
+PLAIN=/run/wdrip-recorder
+mkdir -p "$PLAIN" /var/lib/wdrip/recorder/spool
 cd /var/lib/wdrip/recorder || exit
 shopt -s nullglob
 # With one thread, etcdctl needs less CPU.
@@ -13,13 +15,15 @@ ETCDCTL=(etcdctl --endpoints "$LOCAL_ETCD" --cacert /etc/etcd/pki/ca.crt --cert 
     --key /etc/etcd/pki/server.key --dial-timeout=3s --command-timeout=3s)
 history=''
 
-# The watch is restarted with a new file at the first size, and cannot write more than the second.
-ROTATE_BYTES=$((32 << 20))
-MAX_WATCH_KIB=$((256 << 10))
+# The watch cannot write more than the first size, because containerd and systemd need /run too. It is restarted with a
+# new file at the second.
+MAX_WATCH_KIB=$(($(df --output=size -k "$PLAIN" | tail -1) / 4))
+((MAX_WATCH_KIB > 0 && MAX_WATCH_KIB < 256 << 10)) || MAX_WATCH_KIB=$((256 << 10))
+ROTATE_BYTES=$((MAX_WATCH_KIB * 1024 / 8))
 MIN_FREE_KIB=$((512 << 10))
 MAX_SPOOL_FILES=20000
 
-# Reads the watch's JSON with each `{` turned into a line break, and writes the recorded events to the file `events`.
+# Reads the watch's JSON with each `{` turned into a line break, and writes the recorded events to the file `output`.
 # It uses only complete responses, which have whole revisions. Prints the bytes that it has used, the last revision,
 # when that was received, and the revision after which to continue if some are missing.
 # shellcheck disable=SC2016 # awk's variables
@@ -40,7 +44,7 @@ resume { next }
 }
 index($0, "\"Created\":") {
     while (m + 2 < count && mark[m] + 0 < from + position) m += 2
-    for (e = 1; e <= events; e++) printf "%.0f {%s\n", mark[m + 1] + offset, event[e] >"events"
+    for (e = 1; e <= events; e++) printf "%.0f {%s\n", mark[m + 1] + offset, event[e] >output
     if (seen > last) ended = mark[m + 1]
     events = 0; last = seen; used = position; resume = number("CompactRevision")
 }
@@ -72,10 +76,10 @@ fetch_credential() {
     local value
     value=$("${ETCDCTL[@]}" get "${WDRIP_PREFIX}credential" --print-value-only 2>/dev/null) || return
     if [[ $value != "$history "* ]]; then
-        rm -f credential
-    elif [[ $value != "${fetched-}" || ! -e credential ]]; then
+        rm -f "$PLAIN/credential"
+    elif [[ $value != "${fetched-}" || ! -e $PLAIN/credential ]]; then
         fetched=$value
-        value=$(crypt -d -a -A <<<"${value#* }") && store credential "$value"
+        value=$(open_credential <<<"${value#* }") && store "$PLAIN/credential" "$value"
     fi
 }
 
@@ -84,7 +88,7 @@ has_credential() {
     local expires offset
     read_uptime
     read -r offset <clock-offset
-    { read -r _ folder expires <credential; } 2>/dev/null || return
+    { read -r _ folder expires <"$PLAIN/credential"; } 2>/dev/null || return
     [[ ! -e clock-compared ]] || (((now + offset) / 1000 < expires + $1))
 }
 
@@ -105,7 +109,7 @@ post() {
     has_credential -5 || return
     began=$now
     # The response body is discarded, because an error repeats what was signed.
-    headers=$(curl --config credential --form-string "key=$folder$1" --form "file=@$2" --header Expect: --silent \
+    headers=$(curl --config "$PLAIN/credential" --form-string "key=$folder$1" --form "file=@$2" --header Expect: --silent \
         --connect-timeout 5 --speed-limit 1024 --speed-time 10 --max-time "$3" --dump-header - --output /dev/null) || true
     read_uptime
     while read -r name value; do
@@ -165,7 +169,7 @@ spool_delta() {
     local name signature
     ((last > spooled)) || return 0
     printf -v name '%019d-%019d-%013d-%013d.delta' $((spooled + 1)) "$last" $((started + offset)) $((ended + offset))
-    gzip -1 <events | crypt -e >delta.new
+    gzip -1 <"$PLAIN/events" | crypt -e >delta.new
     signature=$({
         printf %b "$outer"
         { printf '%b%s\n' "$inner" "$folder$history/$name" && cat delta.new; } | openssl dgst -sha256 -binary
@@ -174,7 +178,7 @@ spool_delta() {
     printf %s "$signature" | dd of=delta.new oflag=append conv=notrunc,fsync status=none
     mv delta.new "spool/$name"
     echo "$history $last" >position
-    : >events
+    : >"$PLAIN/events"
     echo >&5
     spooled=$last started=$ended heartbeat=$((now + WDRIP_HEARTBEAT_MS))
 }
@@ -191,9 +195,9 @@ extract_events() {
     local result
     read -r offset <clock-offset
     [[ -n $marks ]] || return 0
-    result=$(dd if=watch bs=64K iflag=skip_bytes,count_bytes skip="$used" count=$((size - used)) status=none | tr '{' '\n' |
-        awk -v marks="$marks" -v from="$used" -v last="$last" -v ended="$ended" -v offset="$offset" \
-            -v unrecorded="$WDRIP_UNRECORDED" "$EXTRACT")
+    result=$(dd if="$PLAIN/watch" bs=64K iflag=skip_bytes,count_bytes skip="$used" count=$((size - used)) status=none |
+        tr '{' '\n' | awk -v marks="$marks" -v from="$used" -v last="$last" -v ended="$ended" -v offset="$offset" \
+            -v output="$PLAIN/events" -v unrecorded="$WDRIP_UNRECORDED" "$EXTRACT")
     read -r used last ended resume <<<"$result"
     marks=''
 }
@@ -201,7 +205,7 @@ extract_events() {
 # Records until the watch has to be restarted. Sets `stop` to a reason if the lock must be given up.
 follow_watch() {
     local watch size=0 used=0 marks='' resume=0 heard=$now due waiting
-    exec 4>watch
+    exec 4>"$PLAIN/watch"
     # Start with a revision that is already recorded: etcd 3.4 silently omits the deletions of the compacted revision.
     (ulimit -f "$MAX_WATCH_KIB" && exec "${ETCDCTL[@]}" watch '' --prefix --rev="$last" --write-out=json) >&4 &
     watch=$!
@@ -216,7 +220,7 @@ follow_watch() {
         ((resume == 0)) || stop=''
         waiting=(spool/*)
         ((${#waiting[@]} == 0)) || has_room || stop='there is no room for more deltas'
-        if [[ -s events ]] || ((now >= heartbeat)); then spool_delta; fi
+        if [[ -s $PLAIN/events ]] || ((now >= heartbeat)); then spool_delta; fi
         is_alive "$lock" && is_alive "$uploader" || stop='the lock is lost'
         is_enabled || stop='recording is off'
         # etcdctl prints nothing when its member is down. Only an event proves that the watch is up to date.
@@ -228,7 +232,7 @@ follow_watch() {
     kill "$watch" 2>/dev/null || true
     wait "$watch" || true
     exec 4>&-
-    rm watch
+    rm "$PLAIN/watch"
     spool_delta
     if ((resume > 0)); then
         say "gap: etcd no longer has the revisions from $((last + 1)) to $resume"
@@ -255,7 +259,7 @@ find_position() {
 take_turn() {
     local lock stop='' last spooled started ended heartbeat=0 offset
     : >lock-key
-    : >events
+    : >"$PLAIN/events"
     "${ETCDCTL[@]}" lock --ttl=10 "${WDRIP_PREFIX}lock" >lock-key 2>/dev/null &
     lock=$!
     while [[ ! -s lock-key ]] && is_alive "$lock"; do pause 0.5; done
@@ -276,7 +280,7 @@ take_turn() {
     kill -KILL "$lock" 2>/dev/null || true
 }
 
-rm -f idle wake watch clock-compared ./*.new
+rm -f idle wake clock-compared ./*.new
 mkfifo idle wake
 exec 3<>idle 5<>wake
 until [[ -s $BACKUP_KEY ]] && read_history; do pause 5; done

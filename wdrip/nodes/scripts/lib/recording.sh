@@ -13,10 +13,14 @@ read_history() {
         printf -v history %016x "$history"
 }
 
-# The credential gets into snapshots. So it is encrypted, and names the history: a restored etcd must not use it.
+# Decrypts the credential on standard input.
+open_credential() {
+    base64 --decode | crypt -d | gzip --decompress
+}
+
+# The credential gets into snapshots. So it stays encrypted, and names the history: a restored etcd must not use it.
 publish_credential() {
-    local encrypted
-    read_history && encrypted=$(crypt -e -a -A <"$PRIVATE/credential") &&
-        printf %s "$history $encrypted" | etcd_at "$LOCAL_ETCD" put "${WDRIP_PREFIX}credential" >/dev/null &&
+    read_history && open_credential <"$PRIVATE/credential" >/dev/null &&
+        printf %s "$history $(<"$PRIVATE/credential")" | etcd_at "$LOCAL_ETCD" put "${WDRIP_PREFIX}credential" >/dev/null &&
         echo "wdrip-credential $(sha256_of "$PRIVATE/credential")"
 }

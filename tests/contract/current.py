@@ -15,7 +15,9 @@ from wdrip.models.api.conditions import ConditionType, Reason
 from wdrip.models.api.resources import master_set_crd, node_pool_crd
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, FailedDrills
+from wdrip.models.backup.recorder import RecorderState
 from wdrip.models.backup.requests import BackupClaim, BackupRequest
+from wdrip.models.backup.timeline import DeltaManifest
 from wdrip.models.cluster.owner import Owner
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
@@ -45,6 +47,8 @@ MODELS = {
     "backup-index": BackupIndex,
     "backup-claim": BackupClaim,
     "failed-drills": FailedDrills,
+    "recorder": RecorderState,
+    "delta-manifest": DeltaManifest,
     "full-drills": FullDrills,
     "sandbox": SandboxMachine,
     "package-index": PackageIndex,

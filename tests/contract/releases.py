@@ -20,6 +20,8 @@ DOCUMENTS = {
     "backup-index": f"bucket/wdrip/backup/{CLUSTER}/index.json",
     "backup-claim": f"bucket/wdrip/backup/{CLUSTER}/{BACKUP_DATE}/claim.json",
     "failed-drills": f"bucket/wdrip/backup/{CLUSTER}/drills.json",
+    "recorder": f"bucket/wdrip/backup/{CLUSTER}/recorder.json",
+    "delta-manifest": f"bucket/wdrip/timeline/{CLUSTER}/{UID}/manifest.json",
     "full-drills": f"bucket/wdrip/backup/{CLUSTER}/full-drills.json",
     "sandbox": f"bucket/wdrip/backup/{CLUSTER}/sandbox-objects.json",
     "package-index": "bucket/wdrip/packages/index.json",

@@ -27,7 +27,6 @@ _KEYS = 10_000
 _SECONDS = 900
 
 _CHANGE_ALL_KEYS = f"""
-set -eo pipefail
 for group in {{1..{_KEYS // 125}}}; do
     head -c 48000 /dev/urandom | base64 -w 512 |
         awk -v g=$group 'BEGIN {{ print "" }} {{ print "put /bench/" g "/" NR, $0 }} END {{ print "\\n" }}' |

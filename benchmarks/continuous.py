@@ -7,7 +7,7 @@ from pathlib import Path
 
 from benchmarks.clusters import running
 from benchmarks.objects import create_objects, measure_worker
-from benchmarks.ratio import Ratio, time_call
+from benchmarks.ratio import RUNS, Ratio, repeat, time_call
 from tests.e2e import recording
 from tests.e2e.live_cluster import NAME, LiveCluster
 from tests.e2e.serving import back_up
@@ -18,7 +18,6 @@ _SETTINGS = "backup: {intervalSeconds: 86400, keep: 10, continuous: true}\n"
 _LOSS_RUNS = 5
 _LOSS_WRITES = 300
 """They take at least 15 s, so a recovery without deltas would miss the limit."""
-_RATE_RUNS = 3
 _WRITES = 5_000
 _IDLE_MINUTES = 5
 """A kubelet writes its Node's status that often."""
@@ -56,17 +55,21 @@ def measure_replay(folder: Path) -> list[Ratio]:
     with running(folder, _SETTINGS) as cluster:
         cluster.with_etcdctl(_CHANGE_ALL_KEYS)
         # The recoveries come first, so that neither a sandbox nor the hashing of many deltas slows one down.
-        replayed, alone = _compare_recoveries(cluster)
+        recoveries = repeat(lambda _: _compare_recoveries(cluster))
         cluster.await_healthy(1)
         base = recording.start_recording(cluster)
         times = [_change(cluster, count) for count in (_CHANGES, 9 * _CHANGES)]
         recording.await_recorded(cluster)
         _open(cluster, base, "--backup", base)
-        small, large = (measure_worker(cluster, partial(_open, cluster, base, "--at", at)) for at in times)
+        calls = [partial(_open, cluster, base, "--at", at) for at in times]
+        runs = [[measure_worker(cluster, call) for call in calls] for _ in range(RUNS.get())]
+    opened = [(large[0], small[0]) for small, large in runs]
+    # In later runs, the worker may still hold the memory of the large replay.
+    small, large = runs[0]
     few, many = f"{_CHANGES:,} changes", f"{10 * _CHANGES:,} changes"
     return [
-        Ratio(f"recover with {few}", replayed, "the snapshot alone", alone, "s", 1.2),
-        Ratio(f"open {many} in a sandbox", large[0], few, small[0], "s", 10),
+        Ratio.median(f"recover with {few}", "the snapshot alone", recoveries, 1.2),
+        Ratio.median(f"open {many} in a sandbox", few, opened, 10),
         Ratio(f"worker's peak memory with {many}", large[1], few, small[1], "MB", 1.5),
     ]
 
@@ -81,7 +84,7 @@ def measure_recording(folder: Path) -> list[Ratio]:
         time.sleep(60 * _IDLE_MINUTES)
         uploads = len(cluster.stack.admin.calls("oss", "PostObject")) - before
         (master,), seconds = cluster.masters(), []
-        for run in range(_RATE_RUNS):
+        for run in range(RUNS.get()):
             cluster.succeed(master.instance_id, "#!/bin/bash\nsystemctl stop wdrip-recorder")
             without = _time_writes(cluster, f"without-{run}")
             cluster.succeed(master.instance_id, "#!/bin/bash\nsystemctl start wdrip-recorder")
@@ -108,6 +111,7 @@ def _open(cluster: LiveCluster, base: str, *state: str) -> None:
 
 def _compare_recoveries(cluster: LiveCluster) -> tuple[float, float]:
     """Return the seconds of a recovery with a replay, and of one from the same snapshot alone."""
+    cluster.await_healthy(1)
     base = recording.start_recording(cluster)
     at = _change(cluster, _CHANGES)
     recording.await_recorded(cluster)

@@ -71,7 +71,8 @@ async def _adopt(name: str | None, take_over: bool) -> int:
             try:
                 running = record.phase is Phase.RUNNING
                 # A cluster that is not Running needs a takeover before it can be recovered or deleted.
-                if not management.orphaned or not (running or take_over):
+                can_adopt = management.orphaned and (running or take_over)
+                if not can_adopt:
                     raise PermanentError(management.detail)
                 result = await _adopt_one(client, provider, record, take_over)
             except WdripError as error:

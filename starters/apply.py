@@ -31,11 +31,11 @@ def command(name: str | None, config_file: Path | None, **flags: Any) -> int:
     current configuration.
     """
     options = ChangeOptions(**flags)
-    if options.stop == (config_file is not None):
-        problem = "cannot be combined with --stop" if options.stop else "is missing"
-        raise InvalidInput(
-            "--config", problem, "write `wdrip apply --config FILE` or `wdrip apply NAME --stop`"
-        )
+    remedy = "write `wdrip apply --config FILE` or `wdrip apply NAME --stop`"
+    if options.stop and config_file is not None:
+        raise InvalidInput("--config", "cannot be combined with --stop", remedy)
+    if not options.stop and config_file is None:
+        raise InvalidInput("--config", "is missing", remedy)
     if config_file is None:
         return _stop(name, options)
     from starters.client.cluster_file import read_cluster_config

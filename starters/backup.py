@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from wdrip.models.backup.requests import OwnedRef
 
 
-_ARGUMENT = "wdrip.backup"
+_NAME_ARGUMENT = "wdrip.backup"
 """Key in click's context under which a cluster name given as an argument is stored."""
 
 
@@ -53,15 +53,17 @@ class _BackupGroup(click.Group):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Remove a cluster name from the arguments before click looks for a subcommand."""
         _, rest, _ = self.make_parser(ctx).parse_args(list(args))
-        if rest and (rest[0] not in self.commands or self._names_cluster_log(ctx, rest)):
-            if len(rest) > 1 and rest[1] not in self.commands and not rest[1].startswith("-"):
-                near = find_similar(rest[0], self.commands)
-                raise unknown_word_error("command", f"backup {rest[0]}", near and f"backup {near}", ctx)
-            ctx.meta[_ARGUMENT], *rest = rest
-            args = [*args[: len(args) - len(rest) - 1], *rest]
+        if rest and (rest[0] not in self.commands or self._is_log_a_cluster_name(ctx, rest)):
+            name_follows = len(rest) > 1 and rest[1] not in self.commands and not rest[1].startswith("-")
+            if name_follows:
+                similar = find_similar(rest[0], self.commands)
+                raise unknown_word_error("command", f"backup {rest[0]}", similar and f"backup {similar}", ctx)
+            ctx.meta[_NAME_ARGUMENT], *rest = rest
+            name_position = len(args) - len(rest) - 1
+            args = [*args[:name_position], *rest]
         return super().parse_args(ctx, args)
 
-    def _names_cluster_log(self, ctx: click.Context, words: list[str]) -> bool:
+    def _is_log_a_cluster_name(self, ctx: click.Context, words: list[str]) -> bool:
         """True for `backup log` without a name, which backs up a cluster named `log`, as in 0.4.0."""
         if words[0] != "log" or ctx.resilient_parsing:
             return False
@@ -69,7 +71,8 @@ class _BackupGroup(click.Group):
             options, rest, _ = self.make_parser(ctx).parse_args(words[1:])
         except click.UsageError:
             return False
-        return not rest and "name" not in options and set(words).isdisjoint(ctx.help_option_names)
+        asks_for_help = any(word in ctx.help_option_names for word in words)
+        return not rest and "name" not in options and not asks_for_help
 
 
 @click.group(
@@ -88,10 +91,10 @@ def command(context: click.Context, name: str | None, wait: bool, output: str) -
     If a backup is already running, wait for that one instead.
     """
     if context.invoked_subcommand is not None:
-        if name := context.meta.get(_ARGUMENT) or name:
+        if name := context.meta.get(_NAME_ARGUMENT) or name:
             raise click.UsageError(f"write `-n {name}` after `{context.invoked_subcommand}`")
         return DONE
-    chosen = resolve_name(context.meta.get(_ARGUMENT), name)
+    chosen = resolve_name(context.meta.get(_NAME_ARGUMENT), name)
     return asyncio.run(_back_up(chosen, wait, output))
 
 
@@ -106,7 +109,7 @@ def command(context: click.Context, name: str | None, wait: bool, output: str) -
 def verify(name: str, date: str, full: bool, output: str) -> int:
     """Run a restore test (drill): restore a backup into a separate etcd on a master, and read it.
 
-    The result is stored with the backup. Exits with 1 if it or its deltas are bad, or the full drill fails.
+    The result is stored with the backup. Exits with 1 if the backup or a delta is bad, or a full drill fails.
     --full launches a machine that is billed for a few minutes; `wdrip status` shows its result.
     """
     return asyncio.run((_run_full_drill if full else _verify)(name, date, output))
@@ -139,9 +142,9 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
     record = require_record(open_bucket(provider), name)
     wanted = record.config.backup
     if changes:
-        before = asyncio.run(read_requested_policy(record))
-        wanted = apply_policy_changes(before, changes)
-        if wanted.copy_to is not None and wanted.copy_to != before.copy_to:
+        previous_policy = asyncio.run(read_requested_policy(record))
+        wanted = apply_policy_changes(previous_policy, changes)
+        if wanted.copy_to is not None and wanted.copy_to != previous_policy.copy_to:
             require_second_bucket(provider, wanted)
             warn_of_bucket_settings(second_bucket(provider, wanted.copy_to.bucket, wanted.copy_to.region))
         asyncio.run(configure(name, Settings(backup=wanted)))
@@ -256,7 +259,8 @@ def log_command(name: str, resources: tuple[str, ...], namespace: str | None, si
 
     namespace = require_value("--namespace", namespace)
     check_request(FindRequest(cluster=name, namespace=namespace, resources=resources))
-    start, patterns = parse_since(since, datetime.now(UTC)), parse_patterns(namespace, resources)
+    start = parse_since(since, datetime.now(UTC))
+    patterns = parse_patterns(namespace, resources)
     changes = read_changes(open_bucket(load_config().provider()), name, start, patterns)
     print_changes(changes, output)
     if not changes:
@@ -326,17 +330,17 @@ def export(
         ):
             remedy = "name a running cluster whose network can host the sandbox"
             raise InvalidInput("--on", f"is missing, and cluster `{name}` is deleted", remedy)
-        found = session.start(FIND_WORKFLOW, "export", request, FoundBackup, running=False).result()
-        for note in found.notes:
+        backup = session.start(FIND_WORKFLOW, "export", request, FoundBackup, running=False).result()
+        for note in backup.notes:
             log(f"note: {note}")
-        with open_dump(session.provider, session.bucket, found.dump) as dump:
+        with open_dump(session.provider, session.bucket, backup.dump) as dump:
             written, omitted, warnings = write_objects(dump, request, file)
     for warning in warnings:
         log(f"warning: {warning}")
     for reason, count in omitted.items():
         log(f"left out: {count} ({reason})")
     secrets = f" (Secrets, with their values: {written['secrets']})" if written["secrets"] else ""
-    origin = found.origin if found.dump.point else f"backup [{found.dump.date}]"
+    origin = backup.origin if backup.dump.point else f"backup [{backup.dump.date}]"
     log(f"write objects of {origin} of cluster [{name}] to file [{path}]: {written.total()}{secrets}")
     return DONE
 

@@ -69,13 +69,13 @@ def command(config_file: Path, write: str | None, merge: bool) -> int:
     return DONE
 
 
-def _choose_kubeconfig(name: str, written: str | None) -> Path:
+def _choose_kubeconfig(name: str, option: str | None) -> Path:
     """Return the path for the kubeconfig. Raises InvalidInput if a file cannot be written there."""
-    if written is None:
+    if option is None:
         return Path.home() / ".kube" / f"{name}.kubeconfig"
-    path = Path(os.path.expanduser(written))  # noqa: PTH111 - Path.expanduser raises for an unknown user
-    if written == "-" or path.is_dir():
-        raise InvalidInput("--write", f"{written} is not a file", "name a file")
+    path = Path(os.path.expanduser(option))  # noqa: PTH111 - Path.expanduser raises for an unknown user
+    if option == "-" or path.is_dir():
+        raise InvalidInput("--write", f"{option} is not a file", "name a file")
     if not path.parent.is_dir() or not os.access(path.parent, os.W_OK):
         problem = f"{path.parent} is not a folder that you can write to"
         raise InvalidInput("--write", problem, "create it, or name another file")
@@ -101,7 +101,7 @@ def _is_already_requested(config: "WdripConfig", file: "ClusterFile") -> bool:
     except WdripError:
         # Doctor's checks will report the cause, and a create never replaces an existing cluster.
         return False
-    cluster_ref(provider, record)
+    cluster_ref(provider, record)  # Raises if another provider manages the cluster.
     _require_resumable(record, file)
     return True
 
@@ -114,10 +114,8 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
         remedy = f"run `wdrip delete -n {record.name} --wait` first, or choose another name"
         raise InvalidInput("clusterid", f"cluster {record.name} is {record.phase}", remedy)
     log(f"cluster {record.name} exists, and is {record.phase}")
-    stored, wanted = (
-        one.model_dump(by_alias=True, exclude={"node_setup"})
-        for one in (record.config, file.config.without_token())
-    )
+    stored = record.config.model_dump(by_alias=True, exclude={"node_setup"})
+    wanted = file.config.without_token().model_dump(by_alias=True, exclude={"node_setup"})
     if changed := sorted(key for key in stored | wanted if stored.get(key) != wanted.get(key)):
         log(f"warning: the cluster differs from the file in {', '.join(changed)}; bootstrap changes nothing")
 

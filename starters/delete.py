@@ -82,8 +82,9 @@ async def _delete(name: str, force: bool, delete_backups: bool, wait: bool, yes:
 
 
 def _log_leftovers(lines: list[str], remedy: str) -> None:
-    for line in [*lines, remedy] if lines else ():
-        log(f"note: {line}")
+    if lines:
+        for line in [*lines, remedy]:
+            log(f"note: {line}")
 
 
 main = make_main(command)

@@ -86,7 +86,8 @@ def _pack(folder: str, files: Mapping[str, str], now: datetime) -> bytes:
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w:gz") as archive:
         for path, text in files.items():
-            content, member = text.encode(errors="replace"), tarfile.TarInfo(f"{folder}/{path}")
+            content = text.encode(errors="replace")
+            member = tarfile.TarInfo(f"{folder}/{path}")
             member.size, member.mtime, member.mode = len(content), int(now.timestamp()), 0o600
             archive.addfile(member, io.BytesIO(content))
     return packed.getvalue()

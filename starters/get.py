@@ -53,8 +53,8 @@ class _GetCommand(click.Command):
                 return super().parse_args(ctx, ["--resource", word, *args[:index], *args[index + 1 :]])
         positionals = self._positionals(ctx, args)
         if len(positionals) > 1:
-            near = find_similar(positionals[0], _RESOURCES)
-            raise unknown_word_error("resource", positionals[0], near and f"get {near}", ctx)
+            similar = find_similar(positionals[0], _RESOURCES)
+            raise unknown_word_error("resource", positionals[0], similar and f"get {similar}", ctx)
         return super().parse_args(ctx, args)
 
     def _positionals(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -123,10 +123,9 @@ def command(
     if since and resource != "operations":
         raise InvalidInput("--since", "applies only to operations", "add `-r operations`")
     if resource == "kubeconfig":
+        default_groups = () if user else KubeconfigUser.groups
         holder = KubeconfigUser(
-            user or KubeconfigUser.user,
-            groups or (() if user else KubeconfigUser.groups),
-            ttl or KubeconfigUser.lifetime,
+            user or KubeconfigUser.user, groups or default_groups, ttl or KubeconfigUser.lifetime
         )
         write_kubeconfig(provider, name, path, merge, holder)
     elif date and resource != "backup":
@@ -251,9 +250,9 @@ def _show_backups(provider: Provider, name: str | None, date: str, output: str) 
     if copy is not None:
         warn_of_bucket_settings(second_bucket(provider, copy.bucket, copy.region))
     if date:
-        page = read_backup_details(bucket, index, name, date)
+        details = read_backup_details(bucket, index, name, date)
         form = "yaml" if output in TABLES else output
-        print(format_document("Backup", page, form))
+        print(format_document("Backup", details, form))
         return
     recording = report_recording(bucket, index)
     entries = [entry for entry in index.entries if not entry.base_only]
@@ -292,7 +291,7 @@ def _show_certificates(provider: Provider, name: str | None, output: str) -> Non
         log(f"the masters of {name} have not reported their certificates yet; they do so once a day")
     else:
         read = min(report.read for report in certificates.values())
-        log(f"as the masters reported them at {read.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ} or later")
+        log(f"the masters reported these certificates at {read.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ} or later")
 
 
 def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output: str) -> None:
@@ -307,7 +306,8 @@ def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output
     bucket = open_bucket(provider)
     record = require_record(bucket, name)
     stored = read_memory(bucket, record)
-    memory, now = stored.memory if stored else Memory(), datetime.now(UTC)
+    memory = stored.memory if stored else Memory()
+    now = datetime.now(UTC)
     observing = all(state.managed for state in _read_management(config, bucket, [record]).values())
     seen = assess_freshness(record, memory, stored.at if stored else None, now, observing=observing)
     if output in TABLES:
@@ -319,7 +319,7 @@ def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output
     elif seen.members_stale:
         log(f"warning: the members were {describe_age(seen.members_seen, now)}; see `wdrip status {name}`")
     elif memory.members_read:
-        log(f"as the masters listed them at {memory.members_read.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}")
+        log(f"the masters listed these members at {memory.members_read.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}")
 
 
 def _show_packages(provider: Provider, name: str | None, output: str) -> None:

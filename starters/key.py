@@ -95,15 +95,15 @@ def show(output: str) -> None:
         if index is None:
             raise _suggest_create(error, path) from None
         problem = error
-    known = {key.fingerprint: key for key in (index or KeyIndex()).keys}
+    in_bucket = {key.fingerprint: key for key in (index or KeyIndex()).keys}
     rows = [
         {
             "fingerprint": fingerprint,
-            "state": str(key.state) if (key := known.get(fingerprint)) else "unused",
+            "state": str(key.state) if (key := in_bucket.get(fingerprint)) else "unused",
             "inFile": fingerprint in in_file,
             "verifiedAt": f"{key.verified_at:%Y-%m-%dT%H:%M:%SZ}" if key and key.verified_at else None,
         }
-        for fingerprint in dict.fromkeys([*known, *in_file])
+        for fingerprint in dict.fromkeys([*in_bucket, *in_file])
     ]
     reminders = key_reminders(bucket)
     if output in TABLES:
@@ -266,12 +266,13 @@ def rotate(add_only: bool, abort: bool, timeout: float, ignore_other_installatio
         detail = "`wdrip key verify FILE` lists what still needs it" if was_used else "it was never used"
         print(f"key {fingerprint} is withdrawn; {detail}")
         return
-    path, workers = provider.encryption_key_file, partial(_list_workers, config)
-    rotation = Rotation(provider, bucket, partial(second_bucket, provider), workers, log, timeout)
+    path = provider.encryption_key_file
+    list_workers = partial(_list_workers, config)
+    rotation = Rotation(provider, bucket, partial(second_bucket, provider), list_workers, log, timeout)
     with rotation.exclusive():
         if not add_only:
             # Fail before anything changes if Temporal cannot list the workers.
-            workers()
+            list_workers()
             if not ignore_other_installations:
                 _require_one_installation(config, bucket)
         fingerprint, generated = rotation.add_key()
@@ -375,7 +376,8 @@ def _truncate(lines: list[str]) -> list[str]:
 
 
 def _count(number: int, singular: str, plural: str = "") -> str:
-    return f"{number} {singular if number == 1 else plural or f'{singular}s'}"
+    plural = plural or f"{singular}s"
+    return f"{number} {singular if number == 1 else plural}"
 
 
 main = make_main(command)

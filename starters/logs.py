@@ -31,6 +31,7 @@ def command(first: str | None, operation: str | None, name: str | None, listed: 
     from starters.view.operations import log_items, log_table, print_logs
 
     if name and not operation and first != name:
+        # With -n, a single argument is the operation.
         first, operation = None, first
     name = resolve_name(first, name)
     if output not in TABLES and not listed:

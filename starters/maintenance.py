@@ -41,7 +41,7 @@ def command(
     from starters.view.config import window_table
 
     if off and schedules:
-        raise InvalidInput("--off", "it removes the windows that --schedule sets", "leave one of them out")
+        raise InvalidInput("--off", "cannot be combined with --schedule", "leave one of them out")
     if not schedules and (duration is not None or time_zone is not None):
         raise InvalidInput("--schedule", "is missing", "add e.g. `--schedule '0 2 * * 6'`")
     if off or schedules:

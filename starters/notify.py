@@ -48,7 +48,7 @@ def test(receiver: str | None, output: str) -> int:
         raise InvalidInput(
             "RECEIVER", f"there is no receiver {receiver!r}", f"known: {', '.join(known) or 'none'}"
         )
-    results = asyncio.run(_try_all(settings, receiver))
+    results = asyncio.run(_send_tests(settings, receiver))
     if output in TABLES:
         rows = [(name, kind, "failed" if error else "sent", error) for name, kind, error in results]
         print(table(("RECEIVER", "TYPE", "RESULT", "ERROR"), rows, output, below="ERROR"))
@@ -89,22 +89,24 @@ def _check_filters(config: "WdripConfig", receivers: list["Receiver"]) -> None:
             )
 
 
-async def _try_all(settings: "NotificationSettings", only: str | None) -> list[tuple[str, str, str]]:
+async def _send_tests(settings: "NotificationSettings", only: str | None) -> list[tuple[str, str, str]]:
     """Send the test messages. Return each receiver's name, type and error (empty on success)."""
     from wdrip.clients.notifications.send import ping
 
     section = settings.section
     attempts = [
-        _try(receiver.name, receiver.type, _send_test(receiver, settings))
+        _await_delivery(receiver.name, receiver.type, _send_test(receiver, settings))
         for receiver in section.receivers
         if only in (None, receiver.name)
     ]
     if section.heartbeat and only is None:
-        attempts.append(_try("heartbeat", "heartbeat", ping(section.heartbeat.url.get_secret_value())))
+        attempts.append(
+            _await_delivery("heartbeat", "heartbeat", ping(section.heartbeat.url.get_secret_value()))
+        )
     return await asyncio.gather(*attempts)
 
 
-async def _try(name: str, kind: str, sending: Awaitable[None]) -> tuple[str, str, str]:
+async def _await_delivery(name: str, kind: str, sending: Awaitable[None]) -> tuple[str, str, str]:
     try:
         await sending
     except WdripError as error:
@@ -120,7 +122,8 @@ async def _send_test(receiver: "Receiver", settings: "NotificationSettings") -> 
     from wdrip.models.events.event import Event
     from wdrip.planning.events.messages import compose, describe_event
 
-    now, user, language = datetime.now(UTC), getpass.getuser(), receiver.language or settings.section.language
+    now, user = datetime.now(UTC), getpass.getuser()
+    language = receiver.language or settings.section.language
     event = Event(
         kind=EventKind.TEST,
         at=now,

@@ -34,8 +34,9 @@ def command(name: str, duration: timedelta, reason: str, wait: bool) -> int:
     from starters.client.settings import pause
     from wdrip.models.cluster.pause import check_pause
 
+    seconds = int(duration.total_seconds())
     # An argument that is not UTF-8 has characters that JSON cannot hold.
-    seconds, reason = int(duration.total_seconds()), reason.encode(errors="replace").decode()
+    reason = reason.encode(errors="replace").decode()
     if problem := check_pause(seconds, reason, ("--for", "--reason")):
         raise problem
     asyncio.run(pause(name, seconds, reason, wait=wait))

@@ -58,13 +58,13 @@ def status(watch: bool, timeout: float, output: str) -> int:
 def ramp(percent: float, build_id: str, force: bool) -> int:
     """Move PERCENT of the clusters to a new version; by default the newest one that has a running worker.
 
-    The clusters are chosen by their names: a larger percentage includes those of a smaller one.
+    The clusters are chosen by their names: if you raise PERCENT, clusters that have moved stay moved.
     """
     from starters.client import worker_versions
 
     async def change(client: "Client") -> str:
         build = await worker_versions.ramp(client, percent, build_id, force=force)
-        return f"version {build} takes {percent:g} % of the clusters"
+        return f"{percent:g} % of the clusters will move to version {build}"
 
     return asyncio.run(_apply_change(change))
 
@@ -79,7 +79,7 @@ def promote(build_id: str, force: bool) -> int:
 
     async def change(client: "Client") -> str:
         build = await worker_versions.promote(client, build_id, force=force)
-        return f"version {build} is current: it takes all clusters"
+        return f"version {build} is current: all clusters will move to this version"
 
     return asyncio.run(_apply_change(change))
 
@@ -94,7 +94,7 @@ def undo(build_id: str, force: bool) -> int:
 
     async def change(client: "Client") -> str:
         build = await worker_versions.undo(client, build_id, force=force)
-        return f"version {build} is current: clusters are rolled back to it"
+        return f"version {build} is current: clusters will be rolled back to this version"
 
     return asyncio.run(_apply_change(change))
 
@@ -103,7 +103,7 @@ def undo(build_id: str, force: bool) -> int:
 @_force
 @context_option
 def rescue(force: bool) -> int:
-    """Let the current version continue clusters whose own version fails, or has no worker any more.
+    """Move clusters to the current version if their own version fails or has no running worker.
 
     If possible, start a worker of the missing version instead: its clusters then continue, and move
     automatically. Clusters that the current version cannot continue are left unchanged, with exit code 1.
@@ -118,13 +118,13 @@ async def _rescue(force: bool) -> int:
     build, rescued = await rescue_all(await _connect(), force=force)
     if not rescued:
         log(
-            "no workflow fails on another version, and none needs a version without workers; a worker that "
-            "has just stopped is recognized after 75 s"
+            "nothing to rescue: no workflow is failing on a non-current version or lacks a worker. If a "
+            "worker has just stopped, try again in 75 s"
         )
     for result in rescued:
         workflow = result.workflow
         if result.moved:
-            log(f"{workflow.id}: version {build} continues it")
+            log(f"{workflow.id}: moved to version {build}")
         elif result.blocker:
             log(
                 f"{workflow.id}: version {build} lacks a feature: the cluster {result.blocker}; start a "
@@ -132,8 +132,8 @@ async def _rescue(force: bool) -> int:
             )
         else:
             log(
-                f"{workflow.id}: version {build} cannot continue what version {workflow.build_id} "
-                "began; start a worker of that version"
+                f"{workflow.id}: version {build} cannot continue this workflow; start a worker of "
+                f"version {workflow.build_id}, which started it"
             )
     return DONE if all(result.moved for result in rescued) else FAILED
 
@@ -148,7 +148,7 @@ async def _connect() -> "Client":
 
 async def _apply_change(change: "Callable[[Client], Awaitable[str]]") -> int:
     log(await change(await _connect()))
-    log("each cluster moves after its running step; follow with `wdrip rollout status -w`")
+    log("each cluster moves when its running step ends; follow with `wdrip rollout status -w`")
     return DONE
 
 
@@ -167,12 +167,12 @@ async def _show_status(watch: bool, seconds: float, output: str) -> int:
             text = versions_table(state, output)
         else:
             text = format_list("WorkerVersion", version_contents(state), output)
-        settled = is_settled(state.deployment, state.versions)
+        is_final = is_settled(state.deployment, state.versions) or not watch
         # JSON and YAML are printed once, with the final state.
-        if text != shown and (output in TABLES or settled or not watch):
+        if text != shown and (output in TABLES or is_final):
             print(text, flush=True)
             shown = text
-        if settled or not watch:
+        if is_final:
             return DONE
         if asyncio.get_running_loop().time() > deadline:
             raise PermanentError(f"not every cluster has moved after {seconds:g} s")

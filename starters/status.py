@@ -45,7 +45,7 @@ def command(name: str | None, output: str, wait: bool, seconds: float) -> int:
     from starters.client.session import load_config
 
     if wait and not name:
-        raise InvalidInput("--wait", "it waits for one cluster", "add its name")
+        raise InvalidInput("--wait", "applies to one cluster", "add the cluster's name")
     return asyncio.run(_show_status(load_config(), name, output, seconds if wait else 0))
 
 
@@ -114,15 +114,15 @@ async def _poll_status(config: "WdripConfig", name: str, seconds: float) -> "Clu
         try:
             status = await read_status(config, name)
         except (TemporaryError, PermanentError) as error:
-            missing = isinstance(error, InvalidInput) and error.field == "--name"
-            if missing or clock() >= deadline:
+            no_such_cluster = isinstance(error, InvalidInput) and error.field == "--name"
+            if no_such_cluster or clock() >= deadline:
                 raise
             if not warned:
                 log(f"{error}; waiting for an answer")
                 warned = True
         else:
-            over = status.health is ClusterHealth.HEALTHY or status.phase is Phase.FAILED
-            if over or clock() >= deadline:
+            is_final = status.health is ClusterHealth.HEALTHY or status.phase is Phase.FAILED
+            if is_final or clock() >= deadline:
                 return status
         await asyncio.sleep(_PAUSE_SECONDS)
 

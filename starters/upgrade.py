@@ -19,7 +19,11 @@ from wdrip.process_exit import exit_process
     metavar="VERSION",
     help="The version, e.g. 1.37.3; or a minor version, for its newest package in the bucket.",
 )
-@click.option("--rehearse", is_flag=True, help="Only rehearse the upgrade's first step, and change nothing.")
+@click.option(
+    "--rehearse",
+    is_flag=True,
+    help="Only test the upgrade on a backup in a sandbox, at most one minor version ahead.",
+)
 @click.option("--back", is_flag=True, help="Roll back to the version before the last upgrade.")
 @click.option("--finalize", is_flag=True, help="End the rollback window, and release its backup and package.")
 @change_options

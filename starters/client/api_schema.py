@@ -92,34 +92,36 @@ def _is_request(model: type) -> bool:
 class _Generator(GenerateJsonSchema):
     def model_schema(self, schema: core_schema.ModelSchema) -> JsonSchemaValue:
         """Return the model's schema, with each field's docstring as its description."""
-        generated, model = super().model_schema(schema), schema["cls"]
+        json_schema, model = super().model_schema(schema), schema["cls"]
         docstrings = {
-            name: text for base in reversed(model.__mro__) for name, text in _document(base).items()
+            name: text
+            for base in reversed(model.__mro__)
+            for name, text in _read_field_docstrings(base).items()
         }
         for name, field in model.model_fields.items():
-            described = generated.get("properties", {}).get(field.alias or name)
-            if described is not None and name in docstrings:
-                described.setdefault("description", docstrings[name])
+            field_schema = json_schema.get("properties", {}).get(field.alias or name)
+            if field_schema is not None and name in docstrings:
+                field_schema.setdefault("description", docstrings[name])
         if self.mode == "serialization":
             # Later versions add fields to results.
-            generated.pop("additionalProperties", None)
-        return generated
+            json_schema.pop("additionalProperties", None)
+        return json_schema
 
     def field_title_should_be_set(self, schema: Any) -> bool:  # noqa: ARG002
         """Omit titles, which would only repeat the fields' names."""
         return False
 
 
-def _document(model: type) -> dict[str, str]:
+def _read_field_docstrings(model: type) -> dict[str, str]:
     """Return the docstrings below the fields that the class itself declares."""
     if not issubclass(model, BaseModel) or model.__module__.startswith("pydantic"):
         return {}
     definition = ast.parse(textwrap.dedent(inspect.getsource(model))).body[0]
     return {
-        ast.unparse(field.target): " ".join(below.value.value.split())
-        for field, below in pairwise(ast.iter_child_nodes(definition))
+        ast.unparse(field.target): " ".join(following.value.value.split())
+        for field, following in pairwise(ast.iter_child_nodes(definition))
         if isinstance(field, ast.AnnAssign)
-        and isinstance(below, ast.Expr)
-        and isinstance(below.value, ast.Constant)
-        and isinstance(below.value.value, str)
+        and isinstance(following, ast.Expr)
+        and isinstance(following.value, ast.Constant)
+        and isinstance(following.value.value, str)
     }

@@ -77,7 +77,8 @@ async def request_rehearsal(client: Client, request: RehearsalRequest) -> Rehear
 
     A failed rehearsal is returned. Raises InvalidInput or PermanentError if the rehearsal could not run.
     """
-    workflow_id, version = names.rehearsal_workflow_id(request.cluster), request.package.versions.kubernetes
+    workflow_id = names.rehearsal_workflow_id(request.cluster)
+    version = request.package.versions.kubernetes
     summary = f"Rehearsal of Kubernetes {version} for {request.cluster}"
     job = _job("Rehearse", workflow_id, summary, RehearsalReport, "rehearsal")
     while True:
@@ -110,16 +111,16 @@ async def _read_rehearsal(
     handle = client.get_workflow_handle(names.rehearsal_workflow_id(cluster), run_id=run_id)
     with translate_rpc_errors(cluster):
         try:
-            found = await handle.describe()
+            description = await handle.describe()
         except RPCError as error:
             if error.status != RPCStatusCode.NOT_FOUND:
                 raise
             return None
-        is_own = (await found.memo()).get(names.MEMO_CLUSTER_UID) == uid
-        if not is_own or found.status is not WorkflowExecutionStatus.COMPLETED:
+        is_same_cluster = (await description.memo()).get(names.MEMO_CLUSTER_UID) == uid
+        if not is_same_cluster or description.status is not WorkflowExecutionStatus.COMPLETED:
             return None
         report: RehearsalReport = await client.get_workflow_handle(
-            handle.id, run_id=found.run_id, result_type=RehearsalReport
+            handle.id, run_id=description.run_id, result_type=RehearsalReport
         ).result()
         return report
 

@@ -61,7 +61,7 @@ def read_recording(
 ) -> Recording | None:
     """Return the state of the continuous backup of the cluster that took the newest backup, if it has one.
 
-    record: that of the cluster that has the name now; it is read if omitted.
+    record: the index entry of the current cluster with that name. It is read from the bucket if omitted.
     """
     if not index.entries or not index.of_cluster(index.entries[0].cluster_uid).is_continuous:
         return None

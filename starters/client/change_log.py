@@ -82,6 +82,7 @@ def _read_events(store: TimelineStore, chain: Chain, since: datetime) -> Iterato
             yield from store.read_events(deltas)
         except DamagedDeltaError as error:
             log(f"warning: {error}; its changes are not listed")
-            deltas = deltas[[delta.key for delta in deltas].index(error.delta.key) + 1 :]
+            position = [delta.key for delta in deltas].index(error.delta.key)
+            deltas = deltas[position + 1 :]
         else:
             return

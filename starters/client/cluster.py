@@ -178,7 +178,8 @@ async def find_cluster(
     if not progress.uid or progress.phase is Phase.DELETED:
         raise no_such_cluster(name)
     location = cluster_context(provider)
-    if ClusterContext(**progress.model_dump(include=set(ClusterContext.model_fields))) != location:
+    workflow_location = ClusterContext(**progress.model_dump(include=set(ClusterContext.model_fields)))
+    if workflow_location != location:
         raise _other_cluster_error(name, location, progress)
     return None, ClusterRef(uid=progress.uid, **dict(location))
 

@@ -50,16 +50,17 @@ def _read_config(path: Path) -> tuple[ClusterConfig, tuple[str, ...]]:
     cluster.node_setup.require_not_empty()
     lines = format_warnings(warnings)
     if (name := cluster.kubernetes.audit_policy_file) is not None:
-        source = _read_named("kubernetes.auditPolicyFile", name, path.parent, SETTINGS)
+        source = _read_referenced_file("kubernetes.auditPolicyFile", name, path.parent, SETTINGS)
         policy, warnings = read_with_warnings(AuditPolicy, source)
-        cluster, lines = _with_audit_policy(cluster, policy), lines + format_warnings(warnings)
+        cluster = _with_audit_policy(cluster, policy)
+        lines = lines + format_warnings(warnings)
     for line in lines:
         log(f"warning: {line}")
     return cluster, tuple(lines)
 
 
 @contextmanager
-def _without_collector() -> Iterator[None]:
+def _without_garbage_collection() -> Iterator[None]:
     """Disable garbage collection in this block, to parse large files faster. Parsing creates no cycles."""
     was_enabled = gc.isenabled()
     gc.disable()
@@ -70,13 +71,13 @@ def _without_collector() -> Iterator[None]:
             gc.enable()
 
 
-@_without_collector()
+@_without_garbage_collection()
 def _pack(files: dict[str, str], folder: Path) -> bytes | None:
     """Parse the manifest files and pack them for upload; None if they contain no objects."""
     manifests = (
         manifest
         for field, name in files.items()
-        for manifest in parse_manifests(field, _read_named(field, name, folder, MANIFESTS))
+        for manifest in parse_manifests(field, _read_referenced_file(field, name, folder, MANIFESTS))
     )
     first = next(manifests, None)
     return None if first is None else pack_manifests(chain([first], manifests))
@@ -93,15 +94,13 @@ def _read_standard_input() -> Source:
     return Source.read_stream(sys.stdin.buffer, "standard input")
 
 
-def _read_named(field: str, name: str, folder: Path, limits: Limits) -> Source:
+def _read_referenced_file(field: str, name: str, folder: Path, limits: Limits) -> Source:
     """Read the file that a configuration field names, relative to `folder`."""
-    # A path that was typed on Windows has backslashes.
     path = folder / name
-    return _read(
-        path if exists(path) else expand_path(field, name.replace("\\", "/"), folder, os.environ),
-        field,
-        limits,
-    )
+    if not exists(path):
+        # A path that was typed on Windows has backslashes.
+        path = expand_path(field, name.replace("\\", "/"), folder, os.environ)
+    return _read(path, field, limits)
 
 
 def _read(path: Path, field: str, limits: Limits) -> Source:
@@ -111,5 +110,6 @@ def _read(path: Path, field: str, limits: Limits) -> Source:
         shown = str(path) if str(path).isprintable() else repr(str(path))
         problem, remedy = f"{shown} cannot be read: {error.strerror}", "name a YAML file"
         if cause := find_path_mistake(str(path)) or find_lookalike(path.name):
-            problem, remedy = f"{problem}, and its name {cause[0]}", cause[1]
+            mistake, remedy = cause
+            problem += f", and its name {mistake}"
         raise InvalidInput(field, problem, remedy) from error

@@ -159,7 +159,7 @@ async def _read_facts(client: Service | str, bucket: "Bucket", record: ClusterRe
         from_bucket("the last observation", lambda: read_memory(bucket, record)),
         from_bucket("the latest full drill", store.full_drills),
         from_bucket("sandboxes", lambda: store.machines(datetime.now(UTC))),
-        _query_into(client, facts),
+        _add_workflow_state(client, facts),
     )
     facts.sandboxes = sandboxes or []
     if memory is not None:
@@ -167,7 +167,7 @@ async def _read_facts(client: Service | str, bucket: "Bucket", record: ClusterRe
     return facts
 
 
-async def _query_into(client: Service | str, facts: Facts) -> None:
+async def _add_workflow_state(client: Service | str, facts: Facts) -> None:
     """Add the workflow's progress and recovery offer to `facts`, if it answers."""
     if isinstance(client, str):
         return

@@ -90,9 +90,8 @@ def gather(provider: Provider, bucket: Bucket, record: ClusterRecord, wanted: Se
     diagnosis.attempt("stack/", partial(_add_stack, diagnosis, ros, record))
     chosen = named or choose_machines(machines or (), stored.memory if stored else Memory())
     _add_machine_logs(diagnosis, ecs, chosen)
-    if not wanted and (
-        others := [machine.instance_id for machine in machines or () if machine not in chosen]
-    ):
+    others = [machine.instance_id for machine in machines or () if machine not in chosen]
+    if others and not wanted:
         diagnosis.add_missing(f"the logs of {abbreviate_list(others)}", "name machines with --machine")
     return diagnosis
 
@@ -142,10 +141,13 @@ def _add_machine_logs(diagnosis: Diagnosis, ecs: EcsClient, machines: Sequence[I
         f"reading the logs of {', '.join(machine.instance_id for machine in machines) or 'no machine'}"
     )
     with ThreadPoolExecutor(_PARALLEL_MACHINES) as pool:
-        for machine, found in zip(machines, pool.map(partial(read_machine_logs, ecs), machines), strict=True):
-            for name, text in found.logs.items():
+        for machine, result in zip(
+            machines, pool.map(partial(read_machine_logs, ecs), machines), strict=True
+        ):
+            for name, text in result.logs.items():
                 diagnosis.add_text(f"machines/{machine.instance_id}/{name}.log", text)
-            for why in dict.fromkeys(found.problems.values()):
-                logs = sorted(name for name, problem in found.problems.items() if problem == why)
-                which = f" ({', '.join(logs)})" if found.logs or len(logs) < len(found.problems) else ""
-                diagnosis.add_missing(f"the logs of {machine.instance_id}{which}", why)
+            for why in dict.fromkeys(result.problems.values()):
+                logs = sorted(name for name, problem in result.problems.items() if problem == why)
+                affects_all_logs = not result.logs and len(logs) == len(result.problems)
+                log_names = "" if affects_all_logs else f" ({', '.join(logs)})"
+                diagnosis.add_missing(f"the logs of {machine.instance_id}{log_names}", why)

@@ -60,7 +60,7 @@ def download(
         if entry.encrypted or config_target is not None:
             raise
         _write_snapshot(source, entry, target, "", changes)
-        log(f"warning: it is unknown whether its Secrets are encrypted at rest: {error}")
+        log(f"warning: it is unknown whether the backup's Secrets are encrypted at rest: {error}")
         return
     if config_target is not None and secrets.secretbox_key:
         _write_config(config_target, secrets.encryption_configuration())

@@ -62,7 +62,8 @@ def build_status(
         and not (progress and progress.condition == Reason.NOT_SEEN)
     )
     seen = assess_freshness(record, facts.memory, facts.observed_at, now, observing=observing)
-    problems, activity = _find_problems(facts, management, phase, now), _describe_activity(facts, phase)
+    problems = _find_problems(facts, management, phase, now)
+    activity = _describe_activity(facts, phase)
     if phase is Phase.RUNNING:
         problems += _find_outages(facts, seen, now)
         if facts.query_error and observing:
@@ -231,13 +232,13 @@ def _build_masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
     for machine in record.machines:
         if machine.role != names.ROLE_MASTER:
             continue
-        known = facts.memory.machines.get(machine.instance_id)
-        outdated = known is not None and specs.is_master_outdated(known.spec)
+        observed = facts.memory.machines.get(machine.instance_id)
+        outdated = observed is not None and specs.is_master_outdated(observed.spec)
         status = MasterStatus(
             instance_id=machine.instance_id,
             private_ip=machine.private_ip,
             zone_id=machine.zone_id,
-            version=_find_version(record, known.spec if known and outdated else None),
+            version=_find_version(record, observed.spec if observed and outdated else None),
             outdated=outdated,
             machine=seen.machines.get(machine.instance_id, ""),
         )
@@ -253,20 +254,21 @@ def _build_masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
 def _find_version(record: ClusterRecord, outdated_spec: str | None) -> str:
     """Return a master's Kubernetes version. `outdated_spec` is its spec digest, or None if up to date."""
     rollback = record.way_back
-    for release in (rollback.old, rollback.new) if rollback and outdated_spec is not None else ():
-        if runs_package(record, outdated_spec or "", names.ROLE_MASTER, release.software):
-            return Versions.of_package(release.software).kubernetes
+    if rollback and outdated_spec is not None:
+        for release in (rollback.old, rollback.new):
+            if runs_package(record, outdated_spec, names.ROLE_MASTER, release.software):
+                return Versions.of_package(release.software).kubernetes
     return (record.actual or record.asked).kubernetes
 
 
 def _build_pools(facts: Facts) -> list[PoolStatus]:
     """Return the status of each node pool. Worker nodes of no known pool get an entry without a name."""
     workers = [machine.instance_id for machine in facts.record.machines if machine.role == names.ROLE_WORKER]
-    by_pool = {worker: known.node_pool for worker in workers if (known := facts.memory.machines.get(worker))}
+    pool_of = {worker: known.node_pool for worker in workers if (known := facts.memory.machines.get(worker))}
     pools = []
     for stored in facts.objects.node_pools if facts.objects else ():
         limits = stored.spec.get("autoscaling") or {}
-        machines = sum(pool == stored.name for pool in by_pool.values()) if facts.observed_at else None
+        machines = sum(pool == stored.name for pool in pool_of.values()) if facts.observed_at else None
         # In an autoscaled pool, machines above `desiredCapacity` stay for as long as pods need them.
         needed = min(machines or 0, limits.get("max") or 0)
         pools.append(
@@ -279,9 +281,9 @@ def _build_pools(facts: Facts) -> list[PoolStatus]:
             )
         )
     pool_names = {pool.name for pool in pools}
-    others = sum(by_pool.get(worker) not in pool_names for worker in workers)
-    if others and (facts.observed_at or not pools):
-        pools.append(PoolStatus(name="", machines=others))
+    without_pool = sum(pool_of.get(worker) not in pool_names for worker in workers)
+    if without_pool and (facts.observed_at or not pools):
+        pools.append(PoolStatus(name="", machines=without_pool))
     return pools
 
 

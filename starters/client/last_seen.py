@@ -55,8 +55,9 @@ def assess_freshness(
         return LastSeen(stale=True, members_stale=True, members_seen=memory.members_read)
     stale = not observing or record.phase is not Phase.RUNNING or now - at > STALE_AFTER
     api_down_since, machines = _read_symptoms(memory)
-    unread = _are_members_unread(memory, at, api_down=api_down_since is not None)
-    return LastSeen(stale, stale or unread, memory.members_read if unread else at, api_down_since, machines)
+    members_unread = _are_members_unread(memory, at, api_down=api_down_since is not None)
+    members_seen = memory.members_read if members_unread else at
+    return LastSeen(stale, stale or members_unread, members_seen, api_down_since, machines)
 
 
 def _read_symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
@@ -79,7 +80,9 @@ def _are_members_unread(memory: Memory, at: datetime, *, api_down: bool) -> bool
     """True if the pass at `at` had to ask the masters for etcd's members and got no answer."""
     if memory.members_read is None:
         return api_down or memory.split
-    if memory.members_read == at or (not memory.first_seen and at - memory.members_read < timedelta(hours=1)):
+    has_symptoms = bool(memory.first_seen)
+    was_read_recently = at - memory.members_read < timedelta(hours=1)
+    if memory.members_read == at or (was_read_recently and not has_symptoms):
         return False
     from wdrip.planning.facts.etcd_health import must_query_masters
 

@@ -28,8 +28,8 @@ def describe_leftovers(provider: Provider, record: ClusterRecord) -> list[str]:
     }
     for kind, find in kinds.items():
         try:
-            if found := find(provider, record):
-                lines.append(f"{kind} are not deleted, and are still billed: {', '.join(found)}")
+            if leftovers := find(provider, record):
+                lines.append(f"{kind} are not deleted, and are still billed: {', '.join(leftovers)}")
         except WdripError as error:
             lines.append(f"{kind} are not deleted, and wdrip could not check for any ({error})")
     return lines
@@ -41,8 +41,11 @@ def describe_subscriptions(provider: Provider, record: ClusterRecord) -> str:
         machines = EcsClient(provider).instances(tags={names.TAG_CLUSTER_UID: record.uid})
     except WdripError as error:
         return f"wdrip could not check for machines with a subscription ({error})"
-    ids = ", ".join(sorted(one.instance_id for one in machines if one.is_subscribed(datetime.now(UTC))))
-    return ids and (
+    now = datetime.now(UTC)
+    ids = ", ".join(sorted(machine.instance_id for machine in machines if machine.is_subscribed(now)))
+    if not ids:
+        return ""
+    return (
         f"ECS does not delete machines with a subscription: {ids}. Change their billing method to "
         "pay-as-you-go in the ECS console, or the delete will fail after it has deleted the other machines"
     )
@@ -50,17 +53,17 @@ def describe_subscriptions(provider: Provider, record: ClusterRecord) -> str:
 
 def _find_balancers(provider: Provider, record: ClusterRecord) -> list[str]:
     slb = SlbClient(provider)
-    found = slb.with_tag(CLUSTER_TAG, record.name)
+    tagged = slb.with_tag(CLUSTER_TAG, record.name)
     # Any Service load balancer in a VPC that wdrip created is this cluster's, and blocks the VPC's deletion.
     is_own_vpc = record.vpc_id and record.config.iaas.vpc is None
     blocking = [item for item in slb.in_vpc(record.vpc_id) if SERVICE_TAG in item.tags] if is_own_vpc else []
-    described = {item.balancer_id: item.address for item in found}
-    described |= {item.balancer_id: f"{item.address}, blocks the deletion of the VPC" for item in blocking}
-    return [f"{balancer_id} ({detail})" for balancer_id, detail in sorted(described.items())]
+    details = {item.balancer_id: item.address for item in tagged}
+    details |= {item.balancer_id: f"{item.address}, blocks the deletion of the VPC" for item in blocking}
+    return [f"{balancer_id} ({detail})" for balancer_id, detail in sorted(details.items())]
 
 
 def _find_disks(provider: Provider, record: ClusterRecord) -> list[str]:
     machines = {machine.instance_id for machine in record.machines}
-    found = {*list_disks(provider, CLUSTER_TAG, record.name)}
-    found |= {disk for disk in list_disks(provider, *VOLUME_TAG) if disk.instance_id in machines}
-    return sorted(f"{disk.disk_id} ({disk.gigabytes} GiB)" for disk in found if disk.outlives_instance)
+    disks = {*list_disks(provider, CLUSTER_TAG, record.name)}
+    disks |= {disk for disk in list_disks(provider, *VOLUME_TAG) if disk.instance_id in machines}
+    return sorted(f"{disk.disk_id} ({disk.gigabytes} GiB)" for disk in disks if disk.outlives_instance)

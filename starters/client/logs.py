@@ -33,8 +33,8 @@ _POLL_SECONDS = 1.0
 
 def list_logs(bucket: "Bucket", cluster: str) -> "list[ObjectInfo]":
     """Return the cluster's stored logs, oldest first. Logs of a failed create outlive its index entry."""
-    found = (info for info in bucket.list(names.logs_prefix(cluster)) if names.log_time(info.key))
-    return sorted(found, key=lambda each: log_id(each.key))
+    logs = (info for info in bucket.list(names.logs_prefix(cluster)) if names.log_time(info.key))
+    return sorted(logs, key=lambda info: log_id(info.key))
 
 
 def find_logs(
@@ -44,14 +44,14 @@ def find_logs(
 
     OPERATION may also be a bucket key, because messages of earlier versions contain one.
     """
-    named = [info for info in logs if operation in (info.key, log_id(info.key), log_script(info.key))]
-    if named:
-        return named[-1:]
+    matches = [info for info in logs if operation in (info.key, log_id(info.key), log_script(info.key))]
+    if matches:
+        return matches[-1:]
     problem = f"cluster `{cluster}` has no log of `{operation}`"
     if logs and operation.isalpha():
         try:
-            if found := _find_operation_logs(config, bucket, cluster, logs, operation.lower()):
-                return found
+            if operation_logs := _find_operation_logs(config, bucket, cluster, logs, operation.lower()):
+                return operation_logs
         except WdripError as error:
             problem = (
                 f"`{operation}` is not a log ID or a script, and the operations cannot be listed ({error})"
@@ -70,7 +70,8 @@ def _find_operation_logs(
 
     _, operations = read_operations(config, bucket, cluster)
     runs = [run for run in operations if run.what.lower() == operation]
-    latest = next(filter(None, reversed(logs_by_operation(runs, (info.key for info in logs)))), [])
+    keys_by_run = logs_by_operation(runs, (info.key for info in logs))
+    latest = next((keys for keys in reversed(keys_by_run) if keys), [])
     return [info for info in logs if info.key in latest]
 
 
@@ -108,7 +109,7 @@ def choose_machines(machines: Sequence[Instance], memory: Memory) -> list[Instan
 
 def read_machine_logs(ecs: EcsClient, machine: Instance) -> MachineLogs:
     """Read a machine's logs through Cloud Assistant, in parallel. Failures are returned, not raised."""
-    found, scripts = MachineLogs(), log_scripts(_role(machine))
+    report, scripts = MachineLogs(), log_scripts(_role(machine))
     if machine.status != "Running":
         return MachineLogs(problems=dict.fromkeys(scripts, f"the machine is {machine.status}"))
     pending: dict[str, str] = {}
@@ -123,38 +124,39 @@ def read_machine_logs(ecs: EcsClient, machine: Instance) -> MachineLogs:
             )
         except WdripError as error:
             # The other commands would be refused too, each after its retries.
-            found.problems = dict.fromkeys(scripts.keys() - pending.keys(), str(error))
+            report.problems = dict.fromkeys(scripts.keys() - pending.keys(), str(error))
             break
-    _await_results(ecs, machine.instance_id, pending, found)
-    return found
+    _await_results(ecs, machine.instance_id, pending, report)
+    return report
 
 
-def _await_results(ecs: EcsClient, instance_id: str, pending: dict[str, str], found: MachineLogs) -> None:
-    """Poll the commands and add their output to `found`. `pending` maps log names to invocation IDs."""
-    sent, seconds, why = time.monotonic(), _START_SECONDS, "Cloud Assistant on the machine does not respond"
-    while pending and time.monotonic() < sent + seconds:
+def _await_results(ecs: EcsClient, instance_id: str, pending: dict[str, str], report: MachineLogs) -> None:
+    """Poll the commands and add their output to `report`. `pending` maps log names to invocation IDs."""
+    sent_at = time.monotonic()
+    timeout, problem = _START_SECONDS, "Cloud Assistant on the machine does not respond"
+    while pending and time.monotonic() < sent_at + timeout:
         time.sleep(_POLL_SECONDS)
         try:
             for name, invocation in list(pending.items()):
                 result = ecs.command_result(invocation, instance_id)
                 if result is not None and result.started:
-                    seconds, why = _END_SECONDS, "the command did not end in time"
+                    timeout, problem = _END_SECONDS, "the command did not end in time"
                 if result is not None and result.finished:
                     del pending[name]
-                    _add_result(found, name, result)
+                    _add_result(report, name, result)
         except WdripError as error:
-            why = str(error)
+            problem = str(error)
             if not isinstance(error, TemporaryError):
                 break
-    found.problems |= dict.fromkeys(pending, why)
+    report.problems |= dict.fromkeys(pending, problem)
 
 
-def _add_result(found: MachineLogs, name: str, result: CommandResult) -> None:
+def _add_result(report: MachineLogs, name: str, result: CommandResult) -> None:
     if (log := unpack_log(result.output)) is not None:
-        found.logs[name] = log
+        report.logs[name] = log
     else:
         cause = result.output.strip().rpartition("\n")[2][:200] or result.error_code
-        found.problems[name] = f"the command ended as {result.status}: {cause or 'no output'}"
+        report.problems[name] = f"the command ended as {result.status}: {cause or 'no output'}"
 
 
 def _role(machine: Instance) -> str:

@@ -94,8 +94,8 @@ async def workflow_status(client: HasService, name: str, uid: str = "") -> int |
 
     If `uid` is given, a workflow that manages another cluster of the same name counts as none.
     """
-    found = await retry_read(lambda: _describe_own_workflow(client, name, uid))
-    return found.status if found else None
+    workflow = await retry_read(lambda: _describe_own_workflow(client, name, uid))
+    return workflow.status if workflow else None
 
 
 async def _describe_own_workflow(client: HasService, name: str, uid: str) -> WorkflowExecutionInfo | None:
@@ -103,7 +103,8 @@ async def _describe_own_workflow(client: HasService, name: str, uid: str) -> Wor
     if info is None:
         return None
     memo = info.memo.fields.get(names.MEMO_CLUSTER_UID)
-    return None if uid and memo and json.loads(memo.data) not in ("", uid) else info
+    is_other_cluster = uid and memo and json.loads(memo.data) not in ("", uid)
+    return None if is_other_cluster else info
 
 
 async def connect_or_explain(config: WdripConfig) -> Service | str:
@@ -157,10 +158,10 @@ async def observe_management(
         for record, info in zip(relevant, workflows, strict=True)
     }
     orphans = [record for record in relevant if states[record.name].orphaned]
-    others = await asyncio.gather(*(asyncio.to_thread(other_owner, record) for record in orphans))
-    for record, other in zip(orphans, others, strict=True):
-        if other:
-            message = f"{record.name} is managed by another installation of wdrip: {other}"
+    owners = await asyncio.gather(*(asyncio.to_thread(other_owner, record) for record in orphans))
+    for record, owner in zip(orphans, owners, strict=True):
+        if owner:
+            message = f"{record.name} is managed by another installation of wdrip: {owner}"
             remedy = (
                 f"if that installation no longer runs, take over with `wdrip adopt {record.name} --take-over`"
             )
@@ -169,10 +170,10 @@ async def observe_management(
 
 
 def _management_state(
-    record: ClusterRecord, workflow: WorkflowExecutionInfo | None, live: Sequence[LiveWorker]
+    record: ClusterRecord, workflow: WorkflowExecutionInfo | None, workers: Sequence[LiveWorker]
 ) -> ManagementState:
     """Decide whether the cluster is managed: it needs a running workflow and a worker of its version."""
-    builds = {worker.build_id for worker in live}
+    builds = {worker.build_id for worker in workers}
     if workflow is None or not is_open(workflow.status):
         why = describe_unmanaged(record.name, record.phase, workflow.status if workflow else None)
         return ManagementState(False, detail=why, orphaned=True)
@@ -182,9 +183,9 @@ def _management_state(
         why = "no worker polls for tasks"
     elif build and build not in builds:
         why = f"no worker of its version {build} runs"
-        remedy = "start one of that version; see `wdrip rollout status`"
+        remedy = "start a worker of that version; see `wdrip rollout status`"
     if why:
         return ManagementState(False, detail=f"{record.name} ({record.phase}) is unmanaged: {why}; {remedy}")
-    by = sorted({worker.identity for worker in live if not build or worker.build_id == build})
-    more = f" and {len(by) - 3} more" if len(by) > 3 else ""
-    return ManagementState(True, by=f"{', '.join(by[:3])}{more}")
+    identities = sorted({worker.identity for worker in workers if not build or worker.build_id == build})
+    more = f" and {len(identities) - 3} more" if len(identities) > 3 else ""
+    return ManagementState(True, by=f"{', '.join(identities[:3])}{more}")

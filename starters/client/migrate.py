@@ -32,7 +32,7 @@ from wdrip.models.cluster.requests import DeleteRequest, ScaleRequest
 from wdrip.models.reconcile.memory import Memory, Outcome, latest_attempts
 from workflows.cluster.state import MAX_ATTEMPTS, ClusterState, ReconcileState, Retiring
 
-_RECORDS = frozenset({"claim_name", "save_record"})
+_RECORD_ACTIVITIES = frozenset({"claim_name", "save_record"})
 """Activities whose input is the index entry."""
 
 
@@ -135,11 +135,12 @@ def read_legacy_state(events: Iterable[HistoryEvent], now: datetime) -> ClusterS
     """
     first, *rest = events
     started = first.workflow_execution_started_event_attributes
-    given: dict[str, Any] = _read_json(started.input)
-    if "format" in given:
+    workflow_input: dict[str, Any] = _read_json(started.input)
+    if "format" in workflow_input:
         return None
     history = _History(
-        ClusterState.model_validate(given), _LegacyLoopState.model_validate(given.get("keeping") or {})
+        ClusterState.model_validate(workflow_input),
+        _LegacyLoopState.model_validate(workflow_input.get("keeping") or {}),
     )
     for event in rest:
         history.read(event)
@@ -163,10 +164,10 @@ class _History:
         self._memory = loop.memory
         self._scale = loop.scale
         self._operations = loop.operations
-        self._writing: ScaleRequest | None = None
+        self._scale_being_written: ScaleRequest | None = None
         self._delete = initial.delete
         self._retiring = initial.retiring
-        self._recovered = initial.recovered_by_itself
+        self._recovered_at = initial.recovered_by_itself
         self._activities: dict[int, str] = {}
         self._recoveries: dict[int, str] = {}
 
@@ -183,7 +184,7 @@ class _History:
             if child.workflow_type.name == "Recover":
                 self._recoveries[event.event_id] = _read_field(child.input, "attempt_id")
                 # Any recovery, even a manual one, restarts the cooldown of automatic recovery.
-                self._recovered = event.event_time.ToDatetime(UTC)
+                self._recovered_at = event.event_time.ToDatetime(UTC)
         elif event.HasField("child_workflow_execution_completed_event_attributes"):
             ended = event.child_workflow_execution_completed_event_attributes
             if ended.initiated_event_id in self._recoveries:
@@ -194,32 +195,33 @@ class _History:
             update = event.workflow_execution_update_accepted_event_attributes.accepted_request.input
             self._on_update(update.name, update.args)
 
-    def _on_scheduled(self, event_id: int, activity: str, given: Payloads) -> None:
+    def _on_scheduled(self, event_id: int, activity: str, payloads: Payloads) -> None:
         self._activities[event_id] = activity
-        if activity in _RECORDS:
-            self._record = ClusterRecord.model_validate(_read_json(given))
+        if activity in _RECORD_ACTIVITIES:
+            self._record = ClusterRecord.model_validate(_read_json(payloads))
         elif activity == "observe":
-            self._record = ClusterRecord.model_validate(_read_field(given, "record"))
-            self._memory = Memory.model_validate(_read_field(given, "memory"))
+            self._record = ClusterRecord.model_validate(_read_field(payloads, "record"))
+            self._memory = Memory.model_validate(_read_field(payloads, "memory"))
         elif activity == "set_replicas":
-            self._writing = self._scale
+            self._scale_being_written = self._scale
 
     def _on_completed(self, activity: str) -> None:
         # Another number of masters may have been requested while this one was written.
-        if activity == "set_replicas" and self._scale is self._writing:
+        if activity == "set_replicas" and self._scale is self._scale_being_written:
             self._scale = None
         elif activity == "forget_former":
             self._retiring = None
 
-    def _on_update(self, update: str, given: Payloads) -> None:
+    def _on_update(self, update: str, payloads: Payloads) -> None:
         if update == "scale":
-            self._scale = ScaleRequest.model_validate(_read_json(given))
+            self._scale = ScaleRequest.model_validate(_read_json(payloads))
         elif update == "delete":
-            self._delete = DeleteRequest.model_validate(_read_json(given))
+            self._delete = DeleteRequest.model_validate(_read_json(payloads))
 
     def state(self, run_id: str, now: datetime) -> ClusterState:
         """Return the reconstructed state as the new workflow's input, with the migration recorded."""
-        phase = Phase.DELETING if self._delete else self._record.phase if self._record else Phase.PENDING
+        recorded_phase = self._record.phase if self._record else Phase.PENDING
+        phase = Phase.DELETING if self._delete else recorded_phase
         migration = Operation(
             what="migrate",
             subject="the cluster",
@@ -241,7 +243,7 @@ class _History:
             progress=Progress(operation="delete" if self._delete else "keep", phase=phase),
             delete=self._delete,
             reconcile=state,
-            recovered_by_itself=self._recovered,
+            recovered_by_itself=self._recovered_at,
             retiring=self._retiring,
         ).trimmed()
 

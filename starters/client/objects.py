@@ -53,7 +53,8 @@ class ObjectsSession:
 
         Raises InvalidInput if the worker or cluster is missing. With `running`, the cluster must be Running.
         """
-        record = (require_running if running else require_record)(self.bucket, request.cluster)
+        read_record = require_running if running else require_record
+        record = read_record(self.bucket, request.cluster)
         client = self._runner.run(connect_with_worker(self._config))
         owned = self._runner.run(read_owned_ref(client, self.provider, record))
         request = request.model_copy(update=dict(owned))
@@ -86,7 +87,7 @@ class ObjectsRun(Generic[Result]):
     def await_plan(self: "ObjectsRun[RestoreResult]") -> RestorePlan:
         """Wait for the restore plan. A rejected plan is returned too, so that the user can see it."""
         try:
-            found: RestoreResult | RestorePlan = self._wait(
+            answer: RestoreResult | RestorePlan = self._wait(
                 self.started.wait(lambda: self._poll(lambda state: state.plan))
             )
         except InvalidInput as error:
@@ -97,7 +98,7 @@ class ObjectsRun(Generic[Result]):
             if plan is None:
                 raise
             return plan
-        return found.plan if isinstance(found, RestoreResult) else found
+        return answer.plan if isinstance(answer, RestoreResult) else answer
 
     def _wait(self, work: Coroutine[Any, Any, Found]) -> Found:
         with self.started.job.translate_errors():

@@ -51,7 +51,8 @@ def read_operations(
         log(f"warning: {history.unreadable} lines below {names.history_folder(name, uid)} cannot be read")
     events = {event.id: event for event in (*map(Event.of_operation, latest), *history.events)}
     operations = [event.as_operation() for event in events.values() if event.kind.is_operation]
-    if record and record.phase is not Phase.CREATING and all(done.what != "create" for done in operations):
+    has_create = any(operation.what == "create" for operation in operations)
+    if record and record.phase is not Phase.CREATING and not has_create:
         operations += _infer_create(record)
     wanted = [operation for operation in operations if since is None or operation.finished >= since]
     return uid, sorted(wanted, key=lambda operation: (operation.started, operation.finished))

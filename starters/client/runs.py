@@ -73,9 +73,8 @@ class Job(Generic[Result]):
             memo={names.MEMO_CLUSTER_UID: request.uid},
             static_summary=self.summary,
         )
-        run_id = (
-            await retry_call(start, self.describe("may have started; if so, it continues"))
-        ).result_run_id
+        outcome = self.describe("may have started; if so, it continues")
+        run_id = (await retry_call(start, outcome)).result_run_id
         return Run(self, client.get_workflow_handle(self.id, run_id=run_id, result_type=self.result_type))
 
     def describe(self, state: str = "continues") -> str:
@@ -120,14 +119,16 @@ class Run(Generic[Result]):
                 return await asyncio.wait_for(self.handle.result(), seconds)
             if (await self.retry(self.handle.describe)).status is not WorkflowExecutionStatus.RUNNING:
                 return await self.retry(self.handle.result)
-            picked_up, waited = picked_up or await self.retry(self._check_worker), monotonic() - began
+            picked_up = picked_up or await self.retry(self._check_worker)
+            waited = monotonic() - began
             if job.timeout is not None and waited > job.timeout.total_seconds():
                 raise PermanentError(
                     f"{job.id} has not ended after {format_duration(job.timeout)}; {job.describe()}"
                 )
             # After PREFLIGHT_SECONDS, poll even without a worker, so that the query's timeout ends the wait.
-            if poll and (picked_up or waited > PREFLIGHT_SECONDS) and (found := await poll()) is not None:
-                return found
+            may_poll = picked_up or waited > PREFLIGHT_SECONDS
+            if poll and may_poll and (early_result := await poll()) is not None:
+                return early_result
             await asyncio.sleep(_POLL_SECONDS)
 
     async def _check_worker(self) -> bool:

@@ -95,7 +95,7 @@ async def pause(name: str, seconds: int, reason: str, *, wait: bool) -> None:
         progress = await _read_progress(client, name)
     if progress.pause is None or progress.pause.until <= datetime.now(UTC):
         log("warning: the pause has ended already")
-    if unfinished := await asyncio.to_thread(_describe_etcd, bucket, record):
+    if unfinished := await asyncio.to_thread(_describe_membership_change, bucket, record):
         log(f"warning: {unfinished}")
 
 
@@ -130,7 +130,7 @@ def _is_step_running(progress: Progress) -> bool:
     return progress.pause is not None and any(step.status is StepStatus.RUNNING for step in progress.steps)
 
 
-def _describe_etcd(bucket: "Bucket", record: ClusterRecord) -> str:
+def _describe_membership_change(bucket: "Bucket", record: ClusterRecord) -> str:
     try:
         stored = read_memory(bucket, record)
     except WdripError as error:

@@ -39,13 +39,14 @@ class Update(Generic[_Answer]):
         self, client: Client, cluster: str, send: Callable[[str], Awaitable[_Answer]], answer: type[_Answer]
     ) -> None:
         """Prepare an update of the cluster's workflow. `send` takes an update ID and sends the update."""
-        self._client, self._cluster, self._send, self._answer = client, cluster, send, answer
+        self._client, self._cluster, self._send = client, cluster, send
+        self._answer_type = answer
         self._workflow_id = names.cluster_workflow_id(cluster)
-        self._id = uuid.uuid4().hex
+        self._update_id = uuid.uuid4().hex
         self._accepted = False
-        self._last_answer = monotonic()
+        self._last_answer_at = monotonic()
         """When a worker last answered."""
-        self._server_failed: float | None = None
+        self._server_failed_at: float | None = None
         self._cause = "the worker does not answer"
 
     async def result(self) -> _Answer:
@@ -54,21 +55,25 @@ class Update(Generic[_Answer]):
         Raises InvalidInput if no worker is alive to accept the request, NoAnswerError if nothing answers for
         MAX_OUTAGE_SECONDS, and the SDK's errors if the request is rejected.
         """
-        before = await temporal.retry_call(
+        workflow = await temporal.retry_call(
             lambda: describe_workflow(self._client, self._workflow_id), "nothing was requested"
         )
-        self._last_answer = monotonic()
-        sending = asyncio.ensure_future(self._send_until_answered(before.execution.run_id if before else ""))
+        self._last_answer_at = monotonic()
+        initial_run_id = workflow.execution.run_id if workflow else ""
+        sending = asyncio.ensure_future(self._send_until_answered(initial_run_id))
         try:
-            while not (await asyncio.wait({sending}, timeout=UNANSWERED_SECONDS))[0]:
-                may_answer = await self._may_be_answered()
+            while True:
+                finished, _ = await asyncio.wait({sending}, timeout=UNANSWERED_SECONDS)
+                if finished:
+                    break
+                expects_answer = await self._can_expect_answer()
                 if sending.done():
                     break
-                if not may_answer:
+                if not expects_answer:
                     sending.cancel()
                     await self._terminate_unstarted_run()
                     raise no_worker_error(self._client)
-                if monotonic() - self._last_answer > temporal.MAX_OUTAGE_SECONDS:
+                if monotonic() - self._last_answer_at > temporal.MAX_OUTAGE_SECONDS:
                     raise temporal.no_answer_error(self._cause, self._describe_outcome())
             return await sending
         finally:
@@ -80,16 +85,17 @@ class Update(Generic[_Answer]):
             "was accepted and continues" if self._accepted else "may have been accepted; if so, it continues"
         )
         return (
-            f"the request {state} when they are back; see `wdrip watch {self._cluster}` before you repeat it"
+            f"the request {state} once Temporal and a worker are running; "
+            f"check `wdrip watch {self._cluster}` before you repeat the command"
         )
 
-    async def _send_until_answered(self, run_before: str) -> _Answer:
-        repeated = False
+    async def _send_until_answered(self, initial_run_id: str) -> _Answer:
+        is_retry = False
         while True:
             try:
-                if repeated and (answer := await self._answer_of_closed_run(run_before)) is not None:
+                if is_retry and (answer := await self._answer_of_closed_run(initial_run_id)) is not None:
                     return answer
-                return await self._send(self._id)
+                return await self._send(self._update_id)
             except WorkflowUpdateRPCTimeoutOrCancelledError:
                 # The SDK also raises this when the task itself is cancelled.
                 if (task := asyncio.current_task()) and task.cancelling():
@@ -100,44 +106,48 @@ class Update(Generic[_Answer]):
                 if not temporal.is_transient(error) or error.status is RPCStatusCode.FAILED_PRECONDITION:
                     raise
                 self._record_failure(error.message)
-            repeated = True
+            is_retry = True
             await asyncio.sleep(temporal.PAUSE_SECONDS)
 
-    async def _answer_of_closed_run(self, run_before: str) -> _Answer | None:
+    async def _answer_of_closed_run(self, initial_run_id: str) -> _Answer | None:
         """Return the update's result if a run that has since closed accepted it; otherwise None."""
         # Temporal deduplicates only within a run, so resending could start a recovery twice.
         latest = await describe_workflow(self._client, self._workflow_id)
         if latest is None:
             return None
-        for run in dict.fromkeys(filter(None, (run_before, latest.first_run_id, latest.execution.run_id))):
-            if run == latest.execution.run_id and not latest.HasField("close_time"):
-                continue
-            if await self._is_accepted(run):
+        run_ids = (initial_run_id, latest.first_run_id, latest.execution.run_id)
+        for run in dict.fromkeys(filter(None, run_ids)):
+            is_open = run == latest.execution.run_id and not latest.HasField("close_time")
+            if not is_open and await self._is_accepted(run):
                 handle = self._client.get_workflow_handle(self._workflow_id, run_id=run)
-                answer: _Answer = await handle.get_update_handle(self._id, result_type=self._answer).result()
+                answer: _Answer = await handle.get_update_handle(
+                    self._update_id, result_type=self._answer_type
+                ).result()
                 return answer
         return None
 
-    async def _may_be_answered(self) -> bool:
+    async def _can_expect_answer(self) -> bool:
         """True if a worker is alive or has accepted the request, or if the server has recently failed."""
         with suppress(RPCError):
+            # Even a failed query proves that a worker is alive.
             with suppress(WorkflowQueryFailedError):
                 handle = self._client.get_workflow_handle(self._workflow_id)
                 await handle.query(names.QUERY_PROGRESS, rpc_timeout=SIGN_OF_LIFE)
-            self._last_answer = monotonic()
+            self._last_answer_at = monotonic()
             return True
         try:
             self._accepted = await self._is_accepted() or self._accepted
         except RPCError as error:
             self._record_failure(error.message)
-        failed = self._server_failed
-        return self._accepted or (failed is not None and monotonic() - failed < _RECONNECT_SECONDS)
+        failed_at = self._server_failed_at
+        may_be_reconnecting = failed_at is not None and monotonic() - failed_at < _RECONNECT_SECONDS
+        return self._accepted or may_be_reconnecting
 
     async def _is_accepted(self, run: str = "") -> bool:
         execution = WorkflowExecution(workflow_id=self._workflow_id, run_id=run)
         request = PollWorkflowExecutionUpdateRequest(
             namespace=self._client.namespace,
-            update_ref=UpdateRef(workflow_execution=execution, update_id=self._id),
+            update_ref=UpdateRef(workflow_execution=execution, update_id=self._update_id),
         )
         try:
             response = await self._client.workflow_service.poll_workflow_execution_update(
@@ -150,9 +160,9 @@ class Update(Generic[_Answer]):
         return response.stage >= Stage.UPDATE_WORKFLOW_EXECUTION_LIFECYCLE_STAGE_ACCEPTED
 
     def _record_failure(self, cause: str) -> None:
-        if self._server_failed is None:
+        if self._server_failed_at is None:
             temporal.warn_no_answer(cause, temporal.MAX_OUTAGE_SECONDS)
-        self._server_failed, self._cause = monotonic(), cause
+        self._server_failed_at, self._cause = monotonic(), cause
 
     async def _terminate_unstarted_run(self) -> None:
         """Terminate a run that was started for this request if no worker has picked it up."""

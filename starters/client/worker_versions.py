@@ -157,26 +157,21 @@ async def _find_blockers(
     moving = [workflow for workflow in workflows if workflow.build_id != build]
     with translate_rpc_errors():
         builds = {build, *(workflow.build_id for workflow in moving)} if moving else set()
-        advertised = {version: await get_features(client, version) for version in builds}
+        features = {version: await get_features(client, version) for version in builds}
     # If the target has every feature, the bucket need not be read.
-    moving = [
-        workflow for workflow in moving if (SUPPORTED | advertised[workflow.build_id]) - advertised[build]
-    ]
+    moving = [workflow for workflow in moving if (SUPPORTED | features[workflow.build_id]) - features[build]]
     if not moving:
         return {}
     stored = await asyncio.to_thread(
         read_stored_clusters, load_config, {workflow.cluster for workflow in moving}
     )
-    return {
-        workflow.cluster: reason
-        for workflow in moving
-        for cluster in stored[workflow.cluster]
-        if (
-            reason := find_blocker(
-                cluster, present=advertised[workflow.build_id], target=advertised[build], force=force
-            )
-        )
-    }
+    blockers = {}
+    for workflow in moving:
+        present, target = features[workflow.build_id], features[build]
+        for cluster in stored[workflow.cluster]:
+            if reason := find_blocker(cluster, present=present, target=target, force=force):
+                blockers[workflow.cluster] = reason
+    return blockers
 
 
 async def rescue(client: Client, *, force: bool = False) -> tuple[str, list[Rescue]]:
@@ -209,12 +204,12 @@ async def _try_move(client: Client, workflow: OpenWorkflow, build: str) -> bool:
     # Temporal backs off between the attempts of a failing workflow task.
     timeout = _PROPAGATION_SECONDS * (4 if workflow.failing else 1)
     deadline = asyncio.get_running_loop().time() + timeout
-    while (actual := await get_pinned_build(client, workflow.id)) not in (build, ""):
+    while (pinned_build := await get_pinned_build(client, workflow.id)) not in (build, ""):
         if asyncio.get_running_loop().time() > deadline:
             await cancel_workflow_move(client, workflow.id)
             return False
         await asyncio.sleep(0.2)
-    return bool(actual)
+    return bool(pinned_build)
 
 
 async def _make_current(
@@ -243,8 +238,8 @@ async def _change_deployment(client: Client, change: Callable[[Deployment], Awai
                 await change(await describe_deployment(client))
                 break
             except RPCError as error:
-                late = asyncio.get_running_loop().time() > deadline
-                if late or error.status not in _RETRYABLE:
+                timed_out = asyncio.get_running_loop().time() > deadline
+                if timed_out or error.status not in _RETRYABLE:
                     raise
             await asyncio.sleep(0.5)
         while not (await describe_deployment(client)).propagated:

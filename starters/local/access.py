@@ -28,8 +28,8 @@ def write_access(config: Path, name: str, cloud_dir: Path, temporal_address: str
     document.setdefault("apiVersion", "alibabacloud.com/v1")
     document.setdefault("kind", "Config")
     provider = {"name": "alibaba", "value": _provider_value(cloud_dir, key_file)}
-    _replace(document, "contexts", name, {"context": {"provider-key": f"alibaba.{name}"}, "name": name})
-    _replace(document, "providers", f"alibaba.{name}", {"name": f"alibaba.{name}", "provider": provider})
+    _set_entry(document, "contexts", name, {"context": {"provider-key": f"alibaba.{name}"}, "name": name})
+    _set_entry(document, "providers", f"alibaba.{name}", {"name": f"alibaba.{name}", "provider": provider})
     if is_new:
         document["current-context"] = name
     if not document.get("temporal"):
@@ -43,8 +43,8 @@ def remove_access(config: Path, name: str, temporal_address: str) -> None:
     if not config.exists():
         return
     document = _load(config)
-    _replace(document, "contexts", name, None)
-    _replace(document, "providers", f"alibaba.{name}", None)
+    _set_entry(document, "contexts", name, None)
+    _set_entry(document, "providers", f"alibaba.{name}", None)
     if document.get("current-context") == name:
         del document["current-context"]
     if (document.get("temporal") or {}).get("address") == temporal_address:
@@ -86,12 +86,12 @@ def _load(config: Path) -> dict[str, Any]:
         document = _read_node(root) if root else {}
     except NodeError as error:
         raise error.in_file(Lines.of(source, is_public)) from None
-    if not isinstance(document, dict) or not _has_sections(document):
+    if not isinstance(document, dict) or not _has_valid_sections(document):
         raise InvalidInput(str(config), "is not a configuration of wdrip", "fix the file or move it away")
     return document
 
 
-def _has_sections(document: dict[str, Any]) -> bool:
+def _has_valid_sections(document: dict[str, Any]) -> bool:
     lists = [document.get(section, []) for section in ("contexts", "providers")]
     return isinstance(document.get("temporal", {}), dict) and all(
         isinstance(items, list) and all(isinstance(item, dict) for item in items) for items in lists
@@ -111,7 +111,8 @@ def _read_node(node: Node) -> Any:
     return TypedReader().read(node, shape_of(ConfigFile))
 
 
-def _replace(document: dict[str, Any], section: str, name: str, entry: dict[str, Any] | None) -> None:
+def _set_entry(document: dict[str, Any], section: str, name: str, entry: dict[str, Any] | None) -> None:
+    """Add or replace the named entry of a section, or remove it if `entry` is None."""
     items = document.get(section, [])
     others = [item for item in items if item.get("name") != name]
     position = next((number for number, item in enumerate(items) if item.get("name") == name), len(items))

@@ -16,7 +16,7 @@ from wdrip.errors import PermanentError
 _LOG_TAIL_LINES = 5
 
 # Below Linux's ephemeral range (32768-60999), so that no outgoing connection takes a stored port.
-_FIRST, _COUNT = 10000, 10000
+_FIRST_PORT, _PORT_COUNT = 10000, 10000
 
 
 @dataclass(frozen=True)
@@ -163,7 +163,9 @@ def ports_file(state_dir: Path) -> Path:
 def _free_ports(state_dir: Path) -> Iterator[int]:
     """Yield free ports. The first depends on `state_dir`, so stacks that start together rarely collide."""
     offset = int(hashlib.sha256(str(state_dir).encode()).hexdigest(), 16)
-    return (port for step in range(_COUNT) if _is_free(port := _FIRST + (offset + step) % _COUNT))
+    return (
+        port for step in range(_PORT_COUNT) if _is_free(port := _FIRST_PORT + (offset + step) % _PORT_COUNT)
+    )
 
 
 def is_listening(address: str) -> bool:

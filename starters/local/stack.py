@@ -204,15 +204,15 @@ class LocalStack:
     def _clean_cloud(self) -> None:
         command = [sys.executable, "-m", "localcloud", "clean", "--state", str(self._cloud_dir)]
         try:
-            done = subprocess.run(
+            result = subprocess.run(
                 command, capture_output=True, text=True, check=False, timeout=_CLEAN_SECONDS
             )
         except subprocess.TimeoutExpired as error:
             raise PermanentError(
                 f"the local cloud was not cleaned after {_CLEAN_SECONDS} s; try `wdrip down` again"
             ) from error
-        if done.returncode != 0:
-            output = (done.stderr or done.stdout).strip().splitlines()
+        if result.returncode != 0:
+            output = (result.stderr or result.stdout).strip().splitlines()
             raise PermanentError(
                 f"cleaning the local cloud failed: {output[-1] if output else 'it printed nothing'}"
             )
@@ -254,8 +254,8 @@ def _not_installed_error(what: str) -> PermanentError:
 def describe_missing_prerequisites() -> str:
     """Return what this host lacks to run the local cloud's machines, and what to do; empty if nothing."""
     command = [sys.executable, "-m", "localcloud.images", "check"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_CLOUD_SECONDS)
-    return done.stdout.strip()
+    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_CLOUD_SECONDS)
+    return result.stdout.strip()
 
 
 async def _deploy_version(address: str, pid: int | None) -> list[str]:
@@ -267,19 +267,19 @@ async def _deploy_version(address: str, pid: int | None) -> list[str]:
     deadline = asyncio.get_running_loop().time() + _VERSION_SECONDS
     while True:
         state = await read_worker_versions(client)
-        own = next((use for use in state.versions if _has_worker(use, pid)), None)
-        if state.deployment.current and own is not None:
+        own_version = next((use for use in state.versions if _has_worker(use, pid)), None)
+        if state.deployment.current and own_version is not None:
             break
         if asyncio.get_running_loop().time() > deadline:
-            return ["it takes no tasks yet; its log says why"]
+            return ["the worker takes no tasks yet; its log says why"]
         await asyncio.sleep(0.2)
     lines = list[str]()
-    build = own.version.build_id
+    build = own_version.version.build_id
     if state.deployment.current != build:
         await promote(client, build)
         lines.append(f"version {build} is now current, replacing {state.deployment.current}")
     # Temporal lists a worker that has died for a while.
-    others = [replace(use, workers=()) for use in state.versions if use is not own]
+    others = [replace(use, workers=()) for use in state.versions if use is not own_version]
     return lines + describe_stranded(others)
 
 

@@ -59,9 +59,8 @@ def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
         message = error.format_message().rstrip(".")
         # Several suggestions come in brackets.
         message = message.replace("(Did you mean", "Did you mean").replace("?)", "?")
-        print_error(
-            f"{message}{' See' if message.endswith('?') else '; see'} `{_command_path(error, name)} -h`"
-        )
+        see = " See" if message.endswith("?") else "; see"
+        print_error(f"{message}{see} `{_command_path(error, name)} -h`")
         return BAD_INPUT
     except (click.Abort, KeyboardInterrupt):
         print_error("stopped")

@@ -21,22 +21,24 @@ _FILLER = "\x01"
 
 def count_columns(text: str) -> int:
     """Return the width of the text in a terminal, where a Chinese character takes two columns."""
-    return len(_fill(text))
+    return len(_pad_wide_characters(text))
 
 
 def wrap_columns(text: str, width: int, **options: Any) -> list[str]:
     """Like `textwrap.wrap`, but `width` counts terminal columns. Escape control characters first."""
-    filled = _fill(text)
+    padded = _pad_wide_characters(text)
     # A long word may be broken between a character and its filler.
-    is_tight = filled != text and len(filled) + len(options.get("initial_indent", "")) > width > 1
-    lines = wrap(filled, width - is_tight, break_on_hyphens=False, **options)
+    must_wrap = len(padded) + len(options.get("initial_indent", "")) > width
+    if must_wrap and padded != text and width > 1:
+        width -= 1
+    lines = wrap(padded, width, break_on_hyphens=False, **options)
     return [line.replace(_FILLER, "") for line in lines]
 
 
-def _fill(text: str) -> str:
+def _pad_wide_characters(text: str) -> str:
     if text.isascii():
         return text
-    return "".join(char + _FILLER * (east_asian_width(char) in "WF") for char in text)
+    return "".join(char + _FILLER if east_asian_width(char) in "WF" else char for char in text)
 
 
 def require_terminal(yes: bool) -> None:
@@ -52,7 +54,7 @@ def wrap_for_terminal(text: str, terminal: TextIO, answer: int = 0) -> str:
         return text
     width = max(get_terminal_size().columns - answer, _MIN_WIDTH)
     # A command stays on one line, so that it can be copied. NUL has been escaped, so it is free as a marker.
-    text = _COMMAND.sub(lambda found: found[0].replace(" ", "\0" if len(found[0]) < width - 4 else " "), text)
+    text = _COMMAND.sub(lambda match: match[0].replace(" ", "\0" if len(match[0]) < width - 4 else " "), text)
     lines = (
         wrap_columns(line, width, subsequent_indent="  ", break_long_words=False)
         for line in text.splitlines()

@@ -122,7 +122,7 @@ async def rehearse_upgrade(name: str, request: ChangeRequest, options: ChangeOpt
     package = next((stage.package for stage in plan.stages if stage.package), None)
     if package is None:
         raise InvalidInput(
-            "--kubernetes", f"the masters of {name} already run that version", "name a newer one"
+            "--kubernetes", f"the masters of {name} already run that version", "name a newer version"
         )
     for finding in plan.findings:
         log(f"warning: preflight check {finding}")

@@ -32,7 +32,8 @@ def name_argument(*, required: bool = True, help: str = "The cluster's name (`cl
         @click.option("-n", "--name", metavar="NAME", help=help, shell_complete=complete_names)
         @wraps(function)
         def command(*arguments: Any, name: str | None, argument: str | None, **options: Any) -> Any:
-            chosen = resolve_name(argument, name) if required or (argument and name) else argument or name
+            must_validate = required or (argument and name)
+            chosen = resolve_name(argument, name) if must_validate else argument or name
             return function(*arguments, name=chosen, **options)
 
         return command
@@ -248,7 +249,8 @@ def name_and_resources(function: _Function) -> _Function:
     )
     @wraps(function)
     def command(*, name: str | None, argument: str | None, resources: tuple[str, ...], **options: Any) -> Any:
-        if not (name and argument) or name == argument:
+        argument_is_resource = name and argument and name != argument
+        if not argument_is_resource:
             return function(name=resolve_name(argument, name), resources=resources, **options)
         try:
             return function(name=name, resources=(argument, *resources), **options)

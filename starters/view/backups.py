@@ -39,7 +39,7 @@ def describe_drill(entry: BackupEntry) -> str:
     if entry.live_keys is not None:
         facts.append(f"{entry.live_keys} keys")
     if entry.marker:
-        facts.append("the marker that was written before it was taken")
+        facts.append("the marker key that wdrip wrote just before the backup")
     return f"backup {entry.date} restores: it has {', '.join(facts)}"
 
 

@@ -49,7 +49,7 @@ def format_plan(plan: ChangePlan, output: str, price: HourlyPrice | None = None)
         _wrap(*_describe_price(price)) if price else "",
         _wrap(
             # Blocking findings are printed separately, as the command's errors.
-            *(f"{one.severity.lower()}: {one}" for one in plan.findings if not one.blocks),
+            *(f"{finding.severity.lower()}: {finding}" for finding in plan.findings if not finding.blocks),
             *(f"note: {note}" for note in plan.notes),
         ),
     )

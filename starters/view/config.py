@@ -31,11 +31,11 @@ def present_config(record: ClusterRecord) -> ClusterConfig:
 
 def format_config(config: ClusterConfig, output: str = "yaml") -> str:
     """Return the configuration as `yaml` or `json`, with defaults, without secrets, in a fixed key order."""
-    document = _canonical(config, config.model_dump(mode="json", by_alias=True))
+    document = _normalize(config, config.model_dump(mode="json", by_alias=True))
     return to_json(document, indent=2) if output == "json" else to_yaml(document).removesuffix("\n")
 
 
-def _canonical(value: object, dumped: Any) -> Any:
+def _normalize(value: object, dumped: Any) -> Any:
     """Normalize `dumped`, the JSON form of `value`: order keys, use UTC, drop secrets and unset fields."""
     if isinstance(value, BaseModel) and isinstance(dumped, dict):
         fields = {
@@ -43,7 +43,7 @@ def _canonical(value: object, dumped: Any) -> Any:
             for name, field in type(value).model_fields.items()
         }
         known = {
-            key: _canonical(item, dumped[key])
+            key: _normalize(item, dumped[key])
             for key, (item, field) in fields.items()
             if key in dumped
             and not isinstance(item, SecretStr)
@@ -51,9 +51,9 @@ def _canonical(value: object, dumped: Any) -> Any:
         }
         return known | {key: dumped[key] for key in sorted(dumped.keys() - fields.keys())}
     if isinstance(value, Mapping) and isinstance(dumped, dict):
-        return {key: _canonical(value.get(key), dumped[key]) for key in sorted(dumped)}
+        return {key: _normalize(value.get(key), dumped[key]) for key in sorted(dumped)}
     if isinstance(value, list | tuple) and isinstance(dumped, list):
-        return [_canonical(*pair) for pair in zip(value, dumped, strict=True)]
+        return [_normalize(*pair) for pair in zip(value, dumped, strict=True)]
     if isinstance(value, datetime):
         return value.astimezone(UTC).isoformat().replace("+00:00", "Z")
     return dumped
@@ -63,12 +63,13 @@ def window_table(windows: Sequence[MaintenanceWindow]) -> str:
     """Return a row for each window. Times are in the window's own time zone."""
     now = datetime.now(UTC)
     rows = [
-        (window.schedule, window.duration, window.time_zone, _describe(window, now)) for window in windows
+        (window.schedule, window.duration, window.time_zone, _describe_window_state(window, now))
+        for window in windows
     ]
     return table(("SCHEDULE", "DURATION", "TIME-ZONE", "STATE"), rows)
 
 
-def _describe(window: MaintenanceWindow, now: datetime) -> str:
+def _describe_window_state(window: MaintenanceWindow, now: datetime) -> str:
     opens = window.opens(now)
     state, moment = ("opens", opens) if opens > now else ("open until", opens + window.length)
     return f"{state} {moment.astimezone(ZoneInfo(window.time_zone)):%a %Y-%m-%d %H:%M}"

@@ -29,5 +29,6 @@ def format_report(report: Report, output: str) -> str:
 
 
 def _to_item(name: str, found: Finding) -> dict[str, str]:
-    status, message = str(found.status), "; ".join(filter(None, (found.message, *found.warnings)))
+    status = str(found.status)
+    message = "; ".join(filter(None, (found.message, *found.warnings)))
     return {"name": name, "status": status, "message": message, "field": found.field, "remedy": found.remedy}

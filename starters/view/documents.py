@@ -49,7 +49,7 @@ def camel_case_keys(content: Any) -> Any:
 
 
 def _camel(key: str) -> str:
-    return _SNAKE.sub(lambda found: found[1].upper(), key)
+    return _SNAKE.sub(lambda match: match[1].upper(), key)
 
 
 def _serialize(content: object, output: str) -> str:

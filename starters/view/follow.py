@@ -71,40 +71,44 @@ async def follow(
     Raises InvalidInput if Temporal has no such cluster, or another one of that name. Raises PermanentError
     after ten minutes without an answer, or if the workflow ends and leaves the cluster unmanaged.
     """
-    watched, resources, accepted_change = "", StackResources(provider), change
-    earlier: set[Row] | None = set() if documents else None
+    operation = ""
+    follows_change = change
+    read_stack_rows = StackResources(provider)
+    # Rows of earlier operations are hidden, except in JSON. None until the first answer.
+    hidden_rows: set[Row] | None = set() if documents else None
     stream = sys.stderr if on_stderr else sys.stdout
     with Documents(cluster, stream) if documents else _choose_display(stream) as display:
         while True:
             status, progress = await _query_with_retries(client, cluster)
-            closed = not is_open(status)
+            workflow_ended = not is_open(status)
             require_same_cluster(cluster, wanted, progress)
             if not wanted.uid:
                 wanted = wanted.model_copy(update={"uid": progress.uid})
             if progress.phase is not Phase.RUNNING:
                 # Once the cluster is Running, the workflow soon reports reconciling as its operation.
-                watched = progress.operation
-            change = change or (progress.change is not None and progress.change.is_active)
-            ends = closed or (is_over(progress) and not forever)
-            stack = await asyncio.to_thread(resources, progress.stack_id, ends)
-            rows = [*stack, *step_rows(progress)]
-            if earlier is None:
-                earlier = find_earlier_rows(progress, rows, change=change, scale=scale)
-            earlier &= set(rows)
-            display.show(progress, [row for row in rows if row not in earlier])
-            if ends:
+                operation = progress.operation
+            if progress.change is not None and progress.change.is_active:
+                follows_change = True
+            is_final = workflow_ended or (is_over(progress) and not forever)
+            stack_rows = await asyncio.to_thread(read_stack_rows, progress.stack_id, is_final)
+            rows = [*stack_rows, *step_rows(progress)]
+            if hidden_rows is None:
+                hidden_rows = find_earlier_rows(progress, rows, change=follows_change, scale=scale)
+            hidden_rows &= set(rows)
+            display.show(progress, [row for row in rows if row not in hidden_rows])
+            if is_final:
                 break
             await asyncio.sleep(_PAUSE_SECONDS)
-    if closed and needs_workflow(progress.phase):
+    if workflow_ended and needs_workflow(progress.phase):
         raise PermanentError(describe_unmanaged(cluster, progress.phase, status))
-    watched = watched or progress.operation
-    if (watched == "create" or accepted_change) and progress.phase is Phase.RUNNING:
+    operation = operation or progress.operation
+    if (operation == "create" or change) and progress.phase is Phase.RUNNING:
         await _log_notes(client, cluster, printed_notes)
-    if change and progress.change and progress.change.phase is ChangePhase.STOPPED:
+    if follows_change and progress.change and progress.change.phase is ChangePhase.STOPPED:
         print_error(f"the change of {cluster} did not complete: {progress.change.description}")
         return FAILED
-    code = _report_outcome(cluster, progress, watched)
-    if watched == "recover" and code == DONE:
+    code = _report_outcome(cluster, progress, operation)
+    if operation == "recover" and code == DONE:
         # Print the notes last, so that the user notices a webhook that blocks the cluster.
         await _log_notes(client, cluster, printed_notes, since=RECOVERED_FROM)
     return code
@@ -119,10 +123,10 @@ def is_over(progress: Progress) -> bool:
         return False
     if any(step.status is StepStatus.RUNNING for step in progress.steps):
         return False
-    waits = progress.needs_user or progress.condition == Reason.PAUSED
+    is_blocked = progress.needs_user or progress.condition == Reason.PAUSED
     if progress.change is not None and progress.change.is_active:
-        return waits
-    return progress.operation != RECONCILE or progress.settled is not None or waits
+        return is_blocked
+    return progress.operation != RECONCILE or progress.settled is not None or is_blocked
 
 
 class _LiveTable:
@@ -172,10 +176,8 @@ class ProgressLines(_Lines):
 
     def show(self, progress: Progress, rows: Sequence[Row], now: datetime | None = None) -> None:
         now = now or datetime.now(UTC)
-        lines, wait = (
-            list(changed_lines(self._shown, rows, now)),
-            (progress.waiting_for, progress.waiting_since),
-        )
+        lines = list(changed_lines(self._shown, rows, now))
+        wait = (progress.waiting_for, progress.waiting_since)
         if lines or self._silent_since is None:
             self._silent_since = now
         # Silence counts too, because `waiting_since` restarts whenever the wait's text changes.
@@ -223,8 +225,8 @@ async def _query_with_retries(
 ) -> tuple[WorkflowExecutionStatus | None, Progress]:
     """Return the workflow's status and progress; retry while Temporal or the worker is unreachable."""
     outcome = (
-        f"this stops no operation on {cluster}: it continues when they are back (`wdrip up` starts the local "
-        f"ones); follow it with `wdrip watch {cluster}`"
+        f"any operation on {cluster} continues once Temporal and a worker are running (`wdrip up` starts "
+        f"the local stack); follow it with `wdrip watch {cluster}`"
     )
     with translate_rpc_errors(cluster):
         return await retry_call(lambda: _query_state(client, cluster), outcome)
@@ -251,8 +253,8 @@ async def _log_notes(client: Client, cluster: str, printed_notes: Sequence[str],
             log(f"note: {note}")
 
 
-def _report_outcome(cluster: str, progress: Progress, watched: str) -> int:
-    """Log the result of the `watched` operation and return the exit code."""
+def _report_outcome(cluster: str, progress: Progress, operation: str) -> int:
+    """Log the result of the watched operation and return the exit code."""
     log("=" * 59)
     log(f"StackName: {names.stack_name(cluster)}")
     if progress.stack_id:
@@ -262,14 +264,14 @@ def _report_outcome(cluster: str, progress: Progress, watched: str) -> int:
         return FAILED
     if progress.pause and progress.phase is Phase.RUNNING:
         paused = f"{cluster} is paused until {progress.pause.end}; `wdrip resume {cluster}` ends the pause"
-        if progress.condition == Reason.PAUSED and watched == RECONCILE:
+        if progress.condition == Reason.PAUSED and operation == RECONCILE:
             print_error(f"{progress.waiting_for}; {paused}")
             return FAILED
         log(f"warning: nothing is healed or scaled while {paused}")
     if progress.phase in (Phase.RUNNING, Phase.DELETED) and not progress.failure:
-        what = "nothing is left to do" if watched == RECONCILE else f"{watched} done"
+        what = "nothing is left to do" if operation == RECONCILE else f"{operation} done"
         log(f"cluster {cluster}: {what}, {progress.phase}")
         return DONE
-    reason = progress.failure or f"the workflow ended while it was {progress.phase}"
+    reason = progress.failure or f"the workflow ended while the cluster was {progress.phase}"
     print_error(f"{progress.operation} of {cluster} failed: {reason}")
     return FAILED

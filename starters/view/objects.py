@@ -33,18 +33,18 @@ _NONE = "-"
 
 
 def print_diff(diff: BackupDiff, objects: Sequence[ChangedObject], output: str) -> None:
-    ordered = sorted(objects, key=lambda found: (found.namespace, found.kind, found.group, found.name))
+    ordered = sorted(objects, key=lambda item: (item.namespace, item.kind, item.group, item.name))
     if output not in TABLES:
         print(_format("BackupDiff", diff.model_dump(mode="json"), ordered, output))
         return
     limit = sys.maxsize if output == "wide" else 4
     rows = [
-        (found.change, *_name(found), found.message or abbreviate_list(found.fields, limit))
-        for found in ordered
+        (item.change, *_name_cells(item), item.message or abbreviate_list(item.fields, limit))
+        for item in ordered
     ]
     if rows:
         print(table(("CHANGE", "NAMESPACE", "OBJECT", "DETAILS"), rows, output, below="DETAILS"))
-    _say(f"since {_describe_backup(diff)}: {describe_counts(diff.counts)}")
+    _print_wrapped(f"since {_describe_backup(diff)}: {describe_counts(diff.counts)}")
 
 
 def print_changes(changes: Sequence[ObjectChange], output: str) -> None:
@@ -76,19 +76,19 @@ def print_plan(plan: RestorePlan, objects: Sequence[PlannedObject], output: str)
 
 
 def print_plan_table(plan: RestorePlan, objects: Sequence[PlannedObject], output: str, file: TextIO) -> None:
-    _print_rows("ACTION", [(found, found.action, found.routine) for found in objects], output, file)
+    _print_rows("ACTION", [(item, item.action, item.routine) for item in objects], output, file)
     for warning in group_warnings(objects, sys.maxsize if output == "wide" else 3):
-        _say(f"warning: {warning}", file)
+        _print_wrapped(f"warning: {warning}", file)
     counts = ", ".join(f"{action} {plan.counts[action]}" for action in Action if plan.counts[action])
-    _say(f"plan from {_describe_backup(plan)}: {counts}", file)
+    _print_wrapped(f"plan from {_describe_backup(plan)}: {counts}", file)
     if plan.counts[Action.OVERWRITE]:
-        _say("the cluster is backed up before anything is overwritten", file)
+        _print_wrapped("the cluster is backed up before anything is overwritten", file)
     shared = plan.shared_resources.describe() if plan.shared_resources else ""
     if plan.source_answers:
         consequence = f": both clusters will act on {shared}" if shared else ""
-        _say(f"the API server of {plan.source} still answers{consequence}", file)
+        _print_wrapped(f"the API server of {plan.source} still answers{consequence}", file)
     elif shared:
-        _say(f"if {plan.source} runs again, both clusters will act on {shared}", file)
+        _print_wrapped(f"if {plan.source} runs again, both clusters will act on {shared}", file)
 
 
 def print_result(
@@ -101,18 +101,18 @@ def print_result(
         )
         head |= {"backup_before": result.backup_before, "counts": counts, "workloads": None}
         if result.workloads:
-            listed = {"not_ready": [found.model_dump(mode="json") for found in unready]}
+            listed = {"not_ready": [item.model_dump(mode="json") for item in unready]}
             head["workloads"] = result.workloads.model_dump(include={"total", "ready"}) | listed
         print(_format("Restore", head, objects, output))
         return
-    _print_rows("RESULT", [(found, found.outcome, found.routine) for found in objects], output, sys.stdout)
-    _say(f"from {_describe_backup(plan)}: {describe_counts(counts)}")
+    _print_rows("RESULT", [(item, item.outcome, item.routine) for item in objects], output, sys.stdout)
+    _print_wrapped(f"from {_describe_backup(plan)}: {describe_counts(counts)}")
     if result.backup_before:
-        _say(f"what was overwritten is in backup {result.backup_before}")
-    for found in unready:
-        _say(f"not Ready: {found.full_name}: {found.message}")
+        _print_wrapped(f"what was overwritten is in backup {result.backup_before}")
+    for item in unready:
+        _print_wrapped(f"not Ready: {item.full_name}: {item.message}")
     if result.workloads and result.workloads.total and not unready:
-        _say(result.describe_workloads())
+        _print_wrapped(result.describe_workloads())
 
 
 def _print_rows(
@@ -122,18 +122,18 @@ def _print_rows(
     routine = sum(is_routine for _, _, is_routine in objects)
     hide = routine > _MAX_ROUTINE_ROWS and output != "wide"
     rows = [
-        (state, *_name(found), found.message)
-        for found, state, is_routine in objects
+        (state, *_name_cells(item), item.message)
+        for item, state, is_routine in objects
         if not (hide and is_routine)
     ]
     if rows:
         print(table((column, "NAMESPACE", "OBJECT", "DETAILS"), rows, output, below="DETAILS"), file=file)
     if hide:
-        _say(f"{routine} more exist or are left to their controllers; -o wide lists them", file)
+        _print_wrapped(f"{routine} more exist or are left to their controllers; -o wide lists them", file)
 
 
-def _name(found: ListedObject) -> tuple[str, str]:
-    return found.namespace or _NONE, found.reference
+def _name_cells(item: ListedObject) -> tuple[str, str]:
+    return item.namespace or _NONE, item.reference
 
 
 def _describe_backup(report: BackupDiff | RestorePlan) -> str:
@@ -145,12 +145,12 @@ def _describe_backup(report: BackupDiff | RestorePlan) -> str:
     return f"backup {report.backup} of {report.source} ({age} old)"
 
 
-def _say(sentence: str, file: TextIO | None = None) -> None:
+def _print_wrapped(sentence: str, file: TextIO | None = None) -> None:
     print(wrap_for_terminal(sentence, file or sys.stdout), file=file)
 
 
 def _format(kind: str, head: Mapping[str, Any], objects: Sequence[ListedObject], output: str) -> str:
     content = {key: value for key, value in head.items() if key not in ("objects", "samples")}
     content["counts"] = {str(state): count for state, count in head["counts"].items()}
-    items = [found.model_dump(mode="json", exclude={"routine"}) for found in objects]
+    items = [item.model_dump(mode="json", exclude={"routine"}) for item in objects]
     return format_document(kind, content | {"objects": items}, output)

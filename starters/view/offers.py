@@ -37,9 +37,9 @@ def describe_plan(plan: RecoveryPlan) -> str:
     """Return the text that a user reads before approving a recovery."""
     backup = plan.backup
     source = _source_name(plan)
-    what = plan.target if plan.in_place else f"{plan.target} becomes {source}: it"
+    subject = plan.target if plan.in_place else f"{plan.target} becomes a copy of {source}, and"
     lines = [
-        f"{what} is recovered from backup {backup.date} of {source} "
+        f"{subject} is recovered from backup {backup.date} of {source} "
         f"({backup.size} bytes, revision {backup.revision}, verified: {backup.quality})",
         *_describe_point(plan),
         f"what is lost: {plan.loss}",
@@ -57,12 +57,12 @@ def describe_plan(plan: RecoveryPlan) -> str:
         lines.append(f"afterwards: {'; '.join(stage.title for stage in plan.settings.follow_up)}")
     if plan.only_while_lost:
         lines.append(
-            "if etcd has its quorum again before the old machines are stopped, nothing is recovered; to "
+            "the recovery is cancelled if etcd regains quorum before the old machines are stopped; to "
             f"restore the backup anyway: wdrip recover -n {plan.target} --backup {backup.date}"
         )
     lines.append(
-        "a new master is built and verified beside the old machines; they are deleted last, when it serves "
-        "and has been backed up"
+        "a new master is built and verified first; the old machines are deleted only after the recovered "
+        "cluster is running and has been backed up"
     )
     return "\n".join(lines)
 
@@ -70,23 +70,24 @@ def describe_plan(plan: RecoveryPlan) -> str:
 def _describe_point(plan: RecoveryPlan) -> list[str]:
     if (point := plan.point) is None:
         return []
-    return [f"its deltas are replayed up to {format_utc_and_local(point.time)}, revision {point.revision}"]
+    return [f"deltas are replayed up to {format_utc_and_local(point.time)}, revision {point.revision}"]
 
 
 def describe_sharing(plan: RecoveryPlan) -> list[str]:
     """Say whether the backup's source cluster still runs, and which cloud resources the two will share."""
     shared = plan.shared_resources.describe()
     if not plan.source_answers:
-        can_run = shared and not plan.earlier
-        return [f"if {plan.source} runs again, both clusters will act on {shared}"] if can_run else []
+        if plan.earlier or not shared:
+            return []
+        return [f"if {plan.source} runs again, both clusters will act on {shared}"]
     if not shared:
         consequence = "the backup has no LoadBalancer Services, cloud volumes or CronJobs"
         return [f"the API server of {plan.source} still answers; {consequence}"]
     lines = [f"the API server of {plan.source} still answers: both clusters will act on {shared}"]
     if plan.shared_resources.may_conflict:
         lines.append(
-            "either may reconfigure or delete the other's load balancers, and detach or delete its volumes: "
-            f"this needs {ALLOW_SHARED_RESOURCES}"
+            "each cluster may reconfigure or delete the other's load balancers, and detach or delete its "
+            f"volumes: this needs {ALLOW_SHARED_RESOURCES}"
         )
     return lines
 
@@ -108,7 +109,7 @@ def describe_sizes(plan: RecoveryPlan) -> list[str]:
         lines.append(f"each size is the larger of the two, so that {plan.target} does not shrink; "
                      f"--sizes backup restores those of {_source_name(plan)}")  # fmt: skip
     elif sizes.seen is None:
-        lines.append("the current sizes are not known: nothing gets fewer machines than it has")
+        lines.append("the current sizes are not known: nothing is scaled down")
     else:
         lines.append("the current sizes are preserved; --sizes backup restores those of the backup")
     return lines
@@ -118,7 +119,7 @@ def describe_differences(plan: RecoveryPlan) -> list[str]:
     """Return each setting that differs between the backup and the cluster, and whose value applies."""
     lines = []
     for difference in plan.differences:
-        outcome = "the backup's applies" if difference.from_backup else f"{plan.target}'s stays"
+        outcome = "the backup's value applies" if difference.from_backup else "the current value stays"
         lines.append(
             f"{difference.setting}: {difference.at_backup} at the backup, {difference.now} now; {outcome}"
         )
@@ -132,18 +133,19 @@ def describe_differences(plan: RecoveryPlan) -> list[str]:
 
 def _describe_poolless_machines(plan: RecoveryPlan, sizes: Sizes) -> list[str]:
     """Say that machines remain if the backup lacks their pool; wdrip deletes them only through a NodePool."""
-    new = [name for name, size in sizes.pools.items() if size.at_backup is None and size.now]
-    if not (plan.in_place and sizes.recorded and new):
+    added = [name for name, size in sizes.pools.items() if size.at_backup is None and size.now]
+    if not (plan.in_place and sizes.recorded and added):
         return []
-    named = ", ".join(new[:3]) + (f" and {len(new) - 3} more" if len(new) > 3 else "")
+    pool_names = ", ".join(added[:3]) + (f" and {len(added) - 3} more" if len(added) > 3 else "")
     return [
-        f"machines of node pools that the backup lacks ({named}) stay until you decide: see `wdrip watch`"
+        f"machines of node pools that the backup lacks ({pool_names}) stay until you decide: "
+        "see `wdrip watch`"
     ]
 
 
 def _describe_size(plan: RecoveryPlan, sizes: Sizes, size: Size) -> str:
     """Return e.g. `1 at the backup, 3 now`."""
-    before = "not recorded" if not sizes.recorded else _format_size(size.at_backup)
+    before = _format_size(size.at_backup) if sizes.recorded else "not recorded"
     now = "not known" if size.now is None and sizes.seen is None else _format_size(size.now)
     if not plan.in_place:
         return f"{before} of {_source_name(plan)} at the backup, {now} of {plan.target} now"

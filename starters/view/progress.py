@@ -87,8 +87,8 @@ def find_earlier_rows(
         return {row for row in ended if row.kind != STEP and not row.status.startswith("DELETE_")}
     if change and progress.change and progress.change.stages:
         began = progress.change.stages[0].started
-        own = {row for row in ended if row.kind == STAGE or (began and row.finished and row.finished > began)}
-        return ended - own
+        since_change = {row for row in ended if began and row.finished and row.finished > began}
+        return {row for row in ended - since_change if row.kind != STAGE}
     return ended if scale else set()
 
 
@@ -152,9 +152,9 @@ def _footer(progress: Progress, rows: Sequence[Row], shown: Sequence[Row], now: 
     left_out = [row for row in rows if row not in shown]
     if left_out:
         done = sum(row.state == "done" for row in left_out)
-        text = f"{done} more done" + (
-            f", {len(left_out) - done} more to come" if done < len(left_out) else ""
-        )
+        text = f"{done} more done"
+        if done < len(left_out):
+            text += f", {len(left_out) - done} more to come"
         yield Text(text, "dim")
     yield Text(summary(progress, now), "bold")
 
@@ -168,14 +168,14 @@ def _pick_row_to_omit(rows: Sequence[Row]) -> Row:
     """Return the row to omit first: the oldest finished one, else the last pending one, else the first."""
     done = [row for row in rows if row.state == "done"]
     pending = [row for row in reversed(rows) if row.state == "pending"]
-    return next(iter([*done, *pending, *rows]))
+    return (done or pending or rows)[0]
 
 
 def _short_name(row: Row) -> str:
     """Return the name, with the last part of the resource type unless the name already contains it."""
     kind = row.kind.rpartition("::")[2]
-    enough = row.kind == STEP or kind.lower() in row.name.lower()
-    return row.name if enough else f"{kind} {row.name}"
+    name_suffices = row.kind == STEP or kind.lower() in row.name.lower()
+    return row.name if name_suffices else f"{kind} {row.name}"
 
 
 def changed_lines(before: Sequence[Row], after: Sequence[Row], now: datetime) -> Iterator[str]:
@@ -231,16 +231,15 @@ def summary(progress: Progress, now: datetime) -> str:
     # A delete also shows the stack's resources, which are as old as the cluster.
     started = [step.started for step in progress.steps if step.started]
     finished = [step.finished for step in progress.steps if step.finished]
-    over = progress.phase in _FINAL_PHASES and not any(
-        step.status is StepStatus.RUNNING for step in progress.steps
-    )
-    end = max(finished, default=now) if over else now
+    is_step_running = any(step.status is StepStatus.RUNNING for step in progress.steps)
+    has_ended = progress.phase in _FINAL_PHASES and not is_step_running
+    end = max(finished, default=now) if has_ended else now
     text = str(progress.phase)
     # The steps of a running cluster are unrelated, so a total time would mean nothing.
     if progress.operation != RECONCILE:
-        text = f"{progress.operation}: {text}" + (
-            f", {_format_seconds(end - min(started))}" if started else ""
-        )
+        text = f"{progress.operation}: {text}"
+        if started:
+            text += f", {_format_seconds(end - min(started))}"
     if progress.change and progress.change.is_active:
         text += f"; {progress.change.description}"
     if progress.pause:
@@ -284,8 +283,8 @@ class StackResources:
 
     def __call__(self, stack_id: str, at_the_end: bool) -> Sequence[Row]:
         """Return the stack and its resources; the last known ones when the cloud does not answer."""
-        early = time.monotonic() - self._fetched_at < _FRESH_SECONDS
-        if not stack_id or (early and not at_the_end):
+        is_fresh = time.monotonic() - self._fetched_at < _FRESH_SECONDS
+        if not stack_id or (is_fresh and not at_the_end):
             return self._rows
         try:
             self._rows = self._fetch(stack_id)
@@ -315,14 +314,14 @@ def _stack_row(stack: "Stack") -> Row:
 def _resource_row(resource: "StackResource") -> Row:
     state = _row_state(resource.status)
     # ROS reports when a resource was created and last changed, but not when an update or a delete began.
-    created = resource.status.startswith("CREATE_")
+    is_create = resource.status.startswith("CREATE_")
     started = resource.updated if state == "running" else None
     return Row(
         kind=resource.type,
         name=resource.name,
         status=resource.status,
         state=state,
-        started=resource.created if created else started,
+        started=resource.created if is_create else started,
         finished=resource.updated if state != "running" else None,
         detail=resource.reason,
     )

@@ -85,25 +85,21 @@ def certificate_rows(certificates: Mapping[str, CertificateEnd]) -> list[dict[st
 
 
 def certificate_table(rows: list[dict[str, object]], now: datetime, output: str) -> str:
-    return table(
-        ("MASTER", "CERTIFICATE", "EXPIRES", "DAYS LEFT"),
-        [
-            (str(row["master"]), str(row["path"]), f"{ends:%Y-%m-%d}", str((ends - now).days))
-            for row in rows
-            for ends in (datetime.fromisoformat(str(row["ends"])),)
-        ],
-        output,
-    )
+    cells = []
+    for row in rows:
+        expiry = datetime.fromisoformat(str(row["ends"]))
+        cells.append((str(row["master"]), str(row["path"]), f"{expiry:%Y-%m-%d}", str((expiry - now).days)))
+    return table(("MASTER", "CERTIFICATE", "EXPIRES", "DAYS LEFT"), cells, output)
 
 
 def member_items(memory: Memory, seen: LastSeen = _CURRENT) -> list[dict[str, object]]:
     """Return each member as data; `dataDiffers` is None where a failed comparison leaves that unknown."""
-    others = None if memory.comparison_failed else False
+    default_differs = None if memory.comparison_failed else False
     return [
         {
             **member.model_dump(mode="json"),
             "health": _format_health(member, seen),
-            "dataDiffers": member.id in memory.different_members or others,
+            "dataDiffers": member.id in memory.different_members or default_differs,
             "lastHealth": str(member.health),
             "remembered": seen.members_stale,
             "seen": seen.members_seen and seen.members_seen.isoformat(),
@@ -113,7 +109,7 @@ def member_items(memory: Memory, seen: LastSeen = _CURRENT) -> list[dict[str, ob
 
 
 def member_table(memory: Memory, output: str, seen: LastSeen = _CURRENT) -> str:
-    others = "unknown" if memory.comparison_failed else "-"
+    default_data_cell = "unknown" if memory.comparison_failed else "-"
     rows = [
         (
             member.name or member.id,
@@ -122,7 +118,7 @@ def member_table(memory: Memory, output: str, seen: LastSeen = _CURRENT) -> str:
             "-" if member.db_size is None else format_bytes(member.db_size),
             "-" if member.db_in_use is None else format_bytes(member.db_in_use),
             "CORRUPT" if member.corrupt else "NOSPACE" if member.full else "-",
-            "differs" if member.id in memory.different_members else others,
+            "differs" if member.id in memory.different_members else default_data_cell,
         )
         for member in memory.last_members
     ]

@@ -84,16 +84,16 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
         headline.append(", paused", "yellow")
         pause = f"{status.pause.describe()}; end it with: wdrip resume {status.name}"
         root.add(Text(pause, "yellow"))
-    waits = describe_wait(status.waiting_for, of_step=bool(status.operation))
-    below = (status.operation, waits, status.change.description if status.change else "")
+    wait_message = describe_wait(status.waiting_for, of_step=bool(status.operation))
+    shown_below = (status.operation, wait_message, status.change.description if status.change else "")
     for reason in status.reasons:
-        if reason not in below:
+        if reason not in shown_below:
             root.add(Text(reason, style))
     _add_change(root, status.change)
     if status.operation:
         root.add(f"now: {status.operation}")
     if status.waiting_for:
-        root.add(_describe_wait(status, waits))
+        root.add(_describe_wait(status, wait_message))
     if status.offer:
         root.add(Text(f"offer: {status.offer}; approve with: wdrip approve -n {status.name}", "yellow"))
     for warning in status.warnings:
@@ -111,11 +111,8 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
     backups.add(f"last restored as a drill: {_describe_backup(status.last_verified_backup, now)}")
     _add_recording(backups, status)
     add_sandboxes(backups, status, now)
-    age = (
-        f" ({describe_age(status.members_seen, now)})"
-        if status.database and status.members_remembered
-        else ""
-    )
+    is_size_stale = status.database and status.members_remembered
+    age = f" ({describe_age(status.members_seen, now)})" if is_size_stale else ""
     root.add(f"etcd's database: {status.database or 'not known'}{age}")
     root.add(f"certificates: {status.certificates or 'not known'}")
     if status.maintenance:
@@ -151,16 +148,18 @@ def _add_masters(root: Tree, status: ClusterStatus, now: datetime, *, wide: bool
     desired = "" if status.desired_masters is None else f" of {status.desired_masters}"
     if any(master.outdated for master in status.masters):
         desired += f", {sum(not master.outdated for master in status.masters)} up to date"
-    known, seen = any(master.member for master in status.masters) or status.members_seen is not None, ""
-    if not known:
-        seen = "; etcd's members are not known"
+    members_known = any(master.member for master in status.masters) or status.members_seen is not None
+    members_note = ""
+    if not members_known:
+        members_note = "; etcd's members are not known"
     elif status.members_remembered:
-        seen = f"; etcd's members were {describe_age(status.members_seen, now)}"
+        members_note = f"; etcd's members were {describe_age(status.members_seen, now)}"
     elif status.members_seen and (wide or (now - status.members_seen).total_seconds() > 900):
-        seen = f"; members as of {format_duration(now - status.members_seen)} ago"
-    branch = root.add(f"masters: {sum(master.machine != GONE for master in status.masters)}{desired}{seen}")
+        members_note = f"; members as of {format_duration(now - status.members_seen)} ago"
+    count = sum(master.machine != GONE for master in status.masters)
+    branch = root.add(f"masters: {count}{desired}{members_note}")
     for master in status.masters:
-        branch.add(_describe_master(master, known=known, current=not status.members_remembered))
+        branch.add(_describe_master(master, known=members_known, current=not status.members_remembered))
 
 
 def _describe_master(master: MasterStatus, *, known: bool, current: bool) -> Text:
@@ -176,7 +175,8 @@ def _describe_master(master: MasterStatus, *, known: bool, current: bool) -> Tex
         parts.append(member if master.member else "no member known")
         parts.append(str(master.health) if current else "health unknown")
     parts.append(f"Kubernetes {master.version.lstrip('v')}")
-    parts += ["outdated"] * master.outdated
+    if master.outdated:
+        parts.append("outdated")
     return Text.assemble((f"{mark} ", style), ", ".join(parts))
 
 
@@ -220,15 +220,16 @@ def _add_versions(branch: Tree, status: ClusterStatus) -> None:
 def _describe_management(status: ClusterStatus) -> str:
     if status.kept is None:
         return "not needed" if status.phase in ("Failed", "Deleted") else "not known"
-    return (f"yes, by {status.kept_by}" if status.kept_by else "yes") if status.kept else "no"
+    if not status.kept:
+        return "no"
+    return f"yes, by {status.kept_by}" if status.kept_by else "yes"
 
 
 def _format_time(moment: datetime) -> str:
     """Format a local time, with its date unless it is today."""
     local = moment.astimezone()
-    return local.strftime(
-        "%H:%M:%S %Z" if local.date() == datetime.now().astimezone().date() else "%Y-%m-%d %H:%M:%S %Z"
-    )
+    is_today = local.date() == datetime.now().astimezone().date()
+    return local.strftime("%H:%M:%S %Z" if is_today else "%Y-%m-%d %H:%M:%S %Z")
 
 
 def add_sandboxes(branch: Tree, status: ClusterStatus, now: datetime) -> None:

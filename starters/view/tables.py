@@ -26,14 +26,14 @@ def table(head: _Row, rows: Iterable[_Row], output: str = "table", *, below: str
     width = get_terminal_size().columns
     if output == "wide" or not sys.stdout.isatty() or _total_width(widths) <= width:
         return "\n".join(_format_row(row, widths) for row in lines)
-    texts = [""] * len(lines)
+    texts_below = [""] * len(lines)
     if below in head:
         column = head.index(below)
-        texts = ["", *(row[column] for row in lines[1:])]
+        texts_below = ["", *(row[column] for row in lines[1:])]
         lines = [row[:column] + row[column + 1 :] for row in lines]
     widths = _fit_widths(lines, width)
     result = list[str]()
-    for row, text in zip(lines, texts, strict=True):
+    for row, text in zip(lines, texts_below, strict=True):
         result += _wrap_row(row, widths)
         result += _wrap(text, width, _INDENT)
     return "\n".join(result)
@@ -52,10 +52,10 @@ def _fit_widths(lines: Sequence[_Row], width: int) -> list[int]:
     widths = _column_widths(lines)
     words = _column_widths([[max(cell.split() or [""], key=count_columns) for cell in row] for row in lines])
     while _total_width(widths) > width:
-        longer = [number for number in range(1, len(widths)) if widths[number] > words[number]]
-        if not longer:
+        shrinkable = [number for number in range(1, len(widths)) if widths[number] > words[number]]
+        if not shrinkable:
             break
-        widths[max(longer, key=widths.__getitem__)] -= 1
+        widths[max(shrinkable, key=widths.__getitem__)] -= 1
     return widths
 
 

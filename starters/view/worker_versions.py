@@ -77,7 +77,8 @@ def describe_version(use: VersionUse) -> str:
         return f"FAILS for {list_ids(use.failing)}: `wdrip rollout undo`, then `rescue`"
     state = use.version.state
     if state in _ADVICE_IF_ACTIVE:
-        return _ADVICE_IF_ACTIVE[state][bool(use.workers)]
+        without_worker, with_worker = _ADVICE_IF_ACTIVE[state]
+        return with_worker if use.workers else without_worker
     if use.in_use:
         waits = [
             f"{workflow.id}: {workflow.operation}"

@@ -187,7 +187,7 @@ def test_plan_for_another_cluster_says_what_is_replaced() -> None:
         steps=list_stages(in_place=False),
     )
     assert describe_plan(plan).splitlines() == [
-        f"new becomes old: it is recovered from backup {OLDER} of old (20512 bytes, revision 100, "
+        f"new becomes a copy of old, and is recovered from backup {OLDER} of old (20512 bytes, revision 100, "
         "verified: drill)",
         "what is lost: every change after 10:14",
         f"backup {NEWEST} is not used: it is bad",
@@ -195,8 +195,8 @@ def test_plan_for_another_cluster_says_what_is_replaced() -> None:
         "if old runs again, both clusters will act on any LoadBalancer Services (not recorded), any cloud "
         "volumes (not recorded), any CronJobs (not recorded)",
         "older good backups: 20211002-1004",
-        "a new master is built and verified beside the old machines; they are deleted last, when it serves "
-        "and has been backed up",
+        "a new master is built and verified first; the old machines are deleted only after the recovered "
+        "cluster is running and has been backed up",
     ]
 
 
@@ -212,7 +212,7 @@ def test_plan_says_when_it_applies_only_while_quorum_is_lost(only_while_lost: bo
         steps=(),
     )
     output = (
-        "if etcd has its quorum again before the old machines are stopped, nothing is recovered; to restore "
+        "the recovery is cancelled if etcd regains quorum before the old machines are stopped; to restore "
         f"the backup anyway: wdrip recover -n x --backup {OLDER}"
     )
     assert (output in describe_plan(plan).splitlines()) is only_while_lost
@@ -254,7 +254,7 @@ def test_offer_says_what_is_not_known() -> None:
     assert size_lines(seen=None)[1:] == [
         "node pool gone: 2 at the backup, not known now",
         "node pool since: none at the backup, 1 now",
-        "the current sizes are not known: nothing gets fewer machines than it has",
+        "the current sizes are not known: nothing is scaled down",
     ]
 
 

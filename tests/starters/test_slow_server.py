@@ -137,7 +137,7 @@ def test_request_is_not_repeated_to_a_later_run(user, cluster, server):
             "the backup continues while Temporal and a worker run",
         ),
         (backup, ["verify"], "get_workflow_execution_history", "see its result with `wdrip get -r backup"),
-        (watch, [], "query_workflow", "this stops no operation on"),
+        (watch, [], "query_workflow", "continues once Temporal and a worker are running"),
         (
             scale,
             ["--target-count", "3"],

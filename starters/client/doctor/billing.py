@@ -51,7 +51,7 @@ def check_price(candidate: Candidate, *, exists: bool) -> Finding:
 
 def find_spot_clusters(provider: Provider, clients: Clients) -> list[SpotCluster]:
     """Return the bucket's clusters in this region that have spot pools. Other checks report read errors."""
-    found = []
+    clusters = []
     with suppress(WdripError):
         bucket = clients.bucket(provider.key)
         for name in list_cluster_names(bucket):
@@ -61,8 +61,8 @@ def find_spot_clusters(provider: Provider, clients: Clients) -> list[SpotCluster
                         clients, record.model_copy(update={"provider": provider.key})
                     )
                     if pools := {pool: spec for pool, spec in list_pools(objects) if spec.infra.spot}:
-                        found.append(SpotCluster(record, pools))
-    return found
+                        clusters.append(SpotCluster(record, pools))
+    return clusters
 
 
 def check_spot_quota(provider: Provider, clients: Clients, clusters: Sequence[SpotCluster]) -> Finding:

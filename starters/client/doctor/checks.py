@@ -88,24 +88,25 @@ def run_checks(
 
     Raises InvalidInput if the context has no usable provider.
     """
-    provider, clients, report = config.provider(), ConfiguredClients(config.environment), Report(omitted)
-    index = open_bucket(provider)
+    provider, clients = config.provider(), ConfiguredClients(config.environment)
+    report = Report(omitted)
+    bucket = open_bucket(provider)
     context = f"context {config.current_context}, region {provider.region}"
     report.run("config", lambda: Finding.passed(context, [*config.warnings(), *file_warnings]))
     report.run("credentials", partial(cloud.check_credentials, provider, clients))
     report.run("permissions", partial(cloud.check_permissions, provider, clients), "credentials")
     report.run("policy", partial(cloud.check_policy, provider, clients, cluster), "credentials")
-    report.run("bucket", partial(cloud.check_bucket, index), "credentials")
-    report.run("key", partial(cloud.check_key, provider, index), "bucket")
+    report.run("bucket", partial(cloud.check_bucket, bucket), "credentials")
+    report.run("key", partial(cloud.check_key, provider, bucket), "bucket")
     if cluster is None:
         limits = clients.account(provider.key).limits
-        report.run("package", partial(cloud.check_any_package, index), "bucket")
+        report.run("package", partial(cloud.check_any_package, bucket), "bucket")
         report.run("quota", lambda: check_limits(limits(), MIN_MASTER_VCPUS), "credentials")
     else:
         _run_cluster_checks(report, Candidate(cluster, provider, clients))
     can_read = report.findings["bucket"].status is Status.PASSED
-    if can_read and (spot := billing.find_spot_clusters(provider, clients)):
-        report.run("spot-quota", partial(billing.check_spot_quota, provider, clients, spot))
+    if can_read and (spot_clusters := billing.find_spot_clusters(provider, clients)):
+        report.run("spot-quota", partial(billing.check_spot_quota, provider, clients, spot_clusters))
     report.run("commands", partial(cloud.check_commands, provider, clients, cluster), "credentials")
     report.run("temporal", lambda: asyncio.run(check_server(config)))
     report.run("worker", lambda: asyncio.run(check_worker(config)), "temporal")

@@ -83,7 +83,7 @@ def check_permissions(provider: Provider, clients: Clients) -> Finding:
         try:
             call()
         except ForbiddenError as error:
-            denied.append(found[1] if (found := _ACTION.search(str(error))) else action)
+            denied.append(match[1] if (match := _ACTION.search(str(error))) else action)
         except InvalidInput:
             raise
         except PermanentError:
@@ -104,7 +104,8 @@ def check_policy(provider: Provider, clients: Clients, cluster: ClusterConfig | 
 
     This check never fails: the credentials may have a wider policy, and wdrip is not allowed to read that.
     """
-    ros, template = clients.ros(provider.key), stack_template(cluster) if cluster else _GROUP_TEMPLATE
+    ros = clients.ros(provider.key)
+    template = stack_template(cluster) if cluster else _GROUP_TEMPLATE
     # Pass a master's id, so that the template has the load balancer's backends.
     parameters = stack_parameters(cluster.clusterid, [f"i-{'0' * 20}"]) if cluster else {}
     try:
@@ -121,7 +122,8 @@ def check_policy(provider: Provider, clients: Clients, cluster: ClusterConfig | 
         raise NotCheckedError("ROS does not report the actions that it needs")
     needed |= {action for action, types in for_updates.items() if not types or types & UPDATED_TYPES}
     subject = "the cluster's stack" if cluster else "a security group (--config checks a whole stack)"
-    if missing := list_missing_actions(least_policy(creates_vpc=not (cluster and cluster.iaas.vpc)), needed):
+    uses_existing_vpc = cluster and cluster.iaas.vpc
+    if missing := list_missing_actions(least_policy(creates_vpc=not uses_existing_vpc), needed):
         problem = f"ROS needs more permissions for {subject} than `wdrip doctor --policy` prints"
         return Finding.passed(problem, [f"also grant {', '.join(missing)}"])
     return Finding.passed(
@@ -142,7 +144,8 @@ def check_dry_run(candidate: Candidate) -> Finding:
         raise
     except WdripError as error:
         is_incomplete = isinstance(error, NotFoundError) or re.search(r": (Missing|Invalid)Param", str(error))
-        if not (_NETWORK_PROBLEM.search(str(error)) or (network is None and is_incomplete)):
+        caused_by_network = _NETWORK_PROBLEM.search(str(error)) or (network is None and is_incomplete)
+        if not caused_by_network:
             raise
         if network is None:
             problem = f"a complete dry run needs the network of a machine in {iaas.zoneid}, and there is none"
@@ -163,13 +166,15 @@ def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | No
     # `check_bucket` reports an unreadable bucket.
     with suppress(WdripError):
         records, _ = list_records(clients.bucket(provider.key))
-        policies |= {one.name: one.config.backup for one in records if one.region == provider.region}
+        policies |= {
+            record.name: record.config.backup for record in records if record.region == provider.region
+        }
     now = datetime.now(UTC)
-    each = availability.count_daily_commands(new.backup if new else BackupPolicy(), now)
+    per_cluster = availability.count_daily_commands(new.backup if new else BackupPolicy(), now)
     needed = sum(availability.count_daily_commands(policy, now) for policy in policies.values())
     message = (
         f"ECS reports {quota} Cloud Assistant commands a day; if enforced, this quota is enough for "
-        f"{availability.count_clusters_in_quota(quota, each)} clusters that need {each} each"
+        f"{availability.count_clusters_in_quota(quota, per_cluster)} clusters that need {per_cluster} each"
     )
     if not needed or availability.count_clusters_in_quota(quota, needed):
         return Finding.passed(message)

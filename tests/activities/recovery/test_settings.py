@@ -97,11 +97,11 @@ def test_the_new_master_has_the_arguments_that_the_data_depends_on(recovery: Rec
     }
     arguments = "kubernetes.apiServer.extraArgs"
     assert {
-        f"{arguments}.api-audiences: not set at the backup, new now; the backup's applies",
-        f"{arguments}.max-requests-inflight: not set at the backup, 800 now; c1's stays",
-        f"{arguments}.v: 4 at the backup, not set now; c1's stays",
-        "kubernetes.oidc.clientId: kube at the backup, not set now; the backup's applies",
-        "network.domain: old.domain at the backup, cluster.domain now; the backup's applies",
+        f"{arguments}.api-audiences: not set at the backup, new now; the backup's value applies",
+        f"{arguments}.max-requests-inflight: not set at the backup, 800 now; the current value stays",
+        f"{arguments}.v: 4 at the backup, not set now; the current value stays",
+        "kubernetes.oidc.clientId: kube at the backup, not set now; the backup's value applies",
+        "network.domain: old.domain at the backup, cluster.domain now; the backup's value applies",
     } <= set(describe_plan(plan).splitlines())
 
 

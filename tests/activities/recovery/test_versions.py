@@ -73,7 +73,10 @@ def test_old_backup_gets_the_old_package_while_no_worker_is_newer(recovery, reco
         BEFORE.asked,
     )
     assert follow_up(plan) == []
-    assert "kubernetes.version: 1.36.8 at the backup, 1.37.3 now; the backup's applies" in describe_plan(plan)
+    assert (
+        "kubernetes.version: 1.36.8 at the backup, 1.37.3 now; the backup's value applies"
+        in describe_plan(plan)
+    )
 
 
 @pytest.mark.parametrize(
@@ -89,7 +92,9 @@ def test_otherwise_the_new_package_upgrades_it_without_the_removed_feature_gate(
     plan, recovered = recover(recovery, record, BEFORE, worker)
     assert (recovered.software, recovered.config.kubernetes) == (V37, AFTER.config.kubernetes)
     assert follow_up(plan) == FINISH
-    assert "kubernetes.version: 1.36.8 at the backup, 1.37.3 now; c1's stays" in describe_plan(plan)
+    assert "kubernetes.version: 1.36.8 at the backup, 1.37.3 now; the current value stays" in describe_plan(
+        plan
+    )
     assert "afterwards: " in describe_plan(plan)
 
 

@@ -140,8 +140,8 @@ class OffersClient(EcsSdk):
         body = self._call(self._ecs.describe_instances, request, "list machines").to_map()
         for entry in unwrap(body, "Instances", "Instance"):
             groups = unwrap(entry, "SecurityGroupIds", "SecurityGroupId")
-            if groups and (found := entry.get("VpcAttributes", {}).get("VSwitchId")):
-                return LaunchNetwork(found, groups[0])
+            if groups and (machine_vswitch := entry.get("VpcAttributes", {}).get("VSwitchId")):
+                return LaunchNetwork(machine_vswitch, groups[0])
         return None
 
     def dry_run(self, config: ClusterConfig, network: LaunchNetwork | None, tags: Mapping[str, str]) -> None:

@@ -64,24 +64,24 @@ def _explain(error: Any, bucket: str, action: str) -> WdripError:
     document = error.body or base64.b64decode(error.headers.get("x-oss-err", ""))
     nested = dict(re.findall(r"<(AuthAction|PolicyType|NoPermissionType)>([\w:]+)<", str(document)))
     field, problem, remedy = _find_cause({**details, **nested}, bucket)
-    kind = BucketDeniedError if field == "credentials" else UnusableBucketError
-    return kind(action, field, f"{problem} ({code})", remedy)
+    error_class = BucketDeniedError if field == "credentials" else UnusableBucketError
+    return error_class(action, field, f"{problem} ({code})", remedy)
 
 
 def _find_cause(details: dict[str, str], bucket: str) -> tuple[str, str, str]:
     """Return the configuration field, problem and remedy for the details of an OSS AccessDenied error."""
-    needed, message = details.get("AuthAction"), details.get("Message") or ""
+    permission, message = details.get("AuthAction"), details.get("Message") or ""
     if endpoint := details.get("Endpoint"):
         remedy = f"write that region if the bucket is yours, or else {CHOOSE_ANOTHER_NAME}"
         return "region", f"bucket {bucket} is in another region, at {endpoint}", remedy
     if details.get("PolicyType") == "ControlPolicy":
-        problem = f"a control policy of the resource directory denies {needed or 'the call'}"
+        problem = f"a control policy of the resource directory denies {permission or 'the call'}"
         return "credentials", problem, "ask the administrator of the resource directory"
-    if denier := _DENIED_BY.get(details.get("EC") or ""):
-        problem = f"{denier} denies {needed or 'the call'} on bucket {bucket}"
+    if policy := _DENIED_BY.get(details.get("EC") or ""):
+        problem = f"{policy} denies {permission or 'the call'} on bucket {bucket}"
         return "credentials", problem, "exempt wdrip's user or role, and its addresses, from that policy"
-    if needed:
-        problem = f"the credentials lack {needed} on bucket {bucket}"
+    if permission:
+        problem = f"the credentials lack {permission} on bucket {bucket}"
         return "credentials", problem, f"{POLICY_REMEDY}; if the bucket is not yours, {CHOOSE_ANOTHER_NAME}"
     if re.search(r"belong to you|bucket acl", message):
         remedy = f"{CHOOSE_ANOTHER_NAME}; if it is yours after all, {POLICY_REMEDY}"

@@ -165,8 +165,8 @@ class EcsClient(AssistantClient):
             request = self._models.DescribeImageFromFamilyRequest(
                 region_id=self._region, image_family=image_id
             )
-            found = self._call(self._ecs.describe_image_from_family, request, f"look up {image_id}").image
-            return _parse_image(found) if found and found.image_id else None
+            image = self._call(self._ecs.describe_image_from_family, request, f"look up {image_id}").image
+            return _parse_image(image) if image and image.image_id else None
         request = self._models.DescribeImagesRequest(
             region_id=self._region, image_id=image_id, show_expired=True
         )
@@ -182,32 +182,32 @@ class EcsClient(AssistantClient):
             body = self._call(self._ecs.describe_instance_types, request, f"look up instance type {type_id}")
         except NotFoundError:
             return None
-        for found in map(_parse_instance_type, sdk_list(body.instance_types, "instance_type")):
-            self._types[found.type_id] = found
+        for instance_type in map(_parse_instance_type, sdk_list(body.instance_types, "instance_type")):
+            self._types[instance_type.type_id] = instance_type
         return self._types.get(type_id)
 
     def instance_types(self) -> list[InstanceType]:
         """Return all instance types. The list is cached for `CATALOGUE_SECONDS`."""
         if self._catalogue is not None and monotonic() < self._catalogue[0]:
             return list(self._catalogue[1])
-        found = self._list_instance_types()
-        if found:
-            self._types.update({entry.type_id: entry for entry in found})
-            self._catalogue = (monotonic() + CATALOGUE_SECONDS, found)
-        return list(found)
+        types = self._list_instance_types()
+        if types:
+            self._types.update({entry.type_id: entry for entry in types})
+            self._catalogue = (monotonic() + CATALOGUE_SECONDS, types)
+        return list(types)
 
     def _list_instance_types(self) -> list[InstanceType]:
-        found: list[InstanceType] = []
+        types: list[InstanceType] = []
         token: str | None = None
         while True:
             request = self._models.DescribeInstanceTypesRequest(
                 max_results=_TYPES_PAGE_SIZE, next_token=token
             )
             body = self._call(self._ecs.describe_instance_types, request, "list the instance types")
-            found += map(_parse_instance_type, sdk_list(body.instance_types, "instance_type"))
+            types += map(_parse_instance_type, sdk_list(body.instance_types, "instance_type"))
             token = body.next_token
             if not token:
-                return found
+                return types
 
     def run_instance(
         self,
@@ -235,7 +235,7 @@ class EcsClient(AssistantClient):
         The same `client_token` returns the same machine. Raises OutOfStockError, QuotaExceededError,
         NotFoundError (image, vSwitch, role, …), TemporaryError.
         """
-        models, kind = self._models, self.instance_type(type_id)
+        models, instance_type = self._models, self.instance_type(type_id)
         # Newer types default to an MTU of 8,500. Each Node derives its pods' MTU from its own, so large
         # packets to the pods of an older type would be lost.
         network = models.RunInstancesRequestNetworkOptions(enable_jumbo_frame=False)
@@ -256,7 +256,7 @@ class EcsClient(AssistantClient):
             http_endpoint="enabled",
             http_tokens=metadata_tokens,
             deployment_set_id=deployment_set_id or None,
-            network_options=network if kind and kind.has_jumbo_frames else None,
+            network_options=network if instance_type and instance_type.has_jumbo_frames else None,
             tag=[models.RunInstancesRequestTag(key=key, value=value) for key, value in tags.items()],
             client_token=client_token,
         )
@@ -281,11 +281,11 @@ class EcsClient(AssistantClient):
         """List the machines that match all given IDs and tags. An empty list of IDs matches nothing."""
         tags = tags or {}
         if ids is None:
-            found = list(self._list_instances(None, tags))
-            if tags and len(found) >= _TAG_FILTER_LIMIT:
-                missing = self._list_tagged_ids(tags) - {instance.instance_id for instance in found}
-                found += self.instances(ids=sorted(missing), tags=tags)
-            return found
+            instances = list(self._list_instances(None, tags))
+            if tags and len(instances) >= _TAG_FILTER_LIMIT:
+                missing = self._list_tagged_ids(tags) - {instance.instance_id for instance in instances}
+                instances += self.instances(ids=sorted(missing), tags=tags)
+            return instances
         # The tags are compared here, because the limit of the filter also applies together with ids.
         batches = (ids[start : start + _PAGE_SIZE] for start in range(0, len(ids), _PAGE_SIZE))
         listed = (instance for batch in batches for instance in self._list_instances(batch, {}))
@@ -293,8 +293,8 @@ class EcsClient(AssistantClient):
 
     def reclaimed_instances(self) -> list[Instance]:
         """List all spot instances of the region that ECS is about to reclaim."""
-        found = self._list_instances(None, {}, lock_reason="Recycling")
-        return [instance for instance in found if instance.lock == names.LOCK_RECLAIMED]
+        instances = self._list_instances(None, {}, lock_reason="Recycling")
+        return [instance for instance in instances if instance.lock == names.LOCK_RECLAIMED]
 
     def start_instance(self, instance_id: str) -> None:
         request = self._models.StartInstanceRequest(instance_id=instance_id)
@@ -386,13 +386,13 @@ class EcsClient(AssistantClient):
     ) -> None:
         """Replace the system disk of a stopped machine with a new one from an image; the old one is
         deleted. The new one is encrypted like the old one. ECS rejects a size below the old one's."""
-        models, old = self._models, self._system_disk(instance_id)
+        models, old_disk = self._models, self._system_disk(instance_id)
         request = models.ReplaceSystemDiskRequest(
             instance_id=instance_id,
             image_id=image_id,
             system_disk=models.ReplaceSystemDiskRequestSystemDisk(size=gigabytes),
-            encrypted=old.encrypted or None,
-            kmskey_id=old.kms_key_id or None,
+            encrypted=old_disk.encrypted or None,
+            kmskey_id=old_disk.kms_key_id or None,
             key_pair_name=key_pair_name,
             client_token=client_token,
         )
@@ -453,7 +453,7 @@ class EcsClient(AssistantClient):
                 return
 
     def _list_tagged_ids(self, tags: Mapping[str, str]) -> set[str]:
-        models, found = self._models, set[str]()
+        models, instance_ids = self._models, set[str]()
         token: str | None = None
         while True:
             request = models.ListTagResourcesRequest(
@@ -463,10 +463,10 @@ class EcsClient(AssistantClient):
                 next_token=token,
             )
             body = self._call(self._ecs.list_tag_resources, request, "list machines by their tags")
-            found.update(row.resource_id for row in sdk_list(body.tag_resources, "tag_resource"))
+            instance_ids.update(row.resource_id for row in sdk_list(body.tag_resources, "tag_resource"))
             token = body.next_token
             if not token:
-                return found
+                return instance_ids
 
     def _call_idempotent(self, operation: Callable[[Any], Any], request: Any, action: str) -> Any:
         """Make a call that must take effect only once.

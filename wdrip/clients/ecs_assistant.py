@@ -79,8 +79,8 @@ class AssistantClient(EcsSdk):
         )
         action = f"read the Cloud Assistant status of {instance_id}"
         body = self._call(self._ecs.describe_cloud_assistant_status, request, action)
-        found = sdk_list(body.instance_cloud_assistant_status_set, "instance_cloud_assistant_status")
-        return [entry for entry in found if entry.instance_id == instance_id]
+        statuses = sdk_list(body.instance_cloud_assistant_status_set, "instance_cloud_assistant_status")
+        return [entry for entry in statuses if entry.instance_id == instance_id]
 
     def run_command(
         self, instance_id: str, content: str, *, name: str, timeout_seconds: int, client_token: str
@@ -120,9 +120,8 @@ class AssistantClient(EcsSdk):
 
 
 def _parse_result(entry: Any) -> CommandResult:
-    finished = entry.invocation_status not in _UNFINISHED
     # Before the end Cloud Assistant reports exit code 0 or nothing, depending on the agent's version.
-    ran = finished and entry.invocation_status in ("Success", "Failed")
+    ran = entry.invocation_status in ("Success", "Failed")
     return CommandResult(
         instance_id=entry.instance_id,
         status=entry.invocation_status,

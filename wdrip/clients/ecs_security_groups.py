@@ -26,11 +26,13 @@ class SecurityGroupClient:
             region_id=self._region, tag=[tag(key=key, value=tags[key]) for key in tags], max_results=100
         )
         body = self._call(self._ecs.describe_security_groups, request, "list security groups").to_map()
-        found = {
+        groups = {
             group["SecurityGroupId"]: parse_tags(group)
             for group in unwrap(body, "SecurityGroups", "SecurityGroup")
         }
-        return {group_id: own for group_id, own in found.items() if tags.items() <= own.items()}
+        return {
+            group_id: all_tags for group_id, all_tags in groups.items() if tags.items() <= all_tags.items()
+        }
 
     def create(
         self, name: str, vpc_id: str, tags: Mapping[str, str], resource_group_id: str | None = None

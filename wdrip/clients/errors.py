@@ -213,8 +213,8 @@ def classify(error: BaseException, action: str) -> WdripError:
     UnreachableError. wdrip's own errors are returned unchanged.
     """
     # The RPC SDKs wrap what the source of their credentials raises.
-    if isinstance(own := getattr(error, "inner_exception", error), WdripError):
-        return own
+    if isinstance(cause := getattr(error, "inner_exception", error), WdripError):
+        return cause
     if _status(error) <= 0 and (why := _match_reason(error, _NO_CONNECTION)):
         return UnreachableError(f"cannot {action}: {_server(error)} cannot be reached, {why}")
     if _status(error) <= 0 and (why := _match_reason(error, _NO_ANSWER)):
@@ -234,12 +234,12 @@ def classify(error: BaseException, action: str) -> WdripError:
 
 def _find_missing_permission(error: BaseException, text: str) -> ForbiddenError | None:
     detail = getattr(error, "access_denied_detail", None)
-    if not isinstance(detail, dict) or not (needed := detail.get("AuthAction")):
+    if not isinstance(detail, dict) or not (permission := detail.get("AuthAction")):
         return None
     if detail.get("NoPermissionType") == "ExplicitDeny":
-        problem = f"a Deny statement ({detail.get('PolicyType')}) forbids {needed}"
+        problem = f"a Deny statement ({detail.get('PolicyType')}) forbids {permission}"
         return ForbiddenError(f"{text}: {problem}", remedy="exempt wdrip's user or role from the statement")
-    return ForbiddenError(f"{text}: the credentials lack {needed}", remedy=POLICY_REMEDY)
+    return ForbiddenError(f"{text}: the credentials lack {permission}", remedy=POLICY_REMEDY)
 
 
 def describe_network_failure(error: BaseException) -> str:
@@ -265,9 +265,13 @@ def extract_refusal(error: BaseException) -> Refusal | None:
 def _classify_code(code: str, status: int, text: str, retry_after: float | None) -> WdripError:
     if _THROTTLED.search(code) or status == 429 or retry_after is not None:
         return ThrottledError(text, retry_after)
-    for codes, kind, remedy in _ERROR_CLASSES:
+    for codes, error_class, remedy in _ERROR_CLASSES:
         if codes.search(code):
-            return kind(text, remedy=remedy) if issubclass(kind, PermanentError) else kind(text)
+            return (
+                error_class(text, remedy=remedy)
+                if issubclass(error_class, PermanentError)
+                else error_class(text)
+            )
     if status >= 500 or status <= 0:
         return TemporaryError(text)
     if _NOT_FOUND.search(code) or (status == 404 and not _BAD_REQUEST.search(code)):
@@ -323,8 +327,8 @@ def _match_reason(error: BaseException, reasons: Mapping[str, str]) -> str:
 
 def _server(error: BaseException) -> str:
     """Return `host:port` of the server, if the exception has it."""
-    found = _SERVER.search(str(error))
-    return ":".join(found.groups()) if found else "the server"
+    match = _SERVER.search(str(error))
+    return ":".join(match.groups()) if match else "the server"
 
 
 def _first_attribute(error: BaseException, *names: str) -> Any:
@@ -361,7 +365,8 @@ def _message(error: BaseException) -> str:
     inner = _first_attribute(error, "inner_exception")
     detail = data.get("Message") if isinstance(data, dict) else _status_field(error, "message")
     text = str(detail or _first_attribute(error, "message") or inner or error)
-    return re.sub(r"^code: \d+, | request id: .*$", "", text.strip().splitlines()[0] if text.strip() else "")
+    first_line = text.strip().splitlines()[0] if text.strip() else ""
+    return re.sub(r"^code: \d+, | request id: .*$", "", first_line)
 
 
 def _retry_after(error: BaseException) -> float | None:

@@ -135,11 +135,11 @@ class Bucket:
         version. None if there is no such object."""
         try:
             with self._calling(f"read {self._url(key)}"):
-                found = self._oss.get_object(key)
-                content: bytes = found.read()
-                first = self._first_version(key) if found.versionid else ""
-                if first not in ("", found.versionid):
-                    content = self._oss.get_object(key, params={"versionId": first}).read()
+                response = self._oss.get_object(key)
+                content: bytes = response.read()
+                first_version = self._first_version(key) if response.versionid else ""
+                if first_version not in ("", response.versionid):
+                    content = self._oss.get_object(key, params={"versionId": first_version}).read()
                 return content
         except NotFoundError:
             return None
@@ -151,12 +151,12 @@ class Bucket:
         try:
             with self._calling(f"read {self._url(key)}"):
                 try:
-                    found = self._oss.get_object(
+                    response = self._oss.get_object(
                         key, headers={"If-None-Match": f'"{known}"'} if known else {}
                     )
                 except NotModified:
                     return ObjectContent(known, None)
-                return ObjectContent(found.etag, found.read())
+                return ObjectContent(response.etag, response.read())
         except NotFoundError:
             return ObjectContent("", None)
 
@@ -197,7 +197,8 @@ class Bucket:
                 yield ObjectInfo(entry.key, entry.size, datetime.fromtimestamp(entry.last_modified, UTC))
             if not page.is_truncated:
                 return
-            token, after, limit = page.next_continuation_token, "", min(10 * limit, MAX_KEYS)
+            token, after = page.next_continuation_token, ""
+            limit = min(10 * limit, MAX_KEYS)
 
     def upload(self, key: str, path: Path) -> ObjectInfo:
         """Write a file of any size, with its sha256 as metadata; larger ones in parts.
@@ -285,15 +286,15 @@ class Bucket:
 
     def _first_version(self, key: str) -> str:
         """Return the ID of the oldest version since the object was last deleted; empty if there is none."""
-        first, after = "", dict[str, str]()
+        first_version, after = "", dict[str, str]()
         while True:
             # One at a time: in a longer page, the SDK does not show where a deletion lies between versions.
             page = self._oss.list_object_versions(prefix=key, max_keys=1, **after)
             if not page.versions or page.versions[0].key != key:
-                return first
-            first = str(page.versions[0].versionid)
+                return first_version
+            first_version = str(page.versions[0].versionid)
             if not page.is_truncated:
-                return first
+                return first_version
             after = {"key_marker": page.next_key_marker, "versionid_marker": page.next_versionid_marker}
 
     def reject_suspended_versioning(self, settings: BucketSettings) -> None:

@@ -200,9 +200,9 @@ class RosClient:
                 region_id=self._region, stack_id=stack_id, page_number=page, page_size=_EVENTS_PER_PAGE
             )
             body = self._call(self._ros.list_stack_events, request, f"list the events of stack {stack_id}")
-            found = body.events or []
-            events.extend(_parse_event(entry) for entry in found)
-            if len(found) < _EVENTS_PER_PAGE:
+            entries = body.events or []
+            events.extend(_parse_event(entry) for entry in entries)
+            if len(entries) < _EVENTS_PER_PAGE:
                 break
         return events
 

@@ -80,32 +80,32 @@ class SlbClient:
         return {entry for list_id in ids for entry in self._read_entries(list_id)}
 
     def _read_entries(self, list_id: str) -> set[str]:
-        found = set[str]()
+        ranges = set[str]()
         for page in range(1, _MAX_ENTRY_PAGES + 1):
             request = DescribeAccessControlListAttributeRequest(
                 AclId=list_id, Page=str(page), PageSize=str(_ENTRIES_PER_PAGE)
             )
             body = self._call(self._send, request, f"read the access control list {list_id}")
             entries = unwrap(body, "AclEntrys", "AclEntry")
-            found.update(str(ip_network(entry["AclEntryIP"], strict=False)) for entry in entries)
+            ranges.update(str(ip_network(entry["AclEntryIP"], strict=False)) for entry in entries)
             if len(entries) < _ENTRIES_PER_PAGE:
                 break
-        return found
+        return ranges
 
     def _list(self, filters: Mapping[str, str]) -> list[LoadBalancer]:
-        found: list[LoadBalancer] = []
+        balancers: list[LoadBalancer] = []
         for page in count(1):
             request = DescribeLoadBalancersRequest(filters, PageNumber=str(page), PageSize=str(_PAGE_SIZE))
             entries = unwrap(
                 self._call(self._send, request, "list load balancers"), "LoadBalancers", "LoadBalancer"
             )
-            found += [
+            balancers += [
                 LoadBalancer(entry["LoadBalancerId"], entry.get("Address", ""), parse_tags(entry))
                 for entry in entries
             ]
             if len(entries) < _PAGE_SIZE:
                 break
-        return found
+        return balancers
 
 
 class Reachability(Enum):

@@ -50,7 +50,8 @@ class _ApiUsage:
 
     def is_used_up(self, cluster: str) -> bool:
         """True if the cluster has used up its share."""
-        return self.minute - self.throttled_minute <= _SHARED_MINUTES and self.calls[cluster] >= self.share
+        recently_throttled = self.minute - self.throttled_minute <= _SHARED_MINUTES
+        return recently_throttled and self.calls[cluster] >= self.share
 
 
 class Throttling:
@@ -63,7 +64,7 @@ class Throttling:
         """Count a call. Raise ThrottledError if the API is throttled or the cluster has used up its share."""
         usage, now = self._apis[api], time.time()
         usage.start_minute(int(now // _MINUTE))
-        usage.calls[cluster] += 0
+        usage.calls[cluster] += 0  # The cluster gets a share even if this call is postponed.
         if (left := usage.blocked_until - now) > 0:
             raise ThrottledError(f"{api} is throttled for all clusters of this account", _add_jitter(left))
         if (left := _MINUTE / 2 - now % _MINUTE) > 0 and usage.is_used_up(cluster):
@@ -75,11 +76,9 @@ class Throttling:
         """Record that the cloud rejected a call, and return the seconds to wait, about a minute at most."""
         usage, now = self._apis[api], time.time()
         seconds = _MINUTE - now % _MINUTE if requested_delay is None else min(requested_delay, _MINUTE)
-        usage.blocked_until, usage.throttled_minute, usage.limit = (
-            now + seconds,
-            usage.minute,
-            usage.calls.total(),
-        )
+        usage.blocked_until = now + seconds
+        usage.throttled_minute = usage.minute
+        usage.limit = usage.calls.total()
         return _add_jitter(seconds)
 
 

@@ -366,7 +366,8 @@ def _role_name(cluster: str, role: str) -> str:
     if len(name) <= _ROLE_NAME_LENGTH:
         return name
     digest = hashlib.sha256(cluster.encode()).hexdigest()[:8]
-    return f"{cluster[: _ROLE_NAME_LENGTH - len(name) + len(cluster) - 9]}-{digest}-{role}-role"
+    suffix = f"-{digest}-{role}-role"
+    return cluster[: _ROLE_NAME_LENGTH - len(suffix)] + suffix
 
 
 def _roles(cluster: str) -> dict[str, Any]:

@@ -261,7 +261,7 @@ def part_url_files(urls: Mapping[int, str]) -> dict[str, str]:
 
 
 def _find_last(line: re.Pattern[str], output: str) -> str:
-    found: list[str] = line.findall(output)
-    if not found:
+    matches: list[str] = line.findall(output)
+    if not matches:
         raise ValueError("the machine printed no result")
-    return found[-1]
+    return matches[-1]

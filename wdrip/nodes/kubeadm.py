@@ -165,16 +165,16 @@ def join_config(settings: JoinInput) -> str:
 
 def _require_minor(kubernetes_version: str) -> int:
     try:
-        found = minor(kubernetes_version)
+        version = minor(kubernetes_version)
     except ValueError:
-        found = (0, 0)
-    if not (1, _OLDEST_MINOR) <= found < (2, 0):
+        version = (0, 0)
+    if not (1, _OLDEST_MINOR) <= version < (2, 0):
         raise InvalidInput(
             "kubernetes.version",
             f"no kubeadm configuration is known for {kubernetes_version!r}",
             f"request 1.{_OLDEST_MINOR} or newer",
         )
-    return found[1]
+    return version[1]
 
 
 def _init_configuration(settings: KubeadmInput, version: str) -> _Document:
@@ -275,13 +275,15 @@ def kubelet_may_set(label: str) -> bool:
     reserved = any(
         prefix == domain or prefix.endswith(f".{domain}") for domain in ("kubernetes.io", "k8s.io")
     )
-    own = any(prefix == domain or prefix.endswith(f".{domain}") for domain in _KUBELET_LABEL_DOMAINS)
-    return not reserved or own or label in _KUBELET_LABELS
+    is_kubelet_domain = any(
+        prefix == domain or prefix.endswith(f".{domain}") for domain in _KUBELET_LABEL_DOMAINS
+    )
+    return not reserved or is_kubelet_domain or label in _KUBELET_LABELS
 
 
 def _node_registration(node: NodeIdentity, version: str) -> _Document:
-    if wrong := find_disallowed_flags(node.kubelet_arguments):
-        raise InvalidInput("kubeletArguments", f"{wrong[0]!r} may not be set", "remove it")
+    if disallowed := find_disallowed_flags(node.kubelet_arguments):
+        raise InvalidInput("kubeletArguments", f"{disallowed[0]!r} may not be set", "remove it")
     arguments = {"node-ip": node.ip, "provider-id": node.provider_id, **node.kubelet_arguments}
     if node.labels:
         for label in node.labels:

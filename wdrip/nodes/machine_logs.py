@@ -38,11 +38,11 @@ def log_scripts(role: str) -> dict[str, str]:
 
 def unpack_log(output: str) -> str | None:
     """Extract the log from a script's output, without redacting secrets; None if there is no log."""
-    found = re.search(r"^wdrip-log (\S+)$", output, re.MULTILINE)
-    if found is None:
+    match = re.search(r"^wdrip-log (\S+)$", output, re.MULTILINE)
+    if match is None:
         return None
     try:
-        packed = base64.b64decode(found[1], validate=True)
+        packed = base64.b64decode(match[1], validate=True)
         return zlib.decompressobj(wbits=31).decompress(packed, _MAX_LOG_BYTES).decode(errors="replace")
     except (ValueError, zlib.error):
         return None

@@ -168,15 +168,15 @@ def configure_pod_network(
         range without waiting for the controller manager.
     deadline_seconds: 0 does not wait, for a machine that has not joined yet.
     """
-    first = ""
+    first_range = ""
     if node_mask is not None:
-        first = str(next(ipaddress.ip_network(pod_cidr).subnets(new_prefix=node_mask)))
+        first_range = str(next(ipaddress.ip_network(pod_cidr).subnets(new_prefix=node_mask)))
     return render(
         "configure-pod-network",
         {
             "NODE_NAME": node_name,
             "POD_CIDR": pod_cidr,
-            "FIRST_RANGE": first,
+            "FIRST_RANGE": first_range,
             "SECONDS": str(deadline_seconds),
             "PROGRAM": render_standalone("pod-network"),
             "UNIT": read_unit("pod-network.service"),

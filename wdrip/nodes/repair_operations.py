@@ -14,8 +14,8 @@ _ADMIN_GROUP_SINCE = (1, 29)
 
 def kubelet_config_map_name(version: str) -> str:
     """Return the name of the kubelet's ConfigMap in a Kubernetes version such as `v1.37.3`."""
-    found = minor(version)
-    return "kubelet-config" if found >= _UNVERSIONED_KUBELET_CONFIG else f"kubelet-config-1.{found[1]}"
+    release = minor(version)
+    return "kubelet-config" if release >= _UNVERSIONED_KUBELET_CONFIG else f"kubelet-config-1.{release[1]}"
 
 
 def find_unelected() -> NodeOperation:

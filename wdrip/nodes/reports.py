@@ -36,13 +36,15 @@ def read_report(output: str) -> tuple[EtcdMember, ...] | None:
     claims to lead in the newest term.
     """
     report = _extract_report(output)
-    listed = report["members"]
-    if listed is None:
+    member_list = report["members"]
+    if member_list is None:
         return None
     answers = {answer["url"]: answer for answer in report["endpoints"]}
-    members = [_parse_member(member, answers) for member in listed["members"]]
-    leading = max((term for _, term in members), default=0)
-    return tuple(member.model_copy(update={"leader": term == leading > 0}) for member, term in members)
+    members = [_parse_member(member, answers) for member in member_list["members"]]
+    newest_term = max((term for _, term in members), default=0)
+    return tuple(
+        member.model_copy(update={"leader": term > 0 and term == newest_term}) for member, term in members
+    )
 
 
 def has_several_leaders(output: str) -> bool:
@@ -54,8 +56,8 @@ def has_several_leaders(output: str) -> bool:
 
 def read_hashes(output: str) -> dict[str, DataHash] | None:
     """Parse the output of `compare_etcd_data` into hashes by member id (hex); None if it has no result."""
-    _, found, text = output.rpartition("wdrip-result ")
-    if not found:
+    _, marker, text = output.rpartition("wdrip-result ")
+    if not marker:
         return None
     answers = [entry["HashKV"] for entry in json.loads(text.splitlines()[0])]
     return {
@@ -81,7 +83,7 @@ def _parse_member(listed: _Json, answers: Mapping[str, _Json]) -> tuple[EtcdMemb
     status = _find_status(answer, listed["ID"])
     header = status.get("header", {})
     leads = bool(status) and status.get("leader") == listed["ID"]
-    return EtcdMember(
+    member = EtcdMember(
         id=f"{listed['ID']:x}",
         name=listed.get("name", ""),
         peer_url=listed["peerURLs"][0],
@@ -94,7 +96,8 @@ def _parse_member(listed: _Json, answers: Mapping[str, _Json]) -> tuple[EtcdMemb
         db_limit=status.get("dbSizeQuota"),
         full=any(_FULL in error for error in status.get("errors", ())),
         corrupt=any(_CORRUPT in error for error in status.get("errors", ())),
-    ), int(status.get("raftTerm", 0)) if leads else 0
+    )
+    return member, (int(status.get("raftTerm", 0)) if leads else 0)
 
 
 def _find_status(answer: _Json | None, member_id: int) -> _Json:
@@ -116,8 +119,10 @@ def _evaluate_health(answer: _Json | None, learner: bool, status: _Json) -> Heal
 
 def parse_earliest_expiry(output: str, now: datetime) -> CertificateEnd | None:
     """Return the first to expire of the certificates that wdrip renews; None if the output lists none."""
-    found = [(int(end), int(written), file) for end, written, file in _CERTIFICATE_LINE.findall(output)]
-    renewed = [certificate for certificate in found if _RENEWED.fullmatch(certificate[2])]
+    certificates = [
+        (int(end), int(written), file) for end, written, file in _CERTIFICATE_LINE.findall(output)
+    ]
+    renewed = [certificate for certificate in certificates if _RENEWED.fullmatch(certificate[2])]
     if not renewed:
         return None
     ends, written, file = min(renewed)
@@ -126,5 +131,5 @@ def parse_earliest_expiry(output: str, now: datetime) -> CertificateEnd | None:
         ends=datetime.fromtimestamp(ends, UTC),
         written=datetime.fromtimestamp(written, UTC),
         read=now,
-        every={path: datetime.fromtimestamp(end, UTC) for end, _, path in sorted(found)},
+        every={path: datetime.fromtimestamp(end, UTC) for end, _, path in sorted(certificates)},
     )

@@ -105,7 +105,8 @@ def parse_keys(content: bytes, source: str, field: str = FIELD) -> MasterKey:
         if len(encoded) != _KEY_CHARACTERS:
             raise damage_error(f"is damaged: key {number} is not {KEY_BYTES} bytes in base64")
         keys.append(base64.b64decode(f"{encoded}="))
-    if re.fullmatch(f"[{_BASE64}]+", rest.strip()) and (not keys or len(rest.strip()) >= _MIN_KEY_FRAGMENT):
+    is_note = keys and len(rest.strip()) < _MIN_KEY_FRAGMENT
+    if re.fullmatch(f"[{_BASE64}]+", rest.strip()) and not is_note:
         raise damage_error(f"is truncated: key {len(keys) + 1} is incomplete")
     if not keys:
         raise damage_error(f"has no key of {KEY_BYTES} bytes in base64" if content.strip() else "is empty")

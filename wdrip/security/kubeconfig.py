@@ -72,9 +72,8 @@ def merge_kubeconfig(existing: str, kubeconfig: dict[str, Any]) -> dict[str, Any
     for section in _SECTIONS:
         new = kubeconfig[section]
         taken = {entry["name"] for entry in new}
-        result[section] = [
-            entry for entry in document.get(section) or [] if str(entry.get("name")) not in taken
-        ] + new
+        preserved = [entry for entry in document.get(section) or [] if str(entry.get("name")) not in taken]
+        result[section] = preserved + new
     return result
 
 
@@ -127,13 +126,13 @@ def _merge_into(existing: Source, kubeconfig: dict[str, Any]) -> bytes:
 
 def _require_no_other_entries(path: Path, existing: str, kubeconfig: dict[str, Any]) -> None:
     """Raise InvalidInput if the file has entries that do not belong to this cluster."""
-    own = {entry["name"] for section in _SECTIONS for entry in kubeconfig[section]}
-    found = merge_kubeconfig(existing, kubeconfig)
+    own_names = {entry["name"] for section in _SECTIONS for entry in kubeconfig[section]}
+    merged = merge_kubeconfig(existing, kubeconfig)
     others = [
         entry.get("name")
         for section in _SECTIONS
-        for entry in found[section]
-        if str(entry.get("name")) not in own
+        for entry in merged[section]
+        if str(entry.get("name")) not in own_names
     ]
     if others:
         raise InvalidInput(

@@ -51,7 +51,8 @@ class BackupStore:
         stored, problem = self._read_index()
         if stored is None or problem:
             index = self._refresh_index(stored, (), self._entry_dates())
-            return index, "" if stored is None and index == BackupIndex() else problem
+            has_no_backups = stored is None and index == BackupIndex()
+            return index, "" if has_no_backups else problem
         # This version may be able to parse entries that the index's writer could not.
         return self._refresh_index(stored, stored.entries, stored.not_understood), ""
 
@@ -70,21 +71,17 @@ class BackupStore:
     def entry(self, date: str) -> BackupEntry | None:
         """Return a backup's entry, or None. Raises NotUnderstoodError if it cannot be parsed."""
         key = names.backup_entry_key(self._cluster, date)
-        found = self._bucket.get(key)
-        if found is None:
+        content = self._bucket.get(key)
+        if content is None:
             return None
         try:
-            return self._parse_entry(date, found)
+            return self._parse_entry(date, content)
         except NotUnderstoodError:
             # Every version writes JSON, so anything else is damaged, and the index may have a copy.
-            known = (
-                None
-                if is_json(found) or (written := self._read_index()[0]) is None
-                else written.find_entry(date)
-            )
-            if known is None:
+            index = None if is_json(content) else self._read_index()[0]
+            if index is None or (copy := index.find_entry(date)) is None:
                 raise
-            return known
+            return copy
 
     def write_entry(self, entry: BackupEntry) -> None:
         """Write a backup's entry, then the index if there is one. The backup's objects must already exist."""
@@ -122,9 +119,9 @@ class BackupStore:
     def failed_drills(self, uid: str) -> FailedDrills | None:
         """Return the failed drills of the cluster with this UID since its last successful one, if any."""
         key = names.backup_drills_key(self._cluster)
-        found = self._bucket.get(key)
+        content = self._bucket.get(key)
         with suppress(NotUnderstoodError):
-            failed = None if found is None else read_stored(FailedDrills, found, key)
+            failed = None if content is None else read_stored(FailedDrills, content, key)
             return failed if failed is not None and failed.cluster_uid == uid else None
         return None
 
@@ -144,47 +141,48 @@ class BackupStore:
         Of two concurrent writers at least one sees the other's entry, since each checks again after writing.
         Raises PermanentError when entries change faster than that.
         """
-        (before, problem), dates = self._read_index(), self._entry_dates()
+        old_index, problem = self._read_index()
+        dates = self._entry_dates()
         if dates and problem:
             _log.warning("%s; rebuilding the index from the backups' own entries", problem)
         for _ in range(_MAX_REWRITES):
-            index = self._refresh_index(before, (), dates)
+            index = self._refresh_index(old_index, (), dates)
             text = index.model_dump_json(indent=2).encode()
             self._bucket.put(names.backup_index_key(self._cluster), text)
-            written, dates = dates, self._entry_dates()
-            if written == dates:
+            indexed_dates, dates = dates, self._entry_dates()
+            if indexed_dates == dates:
                 return index
         raise PermanentError(f"backups of {self._cluster} change faster than their index can be written")
 
     def claim(self, attempt_id: str, now: datetime) -> tuple[str, BackupClaim]:
         """Claim a date for this attempt and return it with the attempt's progress. Idempotent."""
         for date in self._dates_with(names.backup_claim_key):
-            found = self._read_claim(date)
-            if found is not None and found.attempt_id == attempt_id:
-                return date, found
+            existing = self._read_claim(date)
+            if existing is not None and existing.attempt_id == attempt_id:
+                return date, existing
         claim = BackupClaim(attempt_id=attempt_id)
         while True:
             date = next_date(now, self._dates(self.sizes()))
             if self._bucket.create(names.backup_claim_key(self._cluster, date), _serialize_claim(claim)):
                 return date, claim
             # The claim belongs to another attempt, or to this one if the response was lost.
-            found = self._read_claim(date)
-            if found is not None and found.attempt_id == attempt_id:
-                return date, found
+            existing = self._read_claim(date)
+            if existing is not None and existing.attempt_id == attempt_id:
+                return date, existing
 
     def claim_copy(self, date: str, uid: str) -> BackupClaim:
         """Claim the second copy of this date and start its upload. Idempotent.
 
         `uid` is the cluster's. The claim of another cluster has a different `attempt_id`.
         """
-        found = self._read_claim(date)
-        if found is None:
+        claim = self._read_claim(date)
+        if claim is None:
             path = names.backup_key(self._cluster, date)
-            found = BackupClaim(attempt_id=uid, upload_id=self._bucket.begin_parts(path))
-            if not self._bucket.create(names.backup_claim_key(self._cluster, date), _serialize_claim(found)):
-                self._bucket.abort_parts(path, found.upload_id)
-                return self._read_claim(date) or found
-        return found
+            claim = BackupClaim(attempt_id=uid, upload_id=self._bucket.begin_parts(path))
+            if not self._bucket.create(names.backup_claim_key(self._cluster, date), _serialize_claim(claim)):
+                self._bucket.abort_parts(path, claim.upload_id)
+                return self._read_claim(date) or claim
+        return claim
 
     def update_claim(self, date: str, claim: BackupClaim) -> None:
         """Record the progress of the backup of this date."""
@@ -242,9 +240,9 @@ class BackupStore:
 
     def _is_readable(self, date: str) -> bool:
         """True if the backup's entry can be parsed or does not exist."""
-        found = self._bucket.get(names.backup_entry_key(self._cluster, date))
+        content = self._bucket.get(names.backup_entry_key(self._cluster, date))
         with suppress(NotUnderstoodError):
-            return found is None or bool(self._parse_entry(date, found))
+            return content is None or bool(self._parse_entry(date, content))
         return False
 
     def _parse_entry(self, date: str, content: bytes) -> BackupEntry:
@@ -264,25 +262,25 @@ class BackupStore:
     def _read_claim(self, date: str) -> BackupClaim | None:
         """Return the claim on this date; None if it is missing, or unreadable and therefore not ours."""
         key = names.backup_claim_key(self._cluster, date)
-        found = self._bucket.get(key)
+        content = self._bucket.get(key)
         with suppress(NotUnderstoodError):
-            return None if found is None else read_stored(BackupClaim, found, key)
+            return None if content is None else read_stored(BackupClaim, content, key)
         return None
 
     def _read_index(self) -> tuple[BackupIndex | None, str]:
         """Return the readable part of the stored index, and its problem if it has one."""
         key = names.backup_index_key(self._cluster)
-        found = self._bucket.get(key)
-        if found is None:
+        content = self._bucket.get(key)
+        if content is None:
             return None, f"{key} is missing"
         try:
-            index = BackupIndex.model_validate_json(found)
+            index = BackupIndex.model_validate_json(content)
         except ValidationError:
-            return _salvage_index(found, self._cluster), f"{key} is damaged"
-        own = all(entry.name == self._cluster for entry in index.entries)
+            return _salvage_index(content, self._cluster), f"{key} is damaged"
+        is_same_cluster = all(entry.name == self._cluster for entry in index.entries)
         # Without `entries` it would look like an index with no backups.
-        if not own or "entries" not in index.model_fields_set:
-            return _salvage_index(found, self._cluster), f"{key} is damaged"
+        if not is_same_cluster or "entries" not in index.model_fields_set:
+            return _salvage_index(content, self._cluster), f"{key} is damaged"
         return index, ""
 
     def _refresh_index(

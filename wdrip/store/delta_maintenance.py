@@ -36,18 +36,19 @@ _REVISIONS = re.compile(r"([0-9a-f]{16})/(\d{19})-(\d{19})-", re.ASCII)
 def record_hashes(store: TimelineStore, seconds: float) -> None:
     """Verify the deltas that no manifest has yet, and write manifests of them. Stop after about `seconds`."""
     deadline = time.monotonic() + seconds
-    for found in store.list_unrecorded():
-        if not found.deltas:
+    for unrecorded in store.list_unrecorded():
+        if not unrecorded.deltas:
             continue
         try:
-            password = store.password(found.deltas[0].history)
+            password = store.password(unrecorded.deltas[0].history)
         except PermanentError as error:
             _log.warning("the deltas in %s cannot be verified: %s", store.deltas_folder, error)
             continue
-        previous, verified = found.previous, _verify(store, found.deltas, password, deadline)
+        previous = unrecorded.previous
+        verified = _verify(store, unrecorded.deltas, password, deadline)
         while hashes := dict(islice(verified, MANIFEST_DELTAS)):
             by_key = {delta.key: sha256 for delta, sha256 in hashes.items()}
-            spans = place_deltas(hashes, previous, found.following, store.index.entries)
+            spans = place_deltas(hashes, previous, unrecorded.following, store.index.entries)
             _write_manifests(store, [replace(span, sha256=by_key[span.key]) for span in spans])
             previous = spans[-1] if spans else previous
         store.refresh()
@@ -92,7 +93,8 @@ def copy_deltas(first: TimelineStore, second: TimelineStore, since: datetime, se
     def is_wanted(span: Span) -> bool:
         """Whether the span continues a snapshot in the second bucket and is not copied yet."""
         bases = (entry for entry in second.index.entries if entry.history == span.history)
-        return any(base.revision < span.last_revision for base in bases) and not any(
+        has_base = any(base.revision < span.last_revision for base in bases)
+        return has_base and not any(
             group[0].first_revision <= span.first_revision and span.last_revision <= group[-1].last_revision
             for group in copied
             if group[0].history == span.history
@@ -146,23 +148,24 @@ def delete_expired_deltas(store: TimelineStore, plan: DeltaRetention, *, only_ol
 def delete_all_deltas(bucket: Bucket, cluster: str) -> None:
     """Delete the deltas and manifests of all clusters of this name."""
     for prefix in (timeline_prefix(cluster), deltas_prefix(cluster)):
-        _delete(bucket, (found.key for found in bucket.list(prefix)))
+        _delete(bucket, (info.key for info in bucket.list(prefix)))
 
 
 def _list_expired(bucket: Bucket, folder: str, plan: DeltaRetention, only_old: bool) -> Iterator[str]:
     """Yield the expired keys. They come first in each history, so the rest of it is never listed."""
     listing = bucket.list_after(folder, "")
-    while (found := next(listing, None)) is not None:
-        name = _REVISIONS.match(found.key.removeprefix(folder))
+    while (info := next(listing, None)) is not None:
+        name = _REVISIONS.match(info.key.removeprefix(folder))
         if name is None:
             continue
         history, first, last = name[1], int(name[2]), int(name[3])
         limit = plan.expired.get(history)
-        is_too_new = (limit is None or only_old) and found.modified >= plan.cutoff
+        is_too_new = (limit is None or only_old) and info.modified >= plan.cutoff
         if is_too_new or (limit is not None and first > limit):
+            # Skip to the next history: `~` sorts after every revision.
             listing = bucket.list_after(folder, f"{folder}{history}/~")
         elif limit is None or last <= limit:
-            yield found.key
+            yield info.key
 
 
 def _delete(bucket: Bucket, keys: Iterator[str]) -> None:

@@ -48,8 +48,8 @@ class DumpReader:
         resources, unreadable = [], {}
         for kind, rest in self._read_lines():
             if kind == b"discovery":
-                found = _parse_discovery(json.loads(rest))
-                discovered |= {(resource.name, resource.api_version): resource for resource in found}
+                served = _parse_discovery(json.loads(rest))
+                discovered |= {(resource.name, resource.api_version): resource for resource in served}
             elif kind == b"resource":
                 name, version = rest.decode().split()
                 # A CRD that the API server does not serve is listed as unreadable only.
@@ -76,7 +76,10 @@ class DumpReader:
             if name not in by_name:
                 raise self._damaged(f"it does not describe {name}")
             resource, page = by_name[name], json.loads(text)
-            unfinished = unfinished | {name} if page["metadata"].get("continue") else unfinished - {name}
+            if page["metadata"].get("continue"):
+                unfinished.add(name)
+            else:
+                unfinished.discard(name)
             for item in page["items"] or ():
                 yield resource, {"apiVersion": resource.api_version, "kind": resource.kind, **item}
         if unfinished:
@@ -158,9 +161,9 @@ def describe_answer(answer: str) -> str:
     """Return the message of a Status, or else the HTTP status and the body."""
     status, _, body = answer.strip().partition(" ")
     # The machine truncates a long Status after its message, so the body may not be valid JSON.
-    found = re.search(r'"message": ?("(?:[^"\\]|\\.)*")', body)
+    match = re.search(r'"message": ?("(?:[^"\\]|\\.)*")', body)
     try:
-        message: str = json.loads(found[1] if found else "")
+        message: str = json.loads(match[1] if match else "")
     except ValueError:
         return truncate(f"HTTP status {status}: {body}")
     # Kubernetes 1.37 starts a webhook error with a long, wrong claim that the object is corrupt. Skip it.

@@ -28,7 +28,7 @@ def read_stored_clusters(
 
     One Temporal namespace may serve several providers, and a workflow's id does not say which.
     """
-    found: dict[str, list[StoredCluster | str]] = {name: [] for name in clusters}
+    documents: dict[str, list[StoredCluster | str]] = {name: [] for name in clusters}
     problems = []
     try:
         config = load_config()
@@ -44,12 +44,11 @@ def read_stored_clusters(
             continue
         present = [name for name in clusters if names.cluster_key(name) in indexed]
         with ThreadPoolExecutor(_PARALLEL_READS) as pool:
-            for name, stored in zip(
-                present, pool.map(partial(_read_cluster, bucket, keys), present), strict=True
-            ):
-                found[name].append(stored)
+            results = pool.map(partial(_read_cluster, bucket, keys), present)
+            for name, stored in zip(present, results, strict=True):
+                documents[name].append(stored)
     missing = problems[0] if problems else f"no bucket of {config.path} has the cluster's index entry"
-    return {name: stored or [missing] for name, stored in found.items()}
+    return {name: stored or [missing] for name, stored in documents.items()}
 
 
 def _read_cluster(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredCluster | str:

@@ -49,8 +49,9 @@ def append_events(bucket: "Bucket", cluster: str, uid: str, events: Sequence[Eve
     if len(small) > _MAX_SMALL_FILES:
         _merge(bucket, folder, small)
     excess = sum(file.size for file in files) - MAX_HISTORY_BYTES
+    large = [file for file in files if file not in small]
     # Keep the first file, which records the cluster's creation.
-    for file in [file for file in files if file not in small][1:]:
+    for file in large[1:]:
         if excess > 0:
             bucket.delete(file.key)
             excess -= file.size
@@ -61,7 +62,9 @@ def read_history(bucket: "Bucket", cluster: str, uid: str, since: datetime | Non
     folder = names.history_folder(cluster, uid)
     start = f"{since.astimezone(UTC):{_TIME}}" if since else ""
     for _ in range(_READ_ATTEMPTS):
-        contents = [bucket.get(file.key) for file in _list(bucket, folder) if _newest(file) >= start]
+        contents = [
+            bucket.get(file.key) for file in _list(bucket, folder) if _newest_event_time(file) >= start
+        ]
         # A missing file was merged into a new one after the listing, so list again.
         if None not in contents:
             return _parse({line for content in contents for line in (content or b"").splitlines()}, since)
@@ -70,7 +73,7 @@ def read_history(bucket: "Bucket", cluster: str, uid: str, since: datetime | Non
 
 def find_latest_uid(bucket: "Bucket", cluster: str) -> str:
     """Return the uid of the last cluster of this name that has a history; empty if there is none."""
-    latest = max(_list(bucket, names.history_prefix(cluster)), key=_newest, default=None)
+    latest = max(_list(bucket, names.history_prefix(cluster)), key=_newest_event_time, default=None)
     return latest.key.split("/")[-2] if latest else ""
 
 
@@ -83,7 +86,7 @@ def remove_history(bucket: "Bucket", cluster: str) -> None:
 def _merge(bucket: "Bucket", folder: str, files: "Sequence[ObjectInfo]") -> None:
     """Merge the files into one. Lines are not parsed, so the events of other versions are preserved."""
     lines = dict.fromkeys(line for file in files for line in (bucket.get(file.key) or b"").splitlines())
-    merged = _write(bucket, folder, max(map(_newest, files)), lines)
+    merged = _write(bucket, folder, max(map(_newest_event_time, files)), lines)
     for file in files:
         if file.key != merged:
             bucket.delete(file.key)
@@ -100,7 +103,7 @@ def _list(bucket: "Bucket", prefix: str) -> "list[ObjectInfo]":
     return [file for file in bucket.list(prefix) if file.key.endswith(".jsonl")]
 
 
-def _newest(file: "ObjectInfo") -> str:
+def _newest_event_time(file: "ObjectInfo") -> str:
     """Return the time of the file's newest event, as text that sorts like the time."""
     return file.key.rpartition("/")[2].partition("_")[0]
 

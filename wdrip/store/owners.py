@@ -31,5 +31,6 @@ def remove_owners(bucket: Bucket, uid: str) -> None:
     again.
     """
     keys = sorted(info.key for info in bucket.list(names.owners_prefix(uid)))
-    for key in keys[:-1] or keys:
+    was_taken_over = len(keys) > 1
+    for key in keys[:-1] if was_taken_over else keys:
         bucket.delete(key)

@@ -20,10 +20,12 @@ class SandboxStore:
 
     def machines(self, now: datetime) -> list[SandboxMachine]:
         """Return the sandbox machines that wdrip has not deleted and whose lifetime has not ended."""
-        found = (self._read(SandboxMachine, names.sandbox_key(self._cluster, purpose)) for purpose in Purpose)
+        machines = (
+            self._read(SandboxMachine, names.sandbox_key(self._cluster, purpose)) for purpose in Purpose
+        )
         return [
             machine
-            for machine in found
+            for machine in machines
             if machine and machine.cluster_uid == self._uid and now < machine.release_at
         ]
 
@@ -37,8 +39,8 @@ class SandboxStore:
             self._bucket.delete(names.sandbox_key(self._cluster, purpose))
 
     def full_drills(self) -> FullDrills | None:
-        found = self._read(FullDrills, names.full_drills_key(self._cluster))
-        return found if found and found.cluster_uid == self._uid else None
+        drills = self._read(FullDrills, names.full_drills_key(self._cluster))
+        return drills if drills and drills.cluster_uid == self._uid else None
 
     def write_full_drills(self, drills: FullDrills) -> None:
         self._bucket.put(names.full_drills_key(self._cluster), drills.model_dump_json(indent=2).encode())

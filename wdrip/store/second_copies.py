@@ -27,9 +27,9 @@ def require_second_bucket(provider: Provider, policy: BackupPolicy) -> None:
     """
     if policy.copy_to is None:
         return
-    found = second_bucket(provider, policy.copy_to.bucket, policy.copy_to.region)
+    bucket = second_bucket(provider, policy.copy_to.bucket, policy.copy_to.region)
     try:
-        found.ensure()
+        bucket.ensure()
     except InvalidInput as error:
         raise InvalidInput("backup.copyTo.bucket", error.problem, error.remedy) from error
 
@@ -44,5 +44,5 @@ def select_source_bucket(entry: BackupEntry, first: Bucket, second: Callable[[Se
 
 
 def _describe_mismatch(bucket: Bucket, entry: BackupEntry) -> str:
-    found = bucket.head(entry.path)
-    return entry.describe_mismatch(None if found is None else found.size)
+    info = bucket.head(entry.path)
+    return entry.describe_mismatch(None if info is None else info.size)

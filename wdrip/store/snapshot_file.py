@@ -9,7 +9,7 @@ import hashlib
 import struct
 from collections.abc import Iterable, Iterator, Sequence
 from io import BufferedRandom
-from itertools import groupby
+from itertools import groupby, pairwise
 from math import ceil
 from pathlib import Path
 from typing import NamedTuple
@@ -127,10 +127,8 @@ class _Database:
         while len(level) > 1:
             # The children are spread evenly, because a branch needs at least two.
             count = ceil(len(level) / _CHILDREN_PER_BRANCH)
-            level = [
-                self._write_branch(level[len(level) * number // count : len(level) * (number + 1) // count])
-                for number in range(count)
-            ]
+            bounds = [len(level) * number // count for number in range(count + 1)]
+            level = [self._write_branch(level[start:end]) for start, end in pairwise(bounds)]
         return level[0].page
 
     def commit(self, root: int) -> None:
@@ -173,8 +171,10 @@ def _parse_leaf(content: bytes) -> Iterator[_Item]:
     for number in range(count):
         element = _PAGE.size + number * _LEAF_ELEMENT.size
         flags, offset, key_size, value_size = _LEAF_ELEMENT.unpack_from(content, element)
-        value = element + offset + key_size
-        yield _Item(content[element + offset : value], content[value : value + value_size], flags)
+        value_start = element + offset + key_size
+        yield _Item(
+            content[element + offset : value_start], content[value_start : value_start + value_size], flags
+        )
 
 
 def _encode_changes(changes: Iterable[Change]) -> Iterator[_Item]:

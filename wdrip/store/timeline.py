@@ -94,8 +94,8 @@ class TimelineStore:
         if not any(entry.history for entry in self.index.entries):
             return Timeline(self._list_snapshots())
         spans = [span for manifest in self.list_manifests() for span in self._without_damage(manifest)]
-        for found in self.list_unrecorded():
-            spans += place_deltas(found.deltas, found.previous, found.following, self.index.entries)
+        for batch in self.list_unrecorded():
+            spans += place_deltas(batch.deltas, batch.previous, batch.following, self.index.entries)
         return Timeline(self._list_snapshots(), tuple(spans), tuple(self._damaged.values()))
 
     def resolve_time(self, at: datetime, now: datetime) -> PointInTime:
@@ -158,11 +158,11 @@ class TimelineStore:
     def list_manifests(self) -> list[Span]:
         if self._manifests is None:
             manifests = []
-            for found in self.bucket.list(self.folder):
-                key = self.deltas_folder + found.key.removeprefix(self.folder).removesuffix(_DAMAGED)
-                if manifest := Span.parse_manifest_key(found.key):
+            for info in self.bucket.list(self.folder):
+                key = self.deltas_folder + info.key.removeprefix(self.folder).removesuffix(_DAMAGED)
+                if manifest := Span.parse_manifest_key(info.key):
                     manifests.append(manifest)
-                elif delta := Delta.parse(key, 0, found.modified):
+                elif delta := Delta.parse(key, 0, info.modified):
                     self._exclude(delta)
             self._manifests = manifests
         return self._manifests
@@ -180,8 +180,8 @@ class TimelineStore:
                         unrecorded.append(self._list_between(history, before, following))
             self._unrecorded = unrecorded
         return [
-            replace(found, deltas=[delta for delta in found.deltas if delta.key not in self._damaged])
-            for found in self._unrecorded
+            replace(batch, deltas=[delta for delta in batch.deltas if delta.key not in self._damaged])
+            for batch in self._unrecorded
         ]
 
     def expand(self, span: Span) -> Sequence[Span]:
@@ -202,10 +202,12 @@ class TimelineStore:
             group: list[_Object] = []
             for delta in deltas:
                 group.append(delta)
-                if len(group) == _READ_AHEAD_DELTAS or sum(one.size for one in group) >= _READ_AHEAD_BYTES:
-                    yield from zip(group, pool.map(self.bucket.get, [one.key for one in group]), strict=True)
+                if len(group) == _READ_AHEAD_DELTAS or sum(item.size for item in group) >= _READ_AHEAD_BYTES:
+                    yield from zip(
+                        group, pool.map(self.bucket.get, [item.key for item in group]), strict=True
+                    )
                     group = []
-            yield from zip(group, pool.map(self.bucket.get, [one.key for one in group]), strict=True)
+            yield from zip(group, pool.map(self.bucket.get, [item.key for item in group]), strict=True)
 
     def password(self, history: str) -> str:
         """Return the key of a history's deltas. Raises PermanentError if none of its snapshots has it."""
@@ -253,29 +255,32 @@ class TimelineStore:
         for delta, content in self.download(delta for delta in deltas if delta.key not in self._verified):
             events = self._decode(delta, content)
             # A recorded delta was parsed before its hash was recorded.
-            for _ in () if delta.sha256 else events:
-                pass
+            if not delta.sha256:
+                for _ in events:
+                    pass
             self._verified.add(delta.key)
 
     def _find_time(self, chain: Chain, at: datetime) -> PointInTime:
         """Return the state at `at`, or the last state before it if no recorder ran at that time."""
         base = next(base for base in reversed(chain.bases) if base.uploaded_at <= at)
-        revision, known = base.revision, base.uploaded_at
+        revision, known_until = base.revision, base.uploaded_at
         for span in chain.spans:
             if span.last_revision <= revision:
                 continue
             for delta in [span] if span.end <= at else self.expand(span):
                 if delta.end <= at or delta.last_revision <= revision:
-                    revision, known = max(revision, delta.last_revision), max(known, min(delta.end, at))
+                    revision = max(revision, delta.last_revision)
+                    known_until = max(known_until, min(delta.end, at))
                 elif delta.timed and delta.start <= at:
                     events = takewhile(lambda event: event.received_at <= at, self.read_events([delta]))
-                    return chain.point_at(max(revision, max((e.revision for e in events), default=0)), at)
-                elif at - known <= CLOCK_TOLERANCE:
+                    last_revision = max((event.revision for event in events), default=0)
+                    return chain.point_at(max(revision, last_revision), at)
+                elif at - known_until <= CLOCK_TOLERANCE:
                     return chain.point_at(revision, at)
                 else:
-                    period = f"{format_time(known)} to {format_time(delta.start)}"
+                    period = f"{format_time(known_until)} to {format_time(delta.start)}"
                     warning = f"no recorder ran from {period}, so this is the state before that period"
-                    return chain.point_at(revision, known, warning)
+                    return chain.point_at(revision, known_until, warning)
         return chain.point_at(revision, at)
 
     def _find_revision(self, chain: Chain, revision: int) -> PointInTime:
@@ -292,20 +297,21 @@ class TimelineStore:
         return decode_delta(_to_delta(span), require_unchanged(span, content), self.password(span.history))
 
     def _list_between(self, history: str, before: list[Span], following: Span | None) -> Unrecorded:
-        wanted = before[-1].last_revision + 1 if before else 0
-        deltas = self._list_from(history, wanted, following)
-        if before and not any(d.first_revision == wanted and d.key not in self._damaged for d in deltas):
+        next_revision = before[-1].last_revision + 1 if before else 0
+        deltas = self._list_from(history, next_revision, following)
+        first_revisions = {delta.first_revision for delta in deltas if delta.key not in self._damaged}
+        if before and next_revision not in first_revisions:
             # After a takeover, the next delta begins among the recorded revisions.
             start = next(span for span in before if span.end >= before[-1].end - _MAX_OVERLAP)
             deltas = self._list_from(history, start.first_revision, following)
-        new = [delta for delta in deltas if delta.last_revision >= wanted]
+        new = [delta for delta in deltas if delta.last_revision >= next_revision]
         return Unrecorded(new, before[-1] if before else None, following)
 
     def _list_from(self, history: str, revision: int, following: Span | None) -> list[Delta]:
         folder, deltas = f"{self.deltas_folder}{history}/", []
-        for found in self.bucket.list_after(folder, f"{folder}{revision:019d}"):
-            delta = Delta.parse(found.key, found.size, found.modified)
-            if delta is None or "/" in found.key.removeprefix(folder):
+        for info in self.bucket.list_after(folder, f"{folder}{revision:019d}"):
+            delta = Delta.parse(info.key, info.size, info.modified)
+            if delta is None or "/" in info.key.removeprefix(folder):
                 continue
             if following is not None and delta.first_revision >= following.first_revision:
                 break

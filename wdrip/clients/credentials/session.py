@@ -60,10 +60,12 @@ class Session:
         keys = self.get_credentials()
         if keys.expires is None:
             return keys, seconds
-        left = int(keys.expires - time.time())
-        if left < min(seconds, MIN_URL_SECONDS):
-            raise self._unusable_error(f"the token expires in {left} s, too soon for a machine to use a URL")
-        return keys, min(seconds, left)
+        seconds_left = int(keys.expires - time.time())
+        if seconds_left < min(seconds, MIN_URL_SECONDS):
+            raise self._unusable_error(
+                f"the token expires in {seconds_left} s, too soon for a machine to use a URL"
+            )
+        return keys, min(seconds, seconds_left)
 
     @contextmanager
     def translate_errors(self, action: str) -> Iterator[None]:
@@ -93,7 +95,8 @@ class Session:
 
     def _valid_keys(self) -> Keys | None:
         keys = self._keys
-        return keys if keys is not None and (keys.expires or math.inf) > time.time() else None
+        is_valid = keys is not None and (keys.expires or math.inf) > time.time()
+        return keys if is_valid else None
 
     def _renew(self) -> None:
         """Fetch new credentials, and schedule the next renewal. On failure, keep the previous credentials."""

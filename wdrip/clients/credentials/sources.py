@@ -92,7 +92,7 @@ class Source:
 
     def fetch(self) -> Keys:
         """Fetch new credentials from the source. Raises CredentialsError."""
-        keys, role = self._fetch_first(), self.credentials.assume_role
+        keys, role = self._fetch_base_keys(), self.credentials.assume_role
         if role is None:
             return keys
         remedy = "check the role's ARN and trust policy, and that the caller may do sts:AssumeRole on it"
@@ -101,7 +101,7 @@ class Source:
                 keys, role.role_arn, role.session_name, role.session_seconds, role.external_id
             )
 
-    def _fetch_first(self) -> Keys:
+    def _fetch_base_keys(self) -> Keys:
         """Fetch the credentials from the configured source, before any `assumeRole` is applied."""
         credentials = self.credentials
         if credentials.profile is not None:
@@ -111,7 +111,7 @@ class Source:
             # Name only the host, because the URL's path and query may be secret.
             what = f"cannot get credentials from {urlsplit(uri).hostname}"
             with _translate_errors("credentials.uri", what, "check the URL and its server"):
-                return _ask(_library().URLCredentialsProvider(uri=uri))
+                return _fetch_keys(_library().URLCredentialsProvider(uri=uri))
         if (oidc := credentials.oidc) is not None:
             remedy = "check tokenFile, providerArn, and the role's ARN and trust policy"
             with _translate_errors("credentials.oidc", f"cannot assume {oidc.role_arn}", remedy):
@@ -133,7 +133,7 @@ class Source:
                 # Fail if the library has renamed the attribute. It would otherwise use the default address.
                 getattr(provider, _METADATA_HOST)
                 setattr(provider, _METADATA_HOST, _host(self.metadata_endpoint, "http"))
-            return _ask(provider)
+            return _fetch_keys(provider)
 
     def _from_profile(self, name: str, via: tuple[str, ...] = ()) -> Keys:
         """Return the credentials of an Alibaba CLI profile. `via` lists the chain so far, to find cycles."""
@@ -166,10 +166,14 @@ class Source:
                 *session,
                 profile.get("policy"),
             ),
-            "CredentialsURI": lambda: _ask(_library().URLCredentialsProvider(uri=profile["credentials_uri"])),
+            "CredentialsURI": lambda: _fetch_keys(
+                _library().URLCredentialsProvider(uri=profile["credentials_uri"])
+            ),
             **dict.fromkeys(
                 _SELF_CONTAINED_MODES,
-                lambda: _ask(_library().CLIProfileCredentialsProvider(profile_name=name, profile_file=path)),
+                lambda: _fetch_keys(
+                    _library().CLIProfileCredentialsProvider(profile_name=name, profile_file=path)
+                ),
             ),
         }
         remedy = f"run `aliyun configure --profile {name}`"
@@ -194,7 +198,7 @@ class Source:
         external_id: str | None,
         policy: str | None = None,
     ) -> Keys:
-        return _ask(
+        return _fetch_keys(
             _library().RamRoleArnCredentialsProvider(
                 credentials_provider=keys,
                 role_arn=arn,
@@ -209,7 +213,7 @@ class Source:
     def _assume_with_oidc(
         self, arn: str, provider_arn: str, token_file: str, name: str, seconds: int, policy: str | None = None
     ) -> Keys:
-        return _ask(
+        return _fetch_keys(
             _library().OIDCRoleArnCredentialsProvider(
                 role_arn=arn,
                 oidc_provider_arn=provider_arn,
@@ -230,10 +234,10 @@ def _library() -> Any:
     return provider
 
 
-def _ask(provider: Any) -> Keys:
-    found = provider.get_credentials()
-    token, expires = found.get_security_token() or "", found.get_expiration()
-    return Keys(found.get_access_key_id(), found.get_access_key_secret(), token, expires or None)
+def _fetch_keys(provider: Any) -> Keys:
+    credentials = provider.get_credentials()
+    token, expires = credentials.get_security_token() or "", credentials.get_expiration()
+    return Keys(credentials.get_access_key_id(), credentials.get_access_key_secret(), token, expires or None)
 
 
 def _host(endpoint: str, usual_scheme: str) -> str:
@@ -269,6 +273,6 @@ def _describe(error: Exception) -> str:
         (r"No cached value was found()", "its token has expired"),
         (r"is disabled()", "an environment variable disables it"),
     ):
-        if found := re.search(pattern, text):
-            return reason.format(found[1])
+        if match := re.search(pattern, text):
+            return reason.format(match[1])
     return describe_network_failure(error) or "the answer has no valid credentials"

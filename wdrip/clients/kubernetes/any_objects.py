@@ -38,7 +38,7 @@ class ObjectsApi(ApiTransport):
     def list_resources(self) -> list[ApiResource]:
         """Return the resources that are stored in etcd, each in its most preferred version."""
         services = self._list(_API_SERVICES, "list the APIs")
-        aggregated = {found["spec"].get("group") for found in services if found["spec"].get("service")}
+        aggregated = {api["spec"].get("group") for api in services if api["spec"].get("service")}
         versions = [("", "v1")]
         for group in self._call("GET", "/apis", "list the API groups")["groups"]:
             if group["name"] not in aggregated:
@@ -46,15 +46,17 @@ class ObjectsApi(ApiTransport):
         resources: dict[str, ApiResource] = {}
         for group, version in versions:
             path = f"/apis/{group}/{version}" if group else f"/api/{version}"
-            for found in (self._read(path, f"list the kinds of {path}") or {}).get("resources") or ():
-                if "/" not in found["name"] and "list" in (found.get("verbs") or ()):
+            discovery = self._read(path, f"list the kinds of {path}") or {}
+            for entry in discovery.get("resources") or ():
+                is_subresource = "/" in entry["name"]
+                if not is_subresource and "list" in (entry.get("verbs") or ()):
                     resource = ApiResource(
                         group=group,
                         version=version,
-                        kind=found["kind"],
-                        plural=found["name"],
-                        short_names=found.get("shortNames") or (),
-                        namespaced=found["namespaced"],
+                        kind=entry["kind"],
+                        plural=entry["name"],
+                        short_names=entry.get("shortNames") or (),
+                        namespaced=entry["namespaced"],
                     )
                     resources.setdefault(resource.name, resource)
         return list(resources.values())

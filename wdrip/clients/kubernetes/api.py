@@ -90,8 +90,8 @@ class ClusterApi(ApiTransport):
 
     def node(self, name: str) -> NodeState | None:
         """Return the Node of that name, without its lease, or None."""
-        found = self.node_object(name)
-        return None if found is None else node_state(found, manages_pod_network=self.manages_pod_network)
+        node = self.node_object(name)
+        return None if node is None else node_state(node, manages_pod_network=self.manages_pod_network)
 
     def node_object(self, name: str) -> Json | None:
         return self._read(f"{NODES}/{name}", f"read node {name}")
@@ -120,10 +120,10 @@ class ClusterApi(ApiTransport):
         from kubernetes.client import ApiextensionsV1Api
 
         with translate_errors(f"read CRD {name}"):
-            found = ApiextensionsV1Api(self._api).read_custom_resource_definition(
+            crd = ApiextensionsV1Api(self._api).read_custom_resource_definition(
                 name, _request_timeout=REQUEST_SECONDS
             )
-        conditions = (found.status.conditions if found.status else None) or []
+        conditions = (crd.status.conditions if crd.status else None) or []
         return any(condition.type == "Established" and condition.status == "True" for condition in conditions)
 
     def crd(self, name: str) -> Json | None:
@@ -156,18 +156,20 @@ class ClusterApi(ApiTransport):
         """
         version, kind, metadata = manifest["apiVersion"], manifest["kind"], manifest["metadata"]
         action = f"apply {kind} {metadata['name']}"
-        served = f"/apis/{version}" if "/" in version else f"/api/{version}"
+        root = f"/apis/{version}" if "/" in version else f"/api/{version}"
         # A group without a version is served, too, and has no resources.
-        resources = self._call("GET", served, action).get("resources", ())
+        resources = self._call("GET", root, action).get("resources", ())
         # Names with a slash are parts of an object, such as its status.
-        found = next(
+        api_resource = next(
             (resource for resource in resources if resource["kind"] == kind and "/" not in resource["name"]),
             None,
         )
-        if found is None:
+        if api_resource is None:
             raise NotFoundError(f"cannot {action}: {version} has no kind {kind}")
-        namespace = f"namespaces/{metadata.get('namespace') or 'default'}/" if found["namespaced"] else ""
-        path = f"{served}/{namespace}{found['name']}/{quote(metadata['name'])}"
+        namespace = (
+            f"namespaces/{metadata.get('namespace') or 'default'}/" if api_resource["namespaced"] else ""
+        )
+        path = f"{root}/{namespace}{api_resource['name']}/{quote(metadata['name'])}"
         query = f"fieldManager={manager}&force=true"
         self._send(
             "PATCH", f"{path}?{query}", action, json.dumps(_with_default_protocols(manifest)), kind=_APPLY
@@ -194,8 +196,8 @@ class ClusterApi(ApiTransport):
 
     def node_images(self, name: str) -> frozenset[str]:
         """Return the full names of the images that a Node reports; empty if the Node does not exist."""
-        found = self._read(f"{NODES}/{name}", f"read the images of node {name}") or {}
-        images = found.get("status", {}).get("images") or ()
+        node = self._read(f"{NODES}/{name}", f"read the images of node {name}") or {}
+        images = node.get("status", {}).get("images") or ()
         return frozenset(name for image in images for name in image.get("names") or ())
 
     def list_node_leases(self) -> list[Json]:
@@ -248,8 +250,8 @@ class ClusterApi(ApiTransport):
         if kind not in ("Deployment", "ReplicaSet", "StatefulSet"):
             return None
         path = f"/apis/apps/v1/namespaces/{quote(namespace)}/{kind.lower()}s/{quote(name)}"
-        found = self._read(path, f"read {kind} {namespace}/{name}")
-        return int(found["spec"].get("replicas", 1)) if found else 0
+        workload = self._read(path, f"read {kind} {namespace}/{name}")
+        return int(workload["spec"].get("replicas", 1)) if workload else 0
 
     def count_pods(self) -> Mapping[str, int]:
         """Count the pods that have not terminated, by Node name, from the server's cache."""
@@ -324,8 +326,8 @@ class ClusterApi(ApiTransport):
     def list_budgets(self) -> list[Json]:
         """List all PodDisruptionBudgets, each with its `apiVersion`."""
         version = self._policy_version
-        found = self._list(f"/apis/policy/{version}/poddisruptionbudgets", "list the disruption budgets")
-        return [{**budget, "apiVersion": f"policy/{version}"} for budget in found]
+        budgets = self._list(f"/apis/policy/{version}/poddisruptionbudgets", "list the disruption budgets")
+        return [{**budget, "apiVersion": f"policy/{version}"} for budget in budgets]
 
     def master_set(self) -> Json | None:
         return self._read(f"{MASTER_SETS}/{MASTER_SET_NAME}", "read the MasterSet")

@@ -16,10 +16,12 @@ def describe_object(manifest: Json) -> str:
     return f"{manifest['kind']} {manifest['metadata']['name']}"
 
 
-def is_ours(found: Json) -> bool | None:
+def is_ours(live_object: Json) -> bool | None:
     """True if wdrip manages any field of the object. None for a ServiceAccount without managedFields."""
-    managers = {entry.get("manager") for entry in found["metadata"].get("managedFields") or ()}
-    return FIELD_MANAGER in managers if managers or found["kind"] != "ServiceAccount" else None
+    managers = {entry.get("manager") for entry in live_object["metadata"].get("managedFields") or ()}
+    if not managers and live_object["kind"] == "ServiceAccount":
+        return None
+    return FIELD_MANAGER in managers
 
 
 class OwnObjectsApi(ObjectsApi):

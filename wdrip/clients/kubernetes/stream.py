@@ -189,11 +189,11 @@ class ClusterStream:
                 if size > MAX_BYTES:
                     break
                 with reject_malformed():
-                    change, found = _parse_event(line)
-                    metadata = found["metadata"]
-                    if change != "BOOKMARK":
-                        seen = _from_object(found, change == "DELETED")
-                        objects[seen.name] = seen
+                    event_type, body = _parse_event(line)
+                    metadata = body["metadata"]
+                    if event_type != "BOOKMARK":
+                        update = _from_object(body, event_type == "DELETED")
+                        objects[update.name] = update
                     elif metadata.get("annotations", {}).get("k8s.io/initial-events-end") == "true":
                         existing = [watched for watched in objects.values() if watched.item is not None]
                         return existing, str(metadata["resourceVersion"])
@@ -203,11 +203,11 @@ class ClusterStream:
         async with self._request(f"{_query_prefix(kind)}resourceVersion=0", LIST_SECONDS, kind) as response:
             text = await _read_body(response)
             with reject_malformed():
-                found = json.loads(text)
-                version = str(found["metadata"]["resourceVersion"])
+                body = json.loads(text)
+                version = str(body["metadata"]["resourceVersion"])
                 if kind.table:
-                    return [_from_row(row, version) for row in found["rows"] or ()], version
-                return [_from_object(item) for item in found["items"] or ()], version
+                    return [_from_row(row, version) for row in body["rows"] or ()], version
+                return [_from_object(item) for item in body["items"] or ()], version
 
     async def watch(self, kind: Kind, version: str) -> AsyncGenerator[WatchedObject | str, None]:
         """Yield the changes after `version` and each bookmark's version, until the server ends the watch."""
@@ -215,15 +215,17 @@ class ClusterStream:
         async with self._request(_query_prefix(kind) + query, LIST_SECONDS, kind, endless=True) as response:
             async for line in _read_lines(response):
                 with reject_malformed():
-                    change, found = _parse_event(line)
-                    if change == "BOOKMARK":
-                        seen: WatchedObject | str = str(found["metadata"]["resourceVersion"])
+                    event_type, body = _parse_event(line)
+                    if event_type == "BOOKMARK":
+                        update: WatchedObject | str = str(body["metadata"]["resourceVersion"])
                     elif kind.table:
-                        (row,) = found["rows"]
-                        seen = _from_row(row, str(found["metadata"]["resourceVersion"]), change == "DELETED")
+                        (row,) = body["rows"]
+                        update = _from_row(
+                            row, str(body["metadata"]["resourceVersion"]), event_type == "DELETED"
+                        )
                     else:
-                        seen = _from_object(found, change == "DELETED")
-                yield seen
+                        update = _from_object(body, event_type == "DELETED")
+                yield update
 
     @asynccontextmanager
     async def _request(
@@ -240,13 +242,13 @@ class ClusterStream:
         limits: Any = ClientTimeout(total=None, sock_connect=REACH_SECONDS)
         with _translate_errors():
             async with asyncio.timeout(seconds) as limit:
-                found = await self._api.call_api(
+                reply = await self._api.call_api(
                     "GET",
                     self._api.configuration.host + path,
                     header_params={"Accept": accept, "Accept-Encoding": "gzip"},
                     _request_timeout=limits,
                 )
-                response: ClientResponse = found.response
+                response: ClientResponse = reply.response
                 try:
                     if response.status != 200:
                         raise await _error_from_response(response, kind)
@@ -265,16 +267,17 @@ def _find_proxy(server: str) -> str | None:
 def _query_prefix(kind: Kind) -> str:
     """Return the kind's path and the start of a query, to which parameters can be appended."""
     columns = "includeObject=None&" if kind.table else ""
-    return f"{kind.path}?{columns}{kind.selector and kind.selector + '&'}"
+    selector = f"{kind.selector}&" if kind.selector else ""
+    return f"{kind.path}?{columns}{selector}"
 
 
 def _parse_event(line: bytes) -> tuple[str, Json]:
     """Return the event's type and object. Raises StreamError for an ERROR event."""
     event = json.loads(line)
-    change, found = event["type"], event["object"]
-    if change == "ERROR":
-        raise _error_from_status(found["code"], found.get("message") or "")
-    return change, found
+    event_type, body = event["type"], event["object"]
+    if event_type == "ERROR":
+        raise _error_from_status(body["code"], body.get("message") or "")
+    return event_type, body
 
 
 def _from_object(item: Json, gone: bool = False) -> WatchedObject:
@@ -313,24 +316,19 @@ async def _read_lines(response: "ClientResponse") -> AsyncIterator[bytes]:
 
 async def _error_from_response(response: "ClientResponse", kind: Kind | None) -> StreamError:
     """Convert an HTTP error response to a StreamError. An unexpected 404 or 410 counts as unreadable."""
-    pause = response.headers.get("Retry-After", "")
+    retry_after = response.headers.get("Retry-After", "")
     text = (await response.content.read(300)).decode(errors="replace")
-    unexpected = (404, 410) if kind is None else () if kind.may_be_unknown else (404,)
-    if response.status in unexpected:
+    may_be_unknown = kind is not None and kind.may_be_unknown
+    if (response.status == 404 and not may_be_unknown) or (response.status == 410 and kind is None):
         return StreamError(StreamProblem.UNREADABLE, f"{response.status} {text}")
     # API servers send seconds. A date, which others may send, would depend on two clocks.
-    return _error_from_status(response.status, text, float(pause) if pause.isdecimal() else None)
+    return _error_from_status(response.status, text, float(retry_after) if retry_after.isdecimal() else None)
 
 
-def _error_from_status(status: int, text: str, pause: float | None = None) -> StreamError:
-    found = {404: StreamProblem.NOT_SERVED, 410: StreamProblem.EXPIRED, 429: StreamProblem.THROTTLED}.get(
-        status
-    )
-    return StreamError(
-        found or (StreamProblem.FAILING if status >= 500 else StreamProblem.REFUSED),
-        f"{status} {text}",
-        pause,
-    )
+def _error_from_status(status: int, text: str, retry_after: float | None = None) -> StreamError:
+    problems = {404: StreamProblem.NOT_SERVED, 410: StreamProblem.EXPIRED, 429: StreamProblem.THROTTLED}
+    default = StreamProblem.FAILING if status >= 500 else StreamProblem.REFUSED
+    return StreamError(problems.get(status, default), f"{status} {text}", retry_after)
 
 
 @contextmanager

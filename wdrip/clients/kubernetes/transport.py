@@ -173,11 +173,12 @@ class ApiTransport:
 
 def _read_body(response: "HTTPResponse", action: str) -> bytes:
     """Read the body, limited in size and total time. The client's timeout applies only to each chunk."""
-    parts, size, until = list[bytes](), 0, time.monotonic() + RESPONSE_SECONDS
+    parts, size = list[bytes](), 0
+    deadline = time.monotonic() + RESPONSE_SECONDS
     while part := response.read1(2**16):
         parts.append(part)
         size += len(part)
-        if size > MAX_BYTES or time.monotonic() > until:
+        if size > MAX_BYTES or time.monotonic() > deadline:
             response.close()
             raise UnreadableError(f"cannot {action}: the response did not end after {size} bytes")
     return b"".join(parts)

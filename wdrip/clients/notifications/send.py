@@ -119,7 +119,8 @@ async def _send_email(receiver: Receiver, url: str, secret: str, message: Messag
 
 
 def _submit(receiver: Receiver, url: str, secret: str, message: Message) -> None:
-    mail, address, sender = EmailMessage(), urlsplit(url), receiver.sender or ""
+    address, sender = urlsplit(url), receiver.sender or ""
+    mail = EmailMessage()
     mail["Subject"], mail["From"], mail["To"] = message.title, sender, ", ".join(receiver.to)
     mail["Date"], mail["Message-ID"] = formatdate(), make_msgid(domain=sender.partition("@")[2])
     mail["Auto-Submitted"] = "auto-generated"
@@ -198,7 +199,8 @@ def _quote(answer: bytes, url: str, secret: str) -> str:
     """Return the start of a response, hiding the secret and the URL, which error pages often repeat."""
     text, address = answer.decode(errors="replace"), urlsplit(url)
     words = re.split(r"[/?&=#:@]", f"{address.netloc}/{address.path}/{address.query}")
-    for hidden in sorted({secret, *(word for word in words if len(word) > 5)} - {""}, key=len, reverse=True):
+    sensitive = {secret, *(word for word in words if len(word) > 5)} - {""}
+    for hidden in sorted(sensitive, key=len, reverse=True):
         text = text.replace(hidden, HIDDEN)
     return " ".join("".join(c if c.isprintable() else " " for c in text).split())[:_MAX_QUOTE]
 
@@ -222,6 +224,6 @@ def read_settings(config: WdripConfig) -> NotificationSettings:
         return NotificationSettings(section)
     temporal = connect_settings(config)
     host = str(temporal["target_host"]).rpartition(":")[0]
-    usual = "https://cloud.temporal.io" if host.endswith(_CLOUD_HOSTS) else f"http://{host}:8233"
-    web_ui = (section.web_ui or config.environment.get(ENV_WEB_UI) or usual).rstrip("/")
+    default_url = "https://cloud.temporal.io" if host.endswith(_CLOUD_HOSTS) else f"http://{host}:8233"
+    web_ui = (section.web_ui or config.environment.get(ENV_WEB_UI) or default_url).rstrip("/")
     return NotificationSettings(section, f"{web_ui}/namespaces/{quote(temporal['namespace'])}/workflows")

@@ -87,14 +87,14 @@ async def _await_connection(
 def connect_settings(config: WdripConfig) -> dict[str, Any]:
     """Return the arguments for `Client.connect`. Raises InvalidInput if a file cannot be read."""
     environment = config.environment
-    own = _section_settings(config)
-    ambient = _load_profile(environment)
+    section = _section_settings(config)
+    profile = _load_profile(environment)
     if any(environment.get(name) for name in _PROFILE_VARIABLES):
-        found = {**own, **ambient}
+        settings = {**section, **profile}
     else:
-        found = {**ambient, **own, **_load_profile(environment, disable_file=True)}
+        settings = {**profile, **section, **_load_profile(environment, disable_file=True)}
     defaults = Temporal()
-    return {"target_host": defaults.address, "namespace": defaults.namespace, **found}
+    return {"target_host": defaults.address, "namespace": defaults.namespace, **settings}
 
 
 def installation(config: WdripConfig) -> str:
@@ -106,8 +106,8 @@ def installation(config: WdripConfig) -> str:
     settings = connect_settings(config)
     target = str(settings["target_host"])
     host = target.rpartition(":")[0]
-    here = f" on {socket.gethostname()}" if host == "localhost" or host.startswith("127.") else ""
-    return f"{settings['namespace']} at {target}{here}"
+    host_suffix = f" on {socket.gethostname()}" if host == "localhost" or host.startswith("127.") else ""
+    return f"{settings['namespace']} at {target}{host_suffix}"
 
 
 async def namespace_id(service: HasService) -> str:
@@ -145,35 +145,35 @@ def is_this_installation(config: WdripConfig, owner: Owner) -> bool:
 
 def _load_profile(environment: Mapping[str, str], *, disable_file: bool = False) -> dict[str, Any]:
     try:
-        found = ClientConfig.load_client_connect_config(
+        settings = ClientConfig.load_client_connect_config(
             disable_file=disable_file, override_env_vars=dict(environment)
         )
     except (RuntimeError, ValueError) as error:
         remedy = "fix the file, or choose another with TEMPORAL_CONFIG_FILE and TEMPORAL_PROFILE"
         raise InvalidInput("temporal.toml", str(error).splitlines()[0], remedy) from None
-    return dict(found)
+    return dict(settings)
 
 
 def _section_settings(config: WdripConfig) -> dict[str, Any]:
     """Return only the settings that the section sets explicitly."""
     config.require_usable("temporal")
     section = config.file.temporal
-    found: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
     if "address" in section.model_fields_set:
-        found["target_host"] = section.address
+        settings["target_host"] = section.address
     if "namespace" in section.model_fields_set:
-        found["namespace"] = section.namespace
+        settings["namespace"] = section.namespace
     if section.api_key is not None:
-        found |= {"api_key": section.api_key.get_secret_value(), "tls": True}
+        settings |= {"api_key": section.api_key.get_secret_value(), "tls": True}
     if section.tls is not None:
         tls = section.tls
-        found["tls"] = TLSConfig(
+        settings["tls"] = TLSConfig(
             server_root_ca_cert=_read_pem_file(config, "serverCaFile", tls.server_ca_file),
             domain=tls.server_name,
             client_cert=_read_pem_file(config, "clientCertFile", tls.client_cert_file),
             client_private_key=_read_pem_file(config, "clientKeyFile", tls.client_key_file),
         )
-    return found
+    return settings
 
 
 def _read_pem_file(config: WdripConfig, field: str, path: str | None) -> bytes | None:
@@ -199,8 +199,8 @@ def _explain_connection_error(message: str, target: str, *, tls: bool) -> Invali
             f"{target} does not use TLS",
             "leave `tls` and `apiKey` out, or name a TLS port",
         )
-    if found := _BAD_TLS.search(message):
-        why = found["why"] or found["alert"] or message.rpartition(": ")[2]
+    if tls_error := _BAD_TLS.search(message):
+        why = tls_error["why"] or tls_error["alert"] or message.rpartition(": ")[2]
         return InvalidInput(
             "temporal.tls",
             f"no TLS connection to {target}: {why}",

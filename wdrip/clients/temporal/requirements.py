@@ -25,7 +25,7 @@ async def read_server_version(client: "Client") -> str:
         answer = await client.workflow_service.get_system_info(
             GetSystemInfoRequest(), retry=True, timeout=_TIMEOUT
         )
-        minor(answer.server_version)
+        minor(answer.server_version)  # Raises ValueError unless it is a version.
     except (RPCError, ValueError):
         return ""
     return answer.server_version

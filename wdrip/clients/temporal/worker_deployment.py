@@ -102,9 +102,9 @@ async def describe_deployment(client: "Client") -> Deployment:
     )
     if response is None:
         return Deployment()
-    found = response.worker_deployment_info
-    routing = found.routing_config
-    versions = [_parse_version(summary) for summary in found.version_summaries]
+    info = response.worker_deployment_info
+    routing = info.routing_config
+    versions = [_parse_version(summary) for summary in info.version_summaries]
     return Deployment(
         versions=tuple(
             sorted(versions, key=lambda version: (version.created, version.build_id), reverse=True)
@@ -112,7 +112,7 @@ async def describe_deployment(client: "Client") -> Deployment:
         current=routing.current_deployment_version.build_id,
         ramping=routing.ramping_deployment_version.build_id,
         percentage=routing.ramping_version_percentage,
-        propagated=found.routing_config_update_state != _PROPAGATING,
+        propagated=info.routing_config_update_state != _PROPAGATING,
         token=response.conflict_token,
     )
 
@@ -127,9 +127,10 @@ async def get_features(client: "Client", build_id: str) -> frozenset[str]:
     response = await _call_until_not_busy(
         lambda: service.describe_worker_deployment_version(request, timeout=_CALL_TIMEOUT)
     )
-    if response is None or _FEATURES not in (
-        entries := response.worker_deployment_version_info.metadata.entries
-    ):
+    if response is None:
+        return frozenset()
+    entries = response.worker_deployment_version_info.metadata.entries
+    if _FEATURES not in entries:
         return frozenset()
     try:
         return frozenset(map(str, json.loads(entries[_FEATURES].data)))
@@ -163,8 +164,8 @@ async def _call_until_not_busy(call: Callable[[], Awaitable[_Response]]) -> _Res
         except RPCError as error:
             if error.status is RPCStatusCode.NOT_FOUND:
                 return None
-            late = asyncio.get_running_loop().time() > deadline
-            if late or error.status is not RPCStatusCode.RESOURCE_EXHAUSTED:
+            timed_out = asyncio.get_running_loop().time() > deadline
+            if timed_out or error.status is not RPCStatusCode.RESOURCE_EXHAUSTED:
                 raise
         await asyncio.sleep(_BUSY_PAUSE_SECONDS)
 
@@ -242,18 +243,18 @@ async def _set_versioning_override(
 
 async def get_pinned_build(client: "Client", workflow_id: str) -> str:
     """Return the version that a workflow is pinned to; empty if it has ended. Raises RPCError."""
-    found = await describe_workflow(client, workflow_id)
-    running = found and found.status == WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_RUNNING
-    return pinned_build(found) if found and running else ""
+    workflow = await describe_workflow(client, workflow_id)
+    running = workflow and workflow.status == WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_RUNNING
+    return pinned_build(workflow) if workflow and running else ""
 
 
 async def open_workflows(client: "Client") -> list[OpenWorkflow]:
     """List wdrip's running workflows. The visibility store is a few seconds behind. Raises RPCError."""
     query = f"ExecutionStatus = 'Running' AND TaskQueue = '{names.TASK_QUEUE}'"
-    found = list[OpenWorkflow]()
+    workflows = list[OpenWorkflow]()
     async for workflow in client.list_workflows(query, rpc_timeout=_CALL_TIMEOUT):
         version = _keyword(workflow.search_attributes.get(_VERSION_ATTRIBUTE))
-        found.append(
+        workflows.append(
             OpenWorkflow(
                 id=workflow.id,
                 type=workflow.workflow_type,
@@ -262,7 +263,7 @@ async def open_workflows(client: "Client") -> list[OpenWorkflow]:
                 failing=bool(workflow.search_attributes.get(_PROBLEMS_ATTRIBUTE)),
             )
         )
-    return found
+    return workflows
 
 
 def pinned_build(workflow: WorkflowExecutionInfo) -> str:
@@ -274,12 +275,12 @@ def _keyword(values: object) -> str:
     return str(values[0]) if isinstance(values, list | tuple) and values else ""
 
 
-def _parse_version(found: WorkerDeploymentInfo.WorkerDeploymentVersionSummary) -> Version:
+def _parse_version(summary: WorkerDeploymentInfo.WorkerDeploymentVersionSummary) -> Version:
     return Version(
-        build_id=found.deployment_version.build_id,
-        state=_STATES.get(found.status, VersionState.INACTIVE),
-        created=found.create_time.ToDatetime(UTC),
-        activated=_to_datetime(found.first_activation_time),
+        build_id=summary.deployment_version.build_id,
+        state=_STATES.get(summary.status, VersionState.INACTIVE),
+        created=summary.create_time.ToDatetime(UTC),
+        activated=_to_datetime(summary.first_activation_time),
     )
 
 

@@ -83,8 +83,8 @@ async def query_workflow(
         execution=WorkflowExecution(workflow_id=workflow_id),
         query=WorkflowQuery(query_type=query),
     )
-    found = await service.workflow_service.query_workflow(request, retry=True, timeout=within)
-    return read_answer(answer, found.query_result.payloads[0].data)
+    response = await service.workflow_service.query_workflow(request, retry=True, timeout=within)
+    return read_answer(answer, response.query_result.payloads[0].data)
 
 
 async def query_in_full(

@@ -50,8 +50,8 @@ class EncryptedObject:
 
 def cluster_secrets(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:
     """List the secrets of one cluster or of all, including those of recoveries in progress."""
-    found = _list_encrypted(bucket, f"{names.SECRETS_PREFIX}{cluster}")
-    return [encrypted for encrypted in found if cluster in ("", encrypted.cluster)]
+    objects = _list_encrypted(bucket, f"{names.SECRETS_PREFIX}{cluster}")
+    return [encrypted for encrypted in objects if cluster in ("", encrypted.cluster)]
 
 
 def backup_secrets(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:
@@ -61,8 +61,8 @@ def backup_secrets(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:
 
 def cluster_names(bucket: Bucket) -> list[str]:
     """List the names of all clusters that have an index entry, secrets or backups."""
-    entries = (found.key.removeprefix(names.CLUSTERS_PREFIX) for found in bucket.list(names.CLUSTERS_PREFIX))
-    folders = (found.key.removeprefix(_BACKUPS).partition("/")[0] for found in bucket.list(_BACKUPS))
+    entries = (info.key.removeprefix(names.CLUSTERS_PREFIX) for info in bucket.list(names.CLUSTERS_PREFIX))
+    folders = (info.key.removeprefix(_BACKUPS).partition("/")[0] for info in bucket.list(_BACKUPS))
     with_secrets = (encrypted.cluster for encrypted in cluster_secrets(bucket))
     return sorted({*(entry.removesuffix(".json") for entry in entries), *folders, *with_secrets} - {""})
 
@@ -110,11 +110,13 @@ def verify_keys(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> Key
 
         for cluster in cluster_names(bucket):
             secrets = cluster_secrets(bucket, cluster)
-            own = [encrypted for encrypted in secrets if encrypted.key == names.secrets_key(cluster)]
-            result.clusters += count_decrypted(own)
-            count_decrypted([encrypted for encrypted in secrets if encrypted not in own])
+            current_secrets = [
+                encrypted for encrypted in secrets if encrypted.key == names.secrets_key(cluster)
+            ]
+            result.clusters += count_decrypted(current_secrets)
+            count_decrypted([encrypted for encrypted in secrets if encrypted not in current_secrets])
             result.backups += count_decrypted(backup_secrets(bucket, cluster))
-            result.damaged += _find_missing_secrets(bucket, cluster, has_secrets=bool(own))
+            result.damaged += _find_missing_secrets(bucket, cluster, has_secrets=bool(current_secrets))
             for name, region in copy_locations(bucket, cluster):
                 try:
                     second = open_bucket(name, region)
@@ -129,9 +131,7 @@ def verify_keys(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> Key
 
 
 def _list_encrypted(bucket: Bucket, prefix: str) -> list[EncryptedObject]:
-    return [
-        EncryptedObject(bucket, found.key) for found in bucket.list(prefix) if found.key.endswith(".sealed")
-    ]
+    return [EncryptedObject(bucket, info.key) for info in bucket.list(prefix) if info.key.endswith(".sealed")]
 
 
 def _try_decrypt(
@@ -157,7 +157,7 @@ def _try_decrypt(
 
 def _find_missing_secrets(bucket: Bucket, cluster: str, *, has_secrets: bool) -> list[str]:
     """Describe the secrets that a running cluster or a complete backup should have but does not."""
-    listed = {found.key for found in bucket.list(names.backup_folder(cluster))}
+    listed = {info.key for info in bucket.list(names.backup_folder(cluster))}
     dates = sorted({names.backup_date(cluster, key) for key in listed} - {""})
     keys = [
         names.backup_secrets_key(cluster, date)

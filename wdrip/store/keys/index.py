@@ -54,12 +54,12 @@ def key_reminders(bucket: Bucket) -> list[str]:
 
 def _has_encrypted_objects(bucket: Bucket) -> bool:
     prefixes = (names.SECRETS_PREFIX, f"{names.BACKUP_PREFIX}/")
-    return any(found.key.endswith(".sealed") for prefix in prefixes for found in bucket.list(prefix))
+    return any(info.key.endswith(".sealed") for prefix in prefixes for info in bucket.list(prefix))
 
 
 def _read_latest(bucket: Bucket) -> tuple[int, KeyIndex | None]:
     """Return the key index's latest revision number, and its content (None if missing or damaged)."""
-    listed = (found.key.removeprefix(names.KEY_INDEX_PREFIX) for found in bucket.list(names.KEY_INDEX_PREFIX))
+    listed = (info.key.removeprefix(names.KEY_INDEX_PREFIX) for info in bucket.list(names.KEY_INDEX_PREFIX))
     revision = max((int(name) for name in listed if name.isdecimal()), default=0)
     key = names.key_index_key(revision)
     content = bucket.get_first(key) if revision else None

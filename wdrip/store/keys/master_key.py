@@ -40,8 +40,10 @@ def derive_index(bucket: Bucket) -> KeyIndex | None:
         or {encrypted.cluster: encrypted for encrypted in backup_secrets(bucket)}.values()
     )
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
-        found = set(pool.map(lambda encrypted: read_key_id(bucket.get(encrypted.key) or b""), newest)) - {""}
-    return KeyIndex.of(found) if found else None
+        key_ids = set(pool.map(lambda encrypted: read_key_id(bucket.get(encrypted.key) or b""), newest)) - {
+            ""
+        }
+    return KeyIndex.of(key_ids) if key_ids else None
 
 
 def record_index(bucket: Bucket, index: KeyIndex) -> KeyIndex:
@@ -151,8 +153,10 @@ def usable_fingerprints(provider: Provider, bucket: Bucket) -> frozenset[str]:
     """Return the values of `BackupEntry.key_id` that the key file may be able to decrypt. They include
     retired keys, because a rotation re-encrypts a backup's secrets without updating its entry."""
     index = resolve_key_index(bucket) or KeyIndex()
-    own = frozenset(load_key(provider).ids)
-    return own.union(index.fingerprints(KeyState.RETIRED)) if own.intersection(index.active) else own
+    in_file = frozenset(load_key(provider).ids)
+    return (
+        in_file.union(index.fingerprints(KeyState.RETIRED)) if in_file.intersection(index.active) else in_file
+    )
 
 
 def list_encrypted_objects(bucket: Bucket) -> list[str]:

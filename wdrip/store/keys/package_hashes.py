@@ -31,7 +31,8 @@ def package_hash(entry: PackageEntry | AddonEntry) -> str:
 def sign_package(provider: Provider, bucket: Bucket, entry: PackageEntry | AddonEntry) -> None:
     """Add the package to the bucket's signed list. Raises InvalidInput if the key is not the bucket's."""
     key, item = require_key(provider, bucket), package_hash(entry)
-    signed = [*(other for other in read_signed(provider, bucket) if other != item), item][-MAX_SIGNED:]
+    others = [other for other in read_signed(provider, bucket) if other != item]
+    signed = [*others, item][-MAX_SIGNED:]
     content = json.dumps({"packages": signed}).encode()
     bucket.put(names.PACKAGE_HASHES_KEY, encrypt_object(content, key, names.PACKAGE_HASHES_KEY))
 
@@ -67,14 +68,13 @@ def require_trusted(
     pinned: the hashes of the packages that the cluster already trusts.
     original: the package that the cluster was created with.
     """
-    unsigned = not (pinned or provider.require_signed_packages)
-    if unsigned and original is not None:
+    allow_unsigned = not (pinned or provider.require_signed_packages)
+    if allow_unsigned and original is not None:
         # A cluster that predates signing keeps trusting its package when another of that name is signed.
         pinned = (package_hash(original),)
     for entry in entries:
-        if package_hash(entry) in pinned or is_trusted(
-            entry, read_signed(provider, bucket), unsigned=unsigned
-        ):
+        is_pinned = package_hash(entry) in pinned
+        if is_pinned or is_trusted(entry, read_signed(provider, bucket), unsigned=allow_unsigned):
             continue
         if isinstance(entry, AddonEntry):
             option = f"--addon {entry.name.partition('-v')[0]}"

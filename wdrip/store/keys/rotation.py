@@ -90,24 +90,24 @@ class Rotation:
 
     def add_key(self) -> tuple[str, bool]:
         """Add a key, or resume with the pending one. Return its fingerprint and whether it is new."""
-        keys, before = self._require_keys()
-        if before.rotating_to:
-            return before.rotating_to, False
-        new = MasterKey.generate()
+        keys, initial_index = self._require_keys()
+        if initial_index.rotating_to:
+            return initial_index.rotating_to, False
+        new_key = MasterKey.generate()
         # Write the file first: the bucket must never name a key that exists nowhere.
-        replace_file(self._path, keys.with_key(new))
+        replace_file(self._path, keys.with_key(new_key))
 
         def with_new_key(latest: KeyIndex | None) -> KeyIndex:
-            latest = latest or before
-            if latest.rotating_to == new.id:
+            latest = latest or initial_index
+            if latest.rotating_to == new_key.id:
                 # This run's own write, whose response was lost.
                 return latest
-            if latest.rotating_to or latest.active != before.active:
+            if latest.rotating_to or latest.active != initial_index.active:
                 raise self._concurrent_rotation_error()
-            return latest.with_pending(new.id)
+            return latest.with_pending(new_key.id)
 
         update_index(self.bucket, with_new_key)
-        return new.id, True
+        return new_key.id, True
 
     def activate(self, fingerprint: str) -> None:
         """Wait until every running worker has the key, then make it the active key.
@@ -207,7 +207,7 @@ class Rotation:
             result.left[encrypted.url] = "immutable"
             return
         folder = encrypted.key.rpartition("/")[0] + "/"
-        if encrypted.date and [found.key for found in bucket.list(folder)] == [encrypted.key]:
+        if encrypted.date and [info.key for info in bucket.list(folder)] == [encrypted.key]:
             # Retention removed the backup between the read and the write.
             bucket.delete(encrypted.key)
             return
@@ -251,15 +251,17 @@ class Rotation:
     def _wait(self, subject: str, blockers: Callable[[], list[str]], remedy: str) -> None:
         """Poll until `blockers` returns nothing, and report changes. Raises PermanentError on timeout."""
         deadline, reported = time.monotonic() + self.timeout, list[str]()
-        while found := blockers():
+        while reasons := blockers():
             if time.monotonic() >= deadline:
                 raise PermanentError(
                     f"the rotation is not finished: waited {self.timeout:.0f} s for {subject}: "
-                    f"{abbreviate_list(found, 5)}; {remedy}; then run `wdrip key rotate` again"
+                    f"{abbreviate_list(reasons, 5)}; {remedy}; then run `wdrip key rotate` again"
                 )
-            if found != reported:
-                self.notify(f"waiting up to {self.timeout:.0f} s for {subject}: {abbreviate_list(found, 5)}")
-                reported = found
+            if reasons != reported:
+                self.notify(
+                    f"waiting up to {self.timeout:.0f} s for {subject}: {abbreviate_list(reasons, 5)}"
+                )
+                reported = reasons
             time.sleep(PAUSE_SECONDS)
             self._renew_lock()
 
@@ -270,15 +272,15 @@ class Rotation:
             raise self._concurrent_rotation_error() from None
 
     def _read_reports(self) -> Iterator[WorkerKeys]:
-        for found in self.bucket.list(names.KEY_REPORTS_PREFIX):
-            content = self.bucket.get(found.key)
+        for info in self.bucket.list(names.KEY_REPORTS_PREFIX):
+            content = self.bucket.get(info.key)
             with suppress(NotUnderstoodError):
                 if content is not None:
-                    yield read_stored(WorkerKeys, content, found.key)
+                    yield read_stored(WorkerKeys, content, info.key)
 
     def _delete_reports(self) -> None:
-        for found in list(self.bucket.list(names.KEY_REPORTS_PREFIX)):
-            self.bucket.delete(found.key)
+        for info in list(self.bucket.list(names.KEY_REPORTS_PREFIX)):
+            self.bucket.delete(info.key)
 
     def _concurrent_rotation_error(self) -> WdripError:
         return InvalidInput(

@@ -65,12 +65,12 @@ class Lock:
 
     def _acquire(self) -> None:
         """Write this holder's marker. Raises LockedError if a conflicting marker has not expired."""
-        own, began = self._prefix + self._holder, time.time()
+        own_marker, began = self._prefix + self._holder, time.time()
         # A cluster whose bucket is gone can still be deleted.
         with suppress(NotFoundError):
-            self._bucket.put(own, b"")
-        markers = {found.key: found.modified for found in self._bucket.list(self._prefix)}
-        now = markers.pop(own, None)
+            self._bucket.put(own_marker, b"")
+        markers = {info.key: info.modified for info in self._bucket.list(self._prefix)}
+        now = markers.pop(own_marker, None)
         for key, modified in markers.items():
             by_rotation = key.removeprefix(self._prefix).startswith(_ROTATION)
             if now is not None and now - modified > LEASE:

@@ -58,11 +58,8 @@ class KeyWatch:
         needed, others = self._providers(config)
         if not needed and not others:
             config.require_usable("providers")
-        if (
-            needed
-            and not needed[0].generates_key
-            and all(is_missing(provider.encryption_key_file) for provider in needed)
-        ):
+        cannot_generate = needed and not needed[0].generates_key
+        if cannot_generate and all(is_missing(provider.encryption_key_file) for provider in needed):
             raise _not_ready_error(needed[0].key, generation_disabled_error(needed[0].encryption_key_file))
         for key, error in (await self._check_all(needed)).items():
             if not _is_key_error(error):
@@ -102,16 +99,16 @@ class KeyWatch:
 
     def _providers(self, config: WdripConfig) -> tuple[list[Provider], list[Provider]]:
         """Return the providers whose key is required, and the other providers whose key file exists."""
-        only = None
+        selected = None
         # Activities name their provider, so a worker does not depend on the context.
         with suppress(InvalidInput):
-            only = config.current_provider_key if config.environment.get(ENV_CONTEXT) else None
+            selected = config.current_provider_key if config.environment.get(ENV_CONTEXT) else None
         needed, others = list[Provider](), list[Provider]()
         for entry in config.file.providers:
             # Skip a provider that has no access key, or whose key file is below an unknown `~user`.
             with suppress(InvalidInput, RuntimeError):
                 provider = config.provider(entry.name)
-                if only in (None, entry.name):
+                if selected in (None, entry.name):
                     needed.append(provider)
                 elif not is_missing(provider.encryption_key_file):
                     others.append(provider)
@@ -130,8 +127,8 @@ class KeyWatch:
                 return TemporaryError(f"unexpected {type(error).__name__}: {error}")
             return None
 
-        found = await asyncio.gather(*(find_problem(provider) for provider in providers))
-        return {provider.key: error for provider, error in zip(providers, found, strict=True) if error}
+        errors = await asyncio.gather(*(find_problem(provider) for provider in providers))
+        return {provider.key: error for provider, error in zip(providers, errors, strict=True) if error}
 
     def _check(self, provider: Provider) -> None:
         """Raise InvalidInput unless the key file has the active key. During a rotation, report its keys."""

@@ -63,7 +63,8 @@ def node_state(
     ready = _HEALTH.get(condition.get("status", ""), Health.UNKNOWN)
     if not manages_pod_network and _NETWORK_NOT_READY.match(condition.get("message") or ""):
         ready = Health.HEALTHY
-    labels, cordon = node["metadata"].get("labels") or {}, _find_wdrip_cordon(node)
+    labels = node["metadata"].get("labels") or {}
+    cordon = _find_wdrip_cordon(node)
     annotations = get_map(node, "metadata", "annotations")
     return NodeState(
         name=node["metadata"]["name"],
@@ -92,9 +93,8 @@ def node_state(
 
 def _is_paused(node: Json) -> bool:
     """True if the pause annotation is set and not `false`, so that a misspelled `true` also counts."""
-    return (
-        str(get_map(node, "metadata", "annotations").get(names.ANNOTATION_PAUSED, False)).lower() != "false"
-    )
+    value = get_map(node, "metadata", "annotations").get(names.ANNOTATION_PAUSED, "false")
+    return str(value).lower() != "false"
 
 
 def _find_wdrip_cordon(node: Json) -> Json:
@@ -102,9 +102,9 @@ def _find_wdrip_cordon(node: Json) -> Json:
 
     wdrip never modifies an existing cordon, so it does not become the manager of a user's cordon.
     """
-    entries = (
-        get_list(node["metadata"], "managedFields") if get_map(node, "spec").get("unschedulable") else []
-    )
+    if not get_map(node, "spec").get("unschedulable"):
+        return {}
+    entries = get_list(node["metadata"], "managedFields")
     own = (entry for entry in entries if entry.get("manager") == FIELD_MANAGER)
     return next((entry for entry in own if "f:unschedulable" in get_map(entry, "fieldsV1", "f:spec")), {})
 
@@ -116,29 +116,31 @@ def lease_renewal(lease: Json) -> datetime | None:
 
 def is_crashing(starts: Iterable[datetime], lease_renewed: datetime | None) -> bool:
     """True if a kubelet or its machine is in a restart loop. Lease and Events use the same clock."""
-    last = sorted(starts)[-CRASH_LOOP_STARTS:]
-    if lease_renewed is None or len(last) < CRASH_LOOP_STARTS:
+    last_starts = sorted(starts)[-CRASH_LOOP_STARTS:]
+    if lease_renewed is None or len(last_starts) < CRASH_LOOP_STARTS:
         return False
-    longest = max(later - earlier for earlier, later in pairwise(last))
-    return longest <= MAX_CRASH_INTERVAL and lease_renewed - last[-1] < max(longest, _MIN_STABLE_RUN)
+    longest_run = max(later - earlier for earlier, later in pairwise(last_starts))
+    return longest_run <= MAX_CRASH_INTERVAL and lease_renewed - last_starts[-1] < max(
+        longest_run, _MIN_STABLE_RUN
+    )
 
 
 def oom_victims_by_node(events: Iterable[Json]) -> dict[str, tuple[str, ...]]:
     """Return the processes that the OOM killer has killed, by Node name."""
-    found: dict[str, set[str]] = {}
+    victims: dict[str, set[str]] = {}
     for event in events:
         processes = _VICTIM.findall(event.get("message") or "")
-        found.setdefault(event["involvedObject"]["name"], set()).update(processes)
-    return {name: tuple(sorted(processes)) for name, processes in found.items()}
+        victims.setdefault(event["involvedObject"]["name"], set()).update(processes)
+    return {name: tuple(sorted(processes)) for name, processes in victims.items()}
 
 
 def starts_by_node(events: Iterable[Json]) -> dict[str, list[datetime]]:
     """Return the start times of each kubelet, by Node name."""
-    found: dict[str, list[datetime]] = {}
+    starts: dict[str, list[datetime]] = {}
     for event in events:
         if (at := parse_time(event.get("lastTimestamp") or event.get("eventTime"))) is not None:
-            found.setdefault(event["involvedObject"]["name"], []).append(at)
-    return found
+            starts.setdefault(event["involvedObject"]["name"], []).append(at)
+    return starts
 
 
 def node_capacity(

@@ -140,8 +140,8 @@ def _why_not_ready(pod: Json) -> str:
     if status.get("phase") == "Running" and ready.get("status", "True") == "True":
         return ""
     containers = (*get_list(status, "initContainerStatuses"), *get_list(status, "containerStatuses"))
-    states = (_unschedulable_condition(pod), *(get_map(one, "state", "waiting") for one in containers), ready)
-    for state in states:
+    waiting_states = [get_map(container, "state", "waiting") for container in containers]
+    for state in (_unschedulable_condition(pod), *waiting_states, ready):
         if state.get("reason"):
             return ": ".join(filter(None, (state["reason"], state.get("message"))))
     return f"its phase is {status.get('phase') or 'Pending'}"
@@ -152,12 +152,11 @@ def _find_writable_host_path(spec: Json) -> str:
         mount for container in get_list(spec, "containers") for mount in get_list(container, "volumeMounts")
     ]
     writable = {mount["name"] for mount in mounts if not mount.get("readOnly")}
-    sources = (
-        get_map(volume, "hostPath") for volume in get_list(spec, "volumes") if volume["name"] in writable
-    )
-    return next(
-        (one["path"] for one in sources if one and one.get("type") not in ("Socket", "CharDevice")), ""
-    )
+    for volume in get_list(spec, "volumes"):
+        source = get_map(volume, "hostPath")
+        if volume["name"] in writable and source and source.get("type") not in ("Socket", "CharDevice"):
+            return str(source["path"])
+    return ""
 
 
 def _effective_requests(spec: Json) -> dict[str, int]:
@@ -216,7 +215,7 @@ def _spread_constraints(metadata: Json, spec: Json) -> Iterable[PodRule]:
     for constraint in get_list(spec, "topologySpreadConstraints"):
         if constraint.get("whenUnsatisfiable", "DoNotSchedule") != "DoNotSchedule":
             continue
-        same = tuple(
+        same_labels = tuple(
             Requirement(key=key, operator="In", values=(labels[key],))
             for key in constraint.get("matchLabelKeys") or ()
             if key in labels
@@ -225,7 +224,7 @@ def _spread_constraints(metadata: Json, spec: Json) -> Iterable[PodRule]:
         yield PodRule(
             kind="spread",
             topology=constraint.get("topologyKey", ""),
-            pods=selector and Selector(requirements=(*selector.requirements, *same)),
+            pods=selector and Selector(requirements=(*selector.requirements, *same_labels)),
             namespaces=(metadata["namespace"],),
             max_skew=constraint.get("maxSkew") or 1,
             min_domains=constraint.get("minDomains") or 1,
@@ -262,8 +261,8 @@ def _find_local_data(annotations: Json, spec: Json) -> str:
 
 
 def _first_match(expression: re.Pattern[str], text: str) -> str:
-    found = expression.search(text)
-    return found.group() if found else ""
+    match = expression.search(text)
+    return match.group() if match else ""
 
 
 def _unschedulable_condition(pod: Json) -> Json:

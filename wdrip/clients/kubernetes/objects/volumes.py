@@ -27,7 +27,7 @@ def volume_states(volumes: Iterable[Json], claims: Iterable[Json]) -> tuple[Volu
     Generic ephemeral volumes are left out, because they end with their pod like an `emptyDir`.
     """
     metadata = {
-        f"{one['metadata']['namespace']}/{one['metadata']['name']}": one["metadata"] for one in claims
+        f"{pvc['metadata']['namespace']}/{pvc['metadata']['name']}": pvc["metadata"] for pvc in claims
     }
     states = []
     for volume in filter(_has_data, volumes):
@@ -60,7 +60,8 @@ def with_volumes(
     terms, drivers = dict[tuple[str, str], tuple[Selector, ...]](), dict[tuple[str, str], str]()
     ephemeral = set[tuple[str, str]]()
     for claim in claims:
-        key, spec = (claim["metadata"]["namespace"], claim["metadata"]["name"]), claim["spec"]
+        key = (claim["metadata"]["namespace"], claim["metadata"]["name"])
+        spec = claim["spec"]
         volume = existing.get(spec.get("volumeName"))
         terms[key] = _volume_terms(volume) if volume else ()
         if _is_ephemeral(claim["metadata"]):
@@ -74,15 +75,17 @@ def with_volumes(
     def add_volumes(pod: PodState) -> PodState:
         if not pod.claims:
             return pod
-        own = [(pod.namespace, claim) for claim in pod.claims]
-        attached = Counter(f"{ATTACHABLE_VOLUMES_PREFIX}{drivers[key]}" for key in own if drivers.get(key))
+        claim_keys = [(pod.namespace, claim) for claim in pod.claims]
+        attached = Counter(
+            f"{ATTACHABLE_VOLUMES_PREFIX}{drivers[key]}" for key in claim_keys if drivers.get(key)
+        )
         # The replacement of a running pod gets new ephemeral volumes, wherever it runs.
-        lasting = [key for key in own if not (pod.node and key in ephemeral)]
-        found = {
-            "volumes": tuple(filter(None, (terms.get(key) for key in lasting))),
+        persistent = [key for key in claim_keys if not (pod.node and key in ephemeral)]
+        update = {
+            "volumes": tuple(filter(None, (terms.get(key) for key in persistent))),
             "requests": {**pod.requests, **attached},
         }
-        return pod.model_copy(update=found)
+        return pod.model_copy(update=update)
 
     return tuple(map(add_volumes, pods))
 

@@ -84,7 +84,9 @@ def _find_last_progress(timeline: Timeline) -> datetime | None:
     None if the newest snapshot was taken without continuous backup.
     """
     history = timeline.snapshots[0].history if timeline.snapshots else ""
-    recorded = list(takewhile(lambda e: e.settings_digest and e.history == history, timeline.snapshots))
+    recorded = list(
+        takewhile(lambda entry: entry.settings_digest and entry.history == history, timeline.snapshots)
+    )
     if not recorded:
         return None
     return max([recorded[-1].uploaded_at, *(span.end for span in timeline.spans if span.history == history)])
@@ -148,7 +150,8 @@ def plan_delta_retention(
     candidates = [entry for entry in timeline.snapshots[1:] if entry.date in wanted]
     for entry in candidates[: MAX_BASES - 1]:
         oldest = _find_oldest_revisions([*bases, entry])
-        needed = (s for s in timeline.spans if s.last_revision > oldest.get(s.history, s.last_revision))
+        retained = (span for span in timeline.spans if span.history in oldest)
+        needed = (span for span in retained if span.last_revision > oldest[span.history])
         if sum(span.size for span in needed) > MAX_RETAINED_BYTES:
             break
         bases.append(entry)
@@ -157,7 +160,7 @@ def plan_delta_retention(
     used = [entry for entry in timeline.snapshots if entry.date in in_use]
     for history, revision in _find_oldest_revisions([*bases, *used]).items():
         # A manifest stays complete, or its deleted deltas would count as recoverable.
-        later = (s for s in timeline.spans if s.history == history and s.last_revision > revision)
+        later = (span for span in timeline.spans if span.history == history and span.last_revision > revision)
         expired[history] = min([revision, *(span.first_revision - 1 for span in later)])
     # Only its entry keeps a recovery from replaying the deltas.
     if bases and (doubted := find_doubt(timeline.snapshots, bases[0].history)):
@@ -169,7 +172,9 @@ def _select_bases(timeline: Timeline, cutoff: datetime, window: timedelta) -> It
     """Yield the first snapshot of each chain, of each part of the window, and of new versions or keys."""
     seconds = (window / BASES_PER_WINDOW).total_seconds()
     for chain in timeline.chains:
-        groups = groupby(chain.bases, lambda e: (e.taken_at.timestamp() // seconds, e.settings_digest))
+        groups = groupby(
+            chain.bases, lambda entry: (entry.taken_at.timestamp() // seconds, entry.settings_digest)
+        )
         bases = [next(group) for _, group in groups]
         ends = [*(base.uploaded_at for base in bases[1:]), chain.end]
         yield from (base for base, end in zip(bases, ends, strict=True) if end > cutoff)
@@ -177,4 +182,5 @@ def _select_bases(timeline: Timeline, cutoff: datetime, window: timedelta) -> It
 
 def _find_oldest_revisions(entries: Collection[BackupEntry]) -> dict[str, int]:
     """Return the lowest revision of these snapshots in each history."""
-    return {e.history: e.revision for e in sorted(entries, key=lambda e: -e.revision) if e.history}
+    descending = sorted(entries, key=lambda entry: -entry.revision)
+    return {entry.history: entry.revision for entry in descending if entry.history}

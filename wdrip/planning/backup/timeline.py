@@ -67,12 +67,12 @@ class Chain:
     def ranges(self) -> list[Range]:
         """Its periods, without those in which a master's clock was wrong."""
         # A snapshot has the state of some time between `taken_at` and `uploaded_at`.
-        earliest, ranges = self.bases[0].uploaded_at, []
+        earliest = self.bases[0].uploaded_at
+        ranges = []
         for position, (timed, group) in enumerate(groupby(self.spans, lambda span: span.timed)):
             spans = list(group)
-            period = Range(
-                self.history, max(earliest, spans[0].start) if position else earliest, spans[-1].end
-            )
+            start = earliest if position == 0 else max(earliest, spans[0].start)
+            period = Range(self.history, start, spans[-1].end)
             if timed and period.first_second <= period.end:
                 ranges.append(period)
         return ranges
@@ -105,8 +105,9 @@ class Timeline:
         chains = []
         for spans in group_consecutive(self.spans):
             first, last = spans[0].first_revision - 1, spans[-1].last_revision
-            own = (entry for entry in reversed(self.snapshots) if entry.history == spans[0].history)
-            bases = sorted((e for e in own if first <= e.revision <= last), key=lambda entry: entry.revision)
+            snapshots = (entry for entry in reversed(self.snapshots) if entry.history == spans[0].history)
+            bases = [entry for entry in snapshots if first <= entry.revision <= last]
+            bases.sort(key=lambda entry: entry.revision)
             if bases and bases[0].revision < last:
                 following = (span for span in spans if span.last_revision > bases[0].revision)
                 chains.append(Chain(tuple(bases), tuple(following)))
@@ -208,9 +209,8 @@ def _is_clock_right(delta: Delta, previous: Span | None, snapshots: Sequence[Bac
         return delay >= -CLOCK_TOLERANCE
     # Either the clock is behind, or the bucket was unreachable. Only in the second case does the time agree
     # with everything that has an earlier revision. The recorder's time stands still after a jump backwards.
-    earlier = [
-        e.taken_at for e in snapshots if e.history == delta.history and e.revision < delta.last_revision
-    ]
+    same_history = (entry for entry in snapshots if entry.history == delta.history)
+    earlier = [entry.taken_at for entry in same_history if entry.revision < delta.last_revision]
     if previous is not None:
         if not previous.timed or delta.started_at == delta.ended_at == previous.end:
             return False
@@ -244,9 +244,9 @@ def locate_revision(timeline: Timeline, history: str, revision: int) -> Chain:
         return chain
     reached = [(chain.history, chain.last_revision, chain.end) for chain in timeline.chains]
     reached += [(entry.history, entry.revision, entry.uploaded_at) for entry in timeline.snapshots]
-    before = max((found for found in reached if found[0] == history and found[1] < revision), default=None)
-    cause = timeline.describe_gap(history, before[1]) if before else "no earlier snapshot is retained"
-    near = before[2] if before else datetime.min.replace(tzinfo=UTC)
+    earlier = [(last, time) for other, last, time in reached if other == history and last < revision]
+    last_revision, near = max(earlier, default=(0, datetime.min.replace(tzinfo=UTC)))
+    cause = timeline.describe_gap(history, last_revision) if earlier else "no earlier snapshot is retained"
     raise InvalidInput("--at", f"revision {revision} cannot be recovered: {cause}", _suggest(timeline, near))
 
 

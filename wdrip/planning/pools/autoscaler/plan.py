@@ -71,15 +71,18 @@ def plan_autoscaling(
         template = _find_template(pool, facts, workload, observation.machines)
         if template is None:
             continue
-        own, taints = [node for node in workload.nodes if node.pool == pool.name], pool.spec.taints
-        starting |= {node.name for node in own if is_starting(node, taints, facts.newest_schedulable, now)}
+        pool_nodes = [node for node in workload.nodes if node.pool == pool.name]
+        taints = pool.spec.taints
+        starting |= {
+            node.name for node in pool_nodes if is_starting(node, taints, facts.newest_schedulable, now)
+        }
         base = _describe_pool(plane, with_effective_size(plane, pool), bounds, facts, template)
         machines = plane.machines_by_pool.get(pool.name, ())
         upcoming = (
             *base.upcoming,
             *(machine.zone_id for machine in machines if machine.node_name in starting),
         )
-        stuck = find_stuck_node(own, taints, facts.newest_schedulable, now)
+        stuck = find_stuck_node(pool_nodes, taints, facts.newest_schedulable, now)
         scaled.append(replace(base, upcoming=upcoming, stuck=stuck, zone_labels=zone_labels))
     if not scaled:
         return {}
@@ -189,13 +192,6 @@ def _describe_pool(
     ]
     count = Counter(machine.zone_id for machine in machines.active)
     zones = zones_for(pool.spec, plane.config.iaas.all_zones)
-    rollout = find_rollout(plane, pool)
-    due = {machine.instance_id for machine in rollout.due}
-    new = [
-        machine.node_name
-        for machine in machines.active
-        if rollout.is_active and machine.instance_id not in due
-    ]
     return ScaledPool(
         name=pool.name,
         bounds=effective_bounds(plane, pool, bounds),
@@ -213,20 +209,28 @@ def _describe_pool(
         zonal_failure=backoff.why_zonal_launch_failed(plane, pool),
         unavailable=backoff.why_unavailable(plane, pool, facts),
         limited_to_one=AWAITING_FIRST_GPU if facts.gpus and not facts.allocatable else "",
-        unremovable=dict.fromkeys(new, "outdated machines go first")
-        | {
-            machine.node_name: pause[1].detail or "its drain timed out"
-            for machine in machines.active
-            if (pause := backoff.removal_backoff(plane, machine, facts))
-        }
-        | {
-            machine.node_name: "it has a subscription"
-            if machine.subscribed_until
-            else _describe_data(plane.node_data(machine))
-            for machine in machines.active
-            if plane.why_held(machine)
-        },
+        unremovable=_find_unremovable(plane, pool, facts, machines.active),
     )
+
+
+def _find_unremovable(
+    plane: ControlPlane, pool: NodePoolState, facts: PoolObservation, machines: Sequence[MachineState]
+) -> dict[str, str]:
+    """Return why the autoscaler must not remove a machine now, by Node name."""
+    rollout = find_rollout(plane, pool)
+    outdated = {machine.instance_id for machine in rollout.due}
+    reasons = {}
+    for machine in machines:
+        if machine.subscribed_until:
+            reasons[machine.node_name] = "it has a subscription"
+        elif plane.why_held(machine):
+            reasons[machine.node_name] = _describe_data(plane.node_data(machine))
+        elif retry := backoff.removal_backoff(plane, machine, facts):
+            _, failure = retry
+            reasons[machine.node_name] = failure.detail or "its drain timed out"
+        elif rollout.is_active and machine.instance_id not in outdated:
+            reasons[machine.node_name] = "outdated machines go first"
+    return reasons
 
 
 def _describe_data(data: NodeData) -> str:
@@ -243,14 +247,14 @@ def _find_template(
     The size is measured on a Node of the same type, else estimated, else taken from any Node of the pool.
     """
     types = {machine.node_name: machine.instance_type for machine in machines}
-    own = [node for node in workload.nodes if node.pool == pool.name and node.ready]
+    pool_nodes = [node for node in workload.nodes if node.pool == pool.name and node.ready]
     allocatable = facts.allocatable or facts.estimated_allocatable
-    if allocatable is None and own:
-        allocatable = own[0].allocatable
+    if allocatable is None and pool_nodes:
+        allocatable = pool_nodes[0].allocatable
     if allocatable is None or not workload.nodes:
         return None
-    same_type = [node for node in own if types.get(node.name) == facts.instance_type]
-    sample = (same_type or own or workload.nodes)[0]
+    same_type = [node for node in pool_nodes if types.get(node.name) == facts.instance_type]
+    sample = (same_type or pool_nodes or workload.nodes)[0]
     daemons = [pod for pod in workload.pods if pod.node == sample.name and pod.owner == "DaemonSet"]
     labels = {**workload.node_labels, names.TAG_NODE_POOL: pool.name, INSTANCE_TYPE: facts.instance_type}
     return build_template(pool.spec, labels, allocatable, daemons)

@@ -58,19 +58,23 @@ class ScaleDown:
     def decide(self, pods_expected: bool) -> ScalingDecision:
         """Choose the machines to remove. pods_expected: pending pods will soon run on existing machines."""
         pool = self.pool
-        own = [
+        schedulable = [
             node for node in self.nodes if node.pool == pool.name and node.ready and not node.unschedulable
         ]
         # A Node stays under-used until it is cordoned, so a refused removal is retried without a new wait.
         since = {
             node.name: min(pool.memory.under_used_since.get(node.name, self.now), self.now)
-            for node in own
+            for node in schedulable
             if not node.scale_down_disabled and self._utilization(node) < UNDER_USED_BELOW
         }
         if pool.desired > pool.bounds.max:
             reason = f"max is {pool.bounds.max}"
             return ScalingDecision(desired=pool.bounds.max, reason=reason, under_used_since=since)
-        due = [node for node in own if node.name in since and since[node.name] + UNDER_USED_FOR <= self.now]
+        due = [
+            node
+            for node in schedulable
+            if node.name in since and since[node.name] + UNDER_USED_FOR <= self.now
+        ]
         removable = [node for node in due if node.name not in pool.unremovable]
         blocker = self._why_blocked(pods_expected)
         if removable and not blocker:

@@ -193,11 +193,11 @@ class Strategy(Document):
         """Return `maxSurge` and `maxUnavailable` as numbers for a pool of this size; never both 0."""
         surge, unavailable = self.max_surge, self.max_unavailable
         if isinstance(surge, str):
-            surge = -(-size * int(surge[:-1]) // 100)
+            surge = -(-size * int(surge[:-1]) // 100)  # Rounded up.
         if isinstance(unavailable, str):
             unavailable = size * int(unavailable[:-1]) // 100
         surge = min(surge, size)
-        return surge, unavailable if surge else max(unavailable, 1)
+        return (surge, unavailable) if surge else (0, max(unavailable, 1))
 
 
 class AutoscalingBounds(Document):

@@ -111,15 +111,15 @@ class StoredObjects(_Frozen):
         ended: names of NodePools that are terminating because their CRD was deleted, not because a user
         deleted them.
         """
-        found = list(node_pools)
+        manifests = list(node_pools)
         deleted = [
             name
-            for pool in found
+            for pool in manifests
             if "deletionTimestamp" in pool["metadata"]
             and not pool["spec"].get("deletionProtection")
             and (name := pool["metadata"]["name"]) not in ended
         ]
-        pools = [StoredObject.of(pool) for pool in found if pool["metadata"]["name"] not in deleted]
+        pools = [StoredObject.of(pool) for pool in manifests if pool["metadata"]["name"] not in deleted]
         stored, room = list[StoredObject](), MAX_BYTES
         for pool in sorted(pools, key=lambda pool: (pool.bytes, pool.name)):
             room -= pool.bytes
@@ -148,10 +148,11 @@ class StoredObjects(_Frozen):
         """
         present = {*new.deleted, *new.left_out, *(pool.name for pool in new.node_pools)}
         lost = {pool.name for pool in self.node_pools} - present
-        if self.definitions and self.definitions != new.definitions and lost:
+        crds_changed = self.definitions and self.definitions != new.definitions
+        if crds_changed and lost:
             return self
-        before = set(self.deleted).intersection(ended)
-        return new.model_copy(update={"deleted": tuple(sorted({*new.deleted, *before}))})
+        deleted_earlier = set(self.deleted).intersection(ended)
+        return new.model_copy(update={"deleted": tuple(sorted({*new.deleted, *deleted_earlier}))})
 
     def with_terminating(self, terminating: Iterable[StoredObject]) -> "StoredObjects":
         """Return this copy updated with the NodePools that are terminating because their CRD was deleted.

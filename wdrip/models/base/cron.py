@@ -55,7 +55,8 @@ class Cron:
             if not _FIELD.fullmatch(text):
                 raise ValueError(f"has a {name} with invalid syntax: {text}")
             alone = [text if index == position else "*" for position in range(len(fields))]
-            if (name == "day of week" and _SUNDAY_AS_SEVEN.search(text)) or not _is_valid(" ".join(alone)):
+            has_weekday_seven = name == "day of week" and _SUNDAY_AS_SEVEN.search(text)
+            if has_weekday_seven or not _is_valid(" ".join(alone)):
                 raise ValueError(f"has the {name} outside {limits}: {text}")
         self._fields = tuple(_RANGE_OF_ONE.sub(r"\1", field) for field in fields)
         if not _is_valid(" ".join(self._fields)):
@@ -73,16 +74,16 @@ class Cron:
         """Return the latest matching time in UTC up to `moment`, or None if there is none in eight years."""
         moment = moment.astimezone(UTC)
         after = moment.replace(second=0, microsecond=0) + timedelta(minutes=1)
-        found = next(CronSim(" ".join(self._fields), after, reverse=True), None)
-        return found if found is not None and moment - found < _MAX_INTERVAL else None
+        occurrence = next(CronSim(" ".join(self._fields), after, reverse=True), None)
+        return occurrence if occurrence is not None and moment - occurrence < _MAX_INTERVAL else None
 
     def first_after(self, moment: datetime) -> datetime:
         """Return the next matching time, in the time zone of `moment`. Raises ValueError if there is none."""
-        for found in CronSim(" ".join(self._fields), moment):
+        for occurrence in CronSim(" ".join(self._fields), moment):
             # In the hour that repeats when clocks go back, cronsim returns its first occurrence. Python
             # compares times of one zone by their wall clock, so only the timestamps show that.
-            if found.timestamp() > moment.timestamp():
-                return found
+            if occurrence.timestamp() > moment.timestamp():
+                return occurrence
         raise ValueError("matches no date")
 
 
@@ -110,8 +111,8 @@ def _normalize_weekdays(part: str) -> str:
     numeric = _replace_names(part, _WEEKDAYS, 0)
     if "-SUN" in part.upper():
         numeric = re.sub(r"(?<=[1-7])-0", "-7", numeric)
-    if found := _UP_TO_SEVEN.fullmatch(numeric):
-        days = {day % 7 for day in range(int(found[1] or 7), 8, int(found[2] or 1))}
+    if match := _UP_TO_SEVEN.fullmatch(numeric):
+        days = {day % 7 for day in range(int(match[1] or 7), 8, int(match[2] or 1))}
         return ",".join(map(str, sorted(days)))
     return numeric
 

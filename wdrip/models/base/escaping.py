@@ -18,12 +18,12 @@ def escape_controls(text: str) -> str:
 
     Messages quote machines and webhooks, which must not move the cursor or reorder what a terminal shows.
     """
-    return _CONTROL.sub(lambda found: found[0].encode("unicode_escape").decode(), text)
+    return _CONTROL.sub(lambda match: match[0].encode("unicode_escape").decode(), text)
 
 
 def escape_json_controls(serialized: str) -> str:
     """Return equivalent JSON without the control characters that `ensure_ascii=False` leaves in it."""
-    return _CONTROL_IN_JSON.sub(lambda found: f"\\u{ord(found[0]):04x}", serialized)
+    return _CONTROL_IN_JSON.sub(lambda match: f"\\u{ord(match[0]):04x}", serialized)
 
 
 def escape_markdown(text: str, *, keep_code: bool = False) -> str:
@@ -33,8 +33,8 @@ def escape_markdown(text: str, *, keep_code: bool = False) -> str:
     """
     line = escape_controls(" ".join(text.split()))
 
-    def escape(found: re.Match[str]) -> str:
-        is_punctuation = found[0] in ".)" and not _LIST_NUMBER.fullmatch(line, 0, found.start())
-        return found[0] if found.lastgroup == "code" or is_punctuation else f"\\{found[0]}"
+    def escape(match: re.Match[str]) -> str:
+        is_punctuation = match[0] in ".)" and not _LIST_NUMBER.fullmatch(line, 0, match.start())
+        return match[0] if match.lastgroup == "code" or is_punctuation else f"\\{match[0]}"
 
     return (_CODE_OR_MARKUP if keep_code else _ANY_MARKUP).sub(escape, line)

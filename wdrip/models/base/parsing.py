@@ -179,20 +179,17 @@ def read_with_warnings(
     if result is not None and not reader.problems:
         return result, tuple(_to_warning(warning, source) for warning in warnings.values())
     # If both the reader and the model object to a value, report the reader's problem, which is the cause.
-    found = {problem.location: problem for problem in reader.problems[:_MAX_PROBLEMS]}
-    for problem in (*found.values(), *problems):
-        if (
-            problem.line is None
-            and problem.problem != "is unknown"
-            and (warning := warnings.get(problem.location))
-        ):
-            found[problem.location] = replace(warning, remedy=warning.remedy.removesuffix(OR_QUOTE))
-    others = [_add_cause(problem, root, model) for problem in problems if problem.location not in found]
+    causes = {problem.location: problem for problem in reader.problems[:_MAX_PROBLEMS]}
+    for problem in (*causes.values(), *problems):
+        is_about_value = problem.line is None and problem.problem != "is unknown"
+        if is_about_value and (warning := warnings.get(problem.location)):
+            causes[problem.location] = replace(warning, remedy=warning.remedy.removesuffix(OR_QUOTE))
+    others = [_add_cause(problem, root, model) for problem in problems if problem.location not in causes]
     lines = Lines.of(source, is_public)
     raise _to_invalid_input(
         [
             _hide_stray_text(_locate(problem, root, lines), root, source)
-            for problem in (*found.values(), *others)
+            for problem in (*causes.values(), *others)
         ]
     ) from None
 
@@ -222,9 +219,9 @@ def validate_as_user_input(model: type[BaseModel]) -> Callable[[Any], Any]:
     return read
 
 
-def _to_warning(found: FieldProblem, source: Source) -> FileWarning:
-    place = source.name if found.line is None else f"{source.name}, line {found.line + 1}"
-    return FileWarning(found.location, found.problem, f"{found.remedy} ({place})", found.unusable)
+def _to_warning(warning: FieldProblem, source: Source) -> FileWarning:
+    place = source.name if warning.line is None else f"{source.name}, line {warning.line + 1}"
+    return FileWarning(warning.location, warning.problem, f"{warning.remedy} ({place})", warning.unusable)
 
 
 def _validate(model: type[Model], document: Mapping[str, Any]) -> tuple[Model | None, list[FieldProblem]]:
@@ -238,24 +235,25 @@ def _validate(model: type[Model], document: Mapping[str, Any]) -> tuple[Model | 
 
 def _describe_errors(errors: Sequence[ErrorDetails], model: type[BaseModel]) -> Iterator[FieldProblem]:
     """Convert pydantic's errors, unknown keys first: a misspelled key is often why another is missing."""
-    meant = set[Location]()
+    suggested = set[Location]()
     for error in errors:
         if error["type"] == "extra_forbidden":
             *above, written = error["loc"]
             known = _shape_at(model, tuple(above)).keys
-            near = _find_similar_key(str(written), known)
-            meant.add((*above, near))
-            remedy = f"did you mean `{near}`?" if near else f"known here: {', '.join(known)}"
+            similar = _find_similar_key(str(written), known)
+            suggested.add((*above, similar))
+            remedy = f"did you mean `{similar}`?" if similar else f"known here: {', '.join(known)}"
             yield FieldProblem(error["loc"], "is unknown", remedy)
     for error in errors:
-        if error["type"] != "extra_forbidden" and (error["type"] != "missing" or error["loc"] not in meant):
+        is_misspelled = error["type"] == "missing" and error["loc"] in suggested
+        if error["type"] != "extra_forbidden" and not is_misspelled:
             yield _describe_error(error, model)
 
 
 def _find_similar_key(written: str, known: Sequence[str]) -> str:
     by_lower_case = {key.lower(): key for key in known}
-    near = get_close_matches(re.split("[:：]", written[:100].strip())[0].lower(), by_lower_case, n=1)
-    return by_lower_case[near[0]] if near else ""
+    similar = get_close_matches(re.split("[:：]", written[:100].strip())[0].lower(), by_lower_case, n=1)
+    return by_lower_case[similar[0]] if similar else ""
 
 
 def _describe_error(error: ErrorDetails, model: type[BaseModel]) -> FieldProblem:
@@ -292,7 +290,8 @@ def _add_cause(problem: FieldProblem, root: Node, model: type[BaseModel]) -> Fie
     is_name = is_other_script(text) and not is_key and not lacks_keys
     cause = (None if is_name else find_lookalike(text)) or find_variable(text)
     key = re.match(r"([\w-]+):(?!//)\S", text)
-    if cause is None and key and (is_key or (lacks_keys and (not shape.keys or key[1] in shape.keys))):
+    is_expected_key = key and lacks_keys and (not shape.keys or key[1] in shape.keys)
+    if cause is None and key and (is_key or is_expected_key):
         cause = "lacks the space after a colon", "write `key: value`"
     if cause is None and shape.is_list and node.plain and re.match(r"-\S", text or _first_key(node)):
         cause = DASH_WITHOUT_SPACE
@@ -311,9 +310,8 @@ def _first_key(node: Node) -> str:
 def _locate(problem: FieldProblem, root: Node, lines: Lines) -> FieldProblem:
     line = find_node(root, problem.location)[1] if problem.line is None else problem.line
     is_missing_at_top = problem.problem == _MESSAGES["missing"][0] and len(problem.location) == 1
-    return replace(
-        problem, remedy=f"{problem.remedy} ({lines.name if is_missing_at_top else lines.locate(line)})"
-    )
+    place = lines.name if is_missing_at_top else lines.locate(line)
+    return replace(problem, remedy=f"{problem.remedy} ({place})")
 
 
 def _hide_stray_text(problem: FieldProblem, root: Node, source: Source) -> FieldProblem:
@@ -328,8 +326,8 @@ def _hide_stray_text(problem: FieldProblem, root: Node, source: Source) -> Field
 
 
 def _to_invalid_input(problems: Sequence[FieldProblem]) -> InvalidInput:
-    found = [InvalidInput(_format_path(item.location), item.problem, item.remedy) for item in problems]
-    return found[0] if len(found) == 1 else SeveralInvalid(found[:_MAX_PROBLEMS])
+    errors = [InvalidInput(_format_path(item.location), item.problem, item.remedy) for item in problems]
+    return errors[0] if len(errors) == 1 else SeveralInvalid(errors[:_MAX_PROBLEMS])
 
 
 def _format_path(location: Location) -> str:

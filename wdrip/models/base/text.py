@@ -28,8 +28,8 @@ def truncate(text: str) -> str:
     """
     if len(text) <= MAX_TEXT_LENGTH:
         return text
-    if found := REFERENCE.search(text):
-        return _truncate_around(text, found.start(), found.end())
+    if reference := REFERENCE.search(text):
+        return _truncate_around(text, reference.start(), reference.end())
     mark = f" …({len(text)} characters, cut)… "
     return f"{text[: MAX_TEXT_LENGTH - _TAIL_LENGTH - len(mark)]}{mark}{text[-_TAIL_LENGTH:]}"
 
@@ -39,10 +39,10 @@ def _truncate_around(text: str, start: int, end: int) -> str:
     if _size(text) <= MAX_FAILURE_BYTES:
         return text
     quote = _encode(text[:start])[-QUOTE_BYTES:].decode(errors="ignore")
-    before, whole, after = text[: start - len(quote)], quote + text[start:end], text[end:]
-    room = MAX_FAILURE_BYTES - _size(whole)
+    before, preserved, after = text[: start - len(quote)], quote + text[start:end], text[end:]
+    room = MAX_FAILURE_BYTES - _size(preserved)
     before = truncate_bytes(before, max(room // 2, room - _size(after)))
-    return before + whole + truncate_bytes(after, room - _size(before))
+    return before + preserved + truncate_bytes(after, room - _size(before))
 
 
 def truncate_bytes(text: str, limit: int) -> str:

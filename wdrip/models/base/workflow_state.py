@@ -48,10 +48,10 @@ def read_workflow_state(
                 document = copy.deepcopy(document)
             problems = error.errors(include_url=False, include_input=False, include_context=False)
             # Remove the last items of a list first, so that the indexes of the others stay the same.
-            found = {
+            paths = {
                 _find_part_to_drop(problem["loc"], problem["type"], memory, notes) for problem in problems
             }
-            to_drop = sorted(found - {(), *needed}, key=_sort_key, reverse=True)
+            to_drop = sorted(paths - {(), *needed}, key=_sort_key, reverse=True)
             removed = [_remove(document, loc) for loc in to_drop]
             if not any(removed):
                 raise
@@ -67,14 +67,11 @@ def _find_part_to_drop(loc: _Loc, kind: str, memory: Collection[_Loc], notes: Co
     if kind == "extra_forbidden":
         return loc
     for number, part in enumerate(loc[:-1]):
-        if (
-            part in notes
-            and isinstance(loc[number + 1], int)
-            and _find_enclosing_path(loc[:number], memory) is not None
-        ):
+        is_list_item = part in notes and isinstance(loc[number + 1], int)
+        if is_list_item and _find_enclosing_path(loc[:number], memory) is not None:
             return loc[: number + 2]
-    below = _find_enclosing_path(loc[:-1], memory)
-    return () if below is None else loc[: len(below) + 1]
+    enclosing = _find_enclosing_path(loc[:-1], memory)
+    return () if enclosing is None else loc[: len(enclosing) + 1]
 
 
 def _find_enclosing_path(loc: _Loc, memory: Collection[_Loc]) -> _Loc | None:
@@ -88,11 +85,10 @@ def _remove(document: object, loc: _Loc) -> bool:
     *path, last = loc
     parent: Any = document
     for part in path:
-        inside = (isinstance(parent, dict) and part in parent) or (
-            isinstance(parent, list) and isinstance(part, int) and part < len(parent)
-        )
+        is_key = isinstance(parent, dict) and part in parent
+        is_index = isinstance(parent, list) and isinstance(part, int) and part < len(parent)
         # A location also contains the names of union members, which are not keys of the document.
-        parent = parent[part] if inside else parent
+        parent = parent[part] if is_key or is_index else parent
     if isinstance(parent, dict) and last in parent:
         del parent[last]
         return True

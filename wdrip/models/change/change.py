@@ -107,7 +107,8 @@ class Change(Stored):
 
     @property
     def stage_started(self) -> datetime:
-        return (self.stages[self.index - 1].finished if self.index else None) or self.started
+        previous_end = self.stages[self.index - 1].finished if self.index else None
+        return previous_end or self.started
 
     def describe(self) -> str:
         """Return the summary and the progress, e.g. `Kubernetes 1.36.8 to 1.37.3, stage 5 of 8`."""

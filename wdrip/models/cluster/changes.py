@@ -18,7 +18,7 @@ def begin_change(record: ClusterRecord, change: Change, template: Template | Non
     record = record.model_copy(
         update={"change": change, "first_zones": first_zones, "untagged": untagged_specs(record)}
     )
-    return _begin_stage(_write_for_rollout(record, template))
+    return _begin_stage(_apply_for_rollout(record, template))
 
 
 def finish_stage(record: ClusterRecord, now: datetime) -> ClusterRecord:
@@ -27,22 +27,22 @@ def finish_stage(record: ClusterRecord, now: datetime) -> ClusterRecord:
     if change is None or (stage := change.stage) is None:
         return record
     if change.phase is ChangePhase.STOPPING:
-        return _update(record, phase=ChangePhase.STOPPED, ended=now)
+        return _update_change(record, phase=ChangePhase.STOPPED, ended=now)
     if stage.kind.replaces_machines:
-        record = _update(record, previous=None)
+        record = _update_change(record, previous=None)
     elif stage.kind is StageKind.WRITE_CONFIG:
-        record = _write_for_rollout(record, stage.template)
+        record = _apply_for_rollout(record, stage.template)
     else:
-        record = _write(record, stage.template)
+        record = _apply_template(record, stage.template)
     stages = [*change.stages]
     stages[change.index] = stage.model_copy(update={"finished": now})
-    record = _update(record, index=change.index + 1, stages=stages)
+    record = _update_change(record, index=change.index + 1, stages=stages)
     if change.index + 1 < len(stages):
         return _begin_stage(record)
     # Drop the templates and packages to keep the record small. Only the titles are still needed.
     stages = [done.model_copy(update={"template": None, "package": None}) for done in stages]
-    record = _update(record, stages=stages, origin=Template(), previous=None)
-    return start_rollback_window(_update(record, phase=ChangePhase.DONE, ended=now, message=""), now)
+    record = _update_change(record, stages=stages, origin=Template(), previous=None)
+    return start_rollback_window(_update_change(record, phase=ChangePhase.DONE, ended=now, message=""), now)
 
 
 def stop_change(
@@ -52,7 +52,9 @@ def stop_change(
     # A WriteConfig that has failed may have written some of its objects.
     undo = template is not None or record.stage_kind is StageKind.WRITE_CONFIG
     phase = ChangePhase.STOPPING if undo else ChangePhase.STOPPED
-    return _update(_write(record, template), phase=phase, message=why, previous=None, ended=now)
+    return _update_change(
+        _apply_template(record, template), phase=phase, message=why, previous=None, ended=now
+    )
 
 
 def apply_step(record: ClusterRecord, step: Act, now: datetime) -> ClusterRecord:
@@ -95,20 +97,22 @@ def list_former_records(record: ClusterRecord) -> list[ClusterRecord]:
 
 def _begin_stage(record: ClusterRecord) -> ClusterRecord:
     stage = record.change.stage if record.change else None
-    return _write_for_rollout(record, stage.template) if stage and stage.kind.replaces_machines else record
+    return _apply_for_rollout(record, stage.template) if stage and stage.kind.replaces_machines else record
 
 
-def _write_for_rollout(record: ClusterRecord, template: Template | None) -> ClusterRecord:
+def _apply_for_rollout(record: ClusterRecord, template: Template | None) -> ClusterRecord:
     if template is None or record.change is None:
         return record
-    return _write(_update(record, previous=record.change.previous or record.template), template)
+    return _apply_template(
+        _update_change(record, previous=record.change.previous or record.template), template
+    )
 
 
-def _write(record: ClusterRecord, template: Template | None) -> ClusterRecord:
+def _apply_template(record: ClusterRecord, template: Template | None) -> ClusterRecord:
     return track_rollback(record, record.with_template(template))
 
 
-def _update(record: ClusterRecord, **fields: object) -> ClusterRecord:
+def _update_change(record: ClusterRecord, **fields: object) -> ClusterRecord:
     return record.model_copy(update={"change": record.change and record.change.model_copy(update=fields)})
 
 
@@ -119,19 +123,13 @@ def track_rollback(before: ClusterRecord, after: ClusterRecord) -> ClusterRecord
     window stays open while worker nodes are rolled back, which can take days.
     """
     old, new, rollback = before.software, after.software, before.way_back
-    if (
-        rollback
-        and old == new
-        and before.worker_software is None
-        and after.worker_software == rollback.old.software
-    ):
+    workers_roll_back = (
+        rollback and before.worker_software is None and after.worker_software == rollback.old.software
+    )
+    if rollback and workers_roll_back and old == new:
         return after.model_copy(update={"way_back": rollback.model_copy(update={"until": None})})
-    if (
-        old is None
-        or new is None
-        or old.versions == new.versions
-        or (rollback and rollback.old.software == new)
-    ):
+    masters_roll_back = rollback and rollback.old.software == new
+    if old is None or new is None or old.versions == new.versions or masters_roll_back:
         return after
     rollback = WayBack(
         old=Release(software=old, config=before.config), new=Release(software=new, config=after.config)

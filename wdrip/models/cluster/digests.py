@@ -58,12 +58,13 @@ class DesiredSpecs:
 
     def is_behind_cluster(self, tag: str, pool: NodePoolSpec) -> bool:
         """True if a worker node is outdated in what it inherits from the cluster, such as the package."""
-        made = tag.partition(".")[0] or self.untagged.workers
-        if tag and not made.endswith(self.setups.get(pool.setup or "", "")):
+        current = tag.partition(".")[0] or self.untagged.workers
+        if tag and not current.endswith(self.setups.get(pool.setup or "", "")):
             return True
+        # The parts are software, image, disk and machine. A pool may have its own image and disk.
         inherited = (True, not pool.infra.image_id, pool.infra.disk is None, True)
-        parts = zip(inherited, made.split("-"), self.workers.split("-"), strict=False)
-        return any(counts and actual != desired for counts, actual, desired in parts)
+        parts = zip(inherited, current.split("-"), self.workers.split("-"), strict=False)
+        return any(is_inherited and actual != desired for is_inherited, actual, desired in parts)
 
     def is_behind_version(self, tag: str) -> bool:
         """True if a worker node has another version of Kubernetes or of the container runtime."""
@@ -128,10 +129,11 @@ def tag_with_new_disk(record: ClusterRecord, tag: str, *, master: bool) -> str:
     Empty if the machine has no tag and needs none.
     """
     untagged = untagged_specs(record)
-    made = tag or (untagged.masters if master else untagged.workers)
-    software = (master_digest if master else worker_digest)(record).partition("-")[0]
-    new = f"{software}-{made.partition('-')[2]}"
-    return tag if new == made else new
+    current = tag or (untagged.masters if master else untagged.workers)
+    desired = master_digest(record) if master else worker_digest(record)
+    software = desired.partition("-")[0]
+    new = f"{software}-{current.partition('-')[2]}"
+    return tag if new == current else new
 
 
 def runs_package(record: ClusterRecord, tag: str, role: str, package: PackageEntry) -> bool:
@@ -148,8 +150,8 @@ def made_from(record: ClusterRecord, tag: str) -> ClusterRecord:
     software = (tag or untagged_specs(record).masters).partition("-")[0]
     change = record.change
     templates = [change.origin, *(stage.template for stage in change.stages)] if change else []
-    earlier = accumulate(templates, ClusterRecord.with_template, initial=record)
-    return next((found for found in earlier if master_digest(found).startswith(software)), record)
+    states = accumulate(templates, ClusterRecord.with_template, initial=record)
+    return next((state for state in states if master_digest(state).startswith(software)), record)
 
 
 def _setup_digests(record: ClusterRecord) -> dict[str, str]:

@@ -85,9 +85,9 @@ class Versions(Stored):
 
     @classmethod
     def of_package(cls, package: PackageEntry) -> "Versions":
-        found = package.versions
-        runtime = f"containerd {found.containerd}"
-        return cls(kubernetes=f"v{found.kubernetes}", etcd=f"v{found.etcd}", runtime=runtime)
+        versions = package.versions
+        runtime = f"containerd {versions.containerd}"
+        return cls(kubernetes=f"v{versions.kubernetes}", etcd=f"v{versions.etcd}", runtime=runtime)
 
 
 class ClusterKey(BaseModel):
@@ -181,19 +181,23 @@ class ClusterRecord(Stored):
         """Return the record with the template applied and the derived fields updated. Settings are kept."""
         if template is None:
             return self
-        new: dict[str, object] = {"asked": self._requested_versions(template)}
+        update: dict[str, object] = {"asked": self._requested_versions(template)}
         if config := template.config:
             settings = {name: getattr(self.config, name) for name in SETTING_FIELDS}
-            new["config"] = config.model_copy(update=settings)
+            update["config"] = config.model_copy(update=settings)
         if software := template.software:
-            new |= {"software": software, "package": software.name, "actual": Versions.of_package(software)}
+            update |= {
+                "software": software,
+                "package": software.name,
+                "actual": Versions.of_package(software),
+            }
         if template.addon_packages is not None:
-            new["addon_packages"] = template.addon_packages
+            update["addon_packages"] = template.addon_packages
         if template.transition is not None:
-            new["transition"] = None if template.transition == Transition() else template.transition
+            update["transition"] = None if template.transition == Transition() else template.transition
         workers = template.worker_software or self.worker_software
-        new["worker_software"] = None if workers == (software or self.software) else workers
-        return self.model_copy(update=new)
+        update["worker_software"] = None if workers == (software or self.software) else workers
+        return self.model_copy(update=update)
 
     def _requested_versions(self, template: Template) -> Versions:
         """Return the requested versions, updated first from the template's package, then from its config."""
@@ -202,9 +206,8 @@ class ClusterRecord(Stored):
         asked = self.asked
         for old, new in ((self.actual, packaged), (Versions.of_config(self.config), written)):
             if old and new:
-                asked = asked.model_copy(
-                    update={name: value for name, value in new if value != getattr(old, name, None)}
-                )
+                changed = {name: value for name, value in new if value != getattr(old, name, None)}
+                asked = asked.model_copy(update=changed)
         return asked
 
     @property

@@ -579,7 +579,8 @@ class ClusterConfig(StoredDocument):
 
     @model_validator(mode="after")
     def _validate_node_capacity(self) -> Self:
-        network, needed = self.network, MASTERS_EXPECTED + max(self.iaas.worker_count, 1)
+        network = self.network
+        needed = MASTERS_EXPECTED + max(self.iaas.worker_count, 1)
         room = cidrs.node_capacity(network.podcidr, network.net_mask)
         if room < needed:
             mask = network.podcidr.prefixlen + (needed - 1).bit_length()

@@ -44,11 +44,11 @@ _COMMON_YEARS = (2021, 2022, 2023, 2025, 2026, 2027, 2029)
 
 def find_reversed_offset(zone: str) -> tuple[str, str] | None:
     """Return a problem and a remedy for a zone such as `Etc/GMT+8`, which looks like UTC+8 but is UTC-8."""
-    found = re.fullmatch(r"Etc/GMT\+([1-9][0-9]?)", zone.strip())
-    if found is None:
+    match = re.fullmatch(r"Etc/GMT\+([1-9][0-9]?)", zone.strip())
+    if match is None:
         return None
-    problem = f"is UTC-{found[1]}, because the names in `Etc` have the opposite sign"
-    return problem, f"write a city such as Asia/Shanghai, or Etc/GMT-{found[1]} for UTC+{found[1]}"
+    problem = f"is UTC-{match[1]}, because the names in `Etc` have the opposite sign"
+    return problem, f"write a city such as Asia/Shanghai, or Etc/GMT-{match[1]} for UTC+{match[1]}"
 
 
 class MaintenanceWindow(StoredDocument):

@@ -94,11 +94,11 @@ def parse_manifests(field: str, source: Source) -> Iterator[Manifest]:
                     raise InvalidInput(field, problem, f"{remedy} ({lines.locate(line)})")
                 yield Manifest(file=PurePath(name).name, content=item)
     except yaml.MarkedYAMLError as error:
-        found = syntax_error(error, _lines(source, error.problem_mark.line if error.problem_mark else 0))
-        raise InvalidInput(field, f"{name} {found.problem}", found.remedy) from None
+        invalid = syntax_error(error, _lines(source, error.problem_mark.line if error.problem_mark else 0))
+        raise InvalidInput(field, f"{name} {invalid.problem}", invalid.remedy) from None
     except NodeError as error:
-        found = error.in_file(_lines(source, error.line))
-        raise InvalidInput(field, f"{name} {found.problem}", found.remedy) from None
+        invalid = error.in_file(_lines(source, error.line))
+        raise InvalidInput(field, f"{name} {invalid.problem}", invalid.remedy) from None
     if is_empty:
         raise InvalidInput(field, f"{name} has no object", "leave it out")
 
@@ -129,7 +129,8 @@ def _objects(document: Any) -> Iterator[Any]:
     is_list = isinstance(kind, str) and kind.endswith("List")
     items = document.get("items", False) if isinstance(document, dict) else False
     if not isinstance(items, list) and not (is_list and items is None):
-        yield from () if document is None else (document,)
+        if document is not None:
+            yield document
         return
     for item in items or ():
         # The API server leaves the type out of the items of a typed list.

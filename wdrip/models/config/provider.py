@@ -319,7 +319,9 @@ class WdripConfig:
             current = self.current_provider_key
         # An unusable value of the current provider is reported as an error instead.
         shown = [
-            found for found in self.file_warnings if not (found.unusable and self._is_in(found, current))
+            warning
+            for warning in self.file_warnings
+            if not (warning.unusable and self._is_about_provider(warning, current))
         ]
         lines = permission_warnings(self.path, self.mode) + format_warnings(shown)
         for entry in self.file.providers:
@@ -348,7 +350,7 @@ class WdripConfig:
                 raise
             return expand_home(text, self.environment).absolute()
 
-    def _is_in(self, warning: FileWarning, provider_key: str | None) -> bool:
+    def _is_about_provider(self, warning: FileWarning, provider_key: str | None) -> bool:
         """True if the warning is about the provider that this key selects."""
         keys = [entry.name for entry in self.file.providers]
         return provider_key in keys and warning.location[:2] == ("providers", keys.index(provider_key))
@@ -356,9 +358,9 @@ class WdripConfig:
     def require_usable(self, *section: str | int) -> None:
         """Raise InvalidInput if a section such as `temporal` has a value that would fail every request."""
         errors = [
-            found.as_error()
-            for found in self.file_warnings
-            if found.unusable and found.location[: len(section)] == section
+            warning.as_error()
+            for warning in self.file_warnings
+            if warning.unusable and warning.location[: len(section)] == section
         ]
         if errors:
             raise errors[0] if len(errors) == 1 else SeveralInvalid(errors)
@@ -367,13 +369,12 @@ class WdripConfig:
         """Raise InvalidInput if an edit has broken the `temporal` section or a previously usable provider."""
         self.require_usable("temporal")
         for entry in previous.file.providers:
-            if (found := self._find_unusable(entry.name)) and not previous._find_unusable(entry.name):
-                raise found.as_error()
+            if (warning := self._find_unusable(entry.name)) and not previous._find_unusable(entry.name):
+                raise warning.as_error()
 
     def _find_unusable(self, key: str) -> FileWarning | None:
-        return next(
-            (found for found in self.file_warnings if found.unusable and self._is_in(found, key)), None
-        )
+        unusable = (warning for warning in self.file_warnings if warning.unusable)
+        return next((warning for warning in unusable if self._is_about_provider(warning, key)), None)
 
     @property
     def current_provider_key(self) -> str:

@@ -18,10 +18,10 @@ _NOTE = re.compile(r"[（【，。；、]|\([^()]*\)$|[,;]$|[A-Za-z0-9][\u4e00-\
 
 def _normalize_disk_size(text: str) -> str:
     text = unicodedata.normalize("NFKC", text)
-    found = re.fullmatch(r"0*([0-9]{1,9}) ?(?:gi?b?)?", text, re.IGNORECASE)
-    if found is None and re.fullmatch(r"\d{10,}\D*", text):
+    match = re.fullmatch(r"0*([0-9]{1,9}) ?(?:gi?b?)?", text, re.IGNORECASE)
+    if match is None and re.fullmatch(r"\d{10,}\D*", text):
         raise field_error("is not a size that ECS offers", "write one such as 40G")
-    return f"{found[1]}G" if found else text
+    return f"{match[1]}G" if match else text
 
 
 def wrap_certificates(text: str) -> str:
@@ -33,9 +33,10 @@ def wrap_certificates(text: str) -> str:
         return text
     lines = []
     for number, part in enumerate(_CERTIFICATE.split(text)):
-        lines += (
-            [_BEGIN, *re.findall(".{1,64}", "".join(part.split())), _END] if number % 2 else [part.strip()]
-        )
+        if number % 2:  # Every second part is the body of a certificate.
+            lines += [_BEGIN, *re.findall(".{1,64}", "".join(part.split())), _END]
+        else:
+            lines.append(part.strip())
     return "".join(f"{line}\n" for line in lines if line)
 
 
@@ -51,11 +52,11 @@ def validate_bucket(value: object) -> object:
 
 def find_host_mistake(text: str) -> Cause | None:
     """Find a host that has only digits and dots, but is not a valid IP address."""
-    if found := _NUMERIC_HOST.match(text):
+    if match := _NUMERIC_HOST.match(text):
         try:
-            ip_address(found[1])
+            ip_address(match[1])
         except ValueError:
-            problem = "is not an IP address" if found[1] == text else "has a host that is not an IP address"
+            problem = "is not an IP address" if match[1] == text else "has a host that is not an IP address"
             return problem, "write four numbers from 0 to 255, without leading zeros"
     return None
 
@@ -70,10 +71,10 @@ def find_url_mistake(text: str) -> Cause | None:
 
 
 def _find_region_mistake(text: str) -> Cause | None:
-    if found := re.fullmatch(r"oss-([a-z]{2}-[a-z0-9-]+?)(-internal)?(\.aliyuncs\.com)?", text):
-        return "is the name of an OSS endpoint, not a region id", f"write {found[1]}"
-    if found := re.fullmatch(r"([a-z]{2}-[a-z]+)-[a-z]|([a-z]{2}-[a-z]+-[0-9])[a-z]", text):
-        return "is a zone id, not a region id", f"write {found[1] or found[2]}"
+    if match := re.fullmatch(r"oss-([a-z]{2}-[a-z0-9-]+?)(-internal)?(\.aliyuncs\.com)?", text):
+        return "is the name of an OSS endpoint, not a region id", f"write {match[1]}"
+    if match := re.fullmatch(r"([a-z]{2}-[a-z]+)-[a-z]|([a-z]{2}-[a-z]+-[0-9])[a-z]", text):
+        return "is a zone id, not a region id", f"write {match[1] or match[2]}"
     if not re.fullmatch(patterns.REGION_OR_ZONE, text):
         return "is not a region id", "write one such as cn-hangzhou"
     return None

@@ -39,7 +39,9 @@ _DOWN = (
 
 def rate_severity(reason: str) -> int:
     """Return 2 if the cluster is or may be down, 1 if a master has failed, and otherwise 0."""
-    return 2 if reason in _DOWN else int(reason in _DEGRADED)
+    if reason in _DOWN:
+        return 2
+    return 1 if reason in _DEGRADED else 0
 
 
 class Problem(WorkflowState):
@@ -106,10 +108,10 @@ class Alerts(BaseModel):
 
         unknown: the kinds of problem that the pass could not check.
         """
-        found = {(problem.kind, problem.subject): problem for problem in problems}
+        unmatched = {(problem.kind, problem.subject): problem for problem in problems}
         remaining, events = list[Alert](), list[Event]()
         for alert in self.open:
-            if problem := found.pop((alert.problem.kind, alert.problem.subject), None):
+            if problem := unmatched.pop((alert.problem.kind, alert.problem.subject), None):
                 alert.problem = problem
                 alert.update_severity(rate_severity(problem.reason), now)
                 remaining.append(alert)
@@ -118,7 +120,7 @@ class Alerts(BaseModel):
                 remaining.append(alert)
             elif alert.announced:
                 events.append(alert.to_event(now, resolved=True, message="", detail="", until=None))
-        added = [Alert(problem=problem, since=now) for problem in found.values()]
+        added = [Alert(problem=problem, since=now) for problem in unmatched.values()]
         # Only MAX_ALERTS are kept: first the cluster's problems, then held machines, then maintenance.
         ordered = sorted(
             [*remaining, *added],

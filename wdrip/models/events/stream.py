@@ -101,9 +101,9 @@ class EventStream(BaseModel):
                 self.unreported = [*self.unreported, event][-MAX_UNREPORTED:]
         if notify or (notify is None and not event.detail.startswith(PREEMPTED)):
             self.unsent.append(Notice(number=self.count, event=event))
-        unsent = _trim(self.unsent, MAX_UNSENT_BYTES, self._rank_notice)
-        unstored = _trim(self.unstored, MAX_UNSTORED_BYTES, lambda event: bool(event.by))
-        return [*(notice.event for notice in unsent if not notice.event.is_good), *unstored]
+        dropped_notices = _trim(self.unsent, MAX_UNSENT_BYTES, self._rank_notice)
+        dropped_events = _trim(self.unstored, MAX_UNSTORED_BYTES, lambda event: bool(event.by))
+        return [*(notice.event for notice in dropped_notices if not notice.event.is_good), *dropped_events]
 
     def make_task(
         self, cluster: ClusterKey, paused_until: datetime | None, *, last: bool = False, erase: bool = False

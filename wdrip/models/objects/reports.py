@@ -64,7 +64,8 @@ class ListedObject(_Model):
     def reference(self) -> str:
         """The object as kubectl accepts it, e.g. `deployment/web` or `cart.example.com/one`."""
         is_custom = "." in self.group and not self.group.endswith(".k8s.io")
-        return f"{self.kind.lower()}{f'.{self.group}' if is_custom else ''}/{self.name}"
+        group = f".{self.group}" if is_custom else ""
+        return f"{self.kind.lower()}{group}/{self.name}"
 
     @property
     def full_name(self) -> str:
@@ -230,7 +231,7 @@ def describe_counts(counts: Mapping[Change, int] | Mapping[Outcome, int]) -> str
 def group_warnings(objects: Iterable[PlannedObject], limit: int = 3) -> list[str]:
     """Return one line for each distinct warning, with the names of up to `limit` affected objects."""
     names: dict[str, list[str]] = {}
-    for found in objects:
-        for warning in found.warnings:
-            names.setdefault(warning, []).append(found.full_name)
+    for planned in objects:
+        for warning in planned.warnings:
+            names.setdefault(warning, []).append(planned.full_name)
     return [f"{abbreviate_list(subjects, limit)}: {warning}" for warning, subjects in names.items()]

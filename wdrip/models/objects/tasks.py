@@ -73,7 +73,9 @@ def blame_field(request: FindRequest, problems: Iterable[str]) -> str:
     """Return the option to name in the error about a selection that was not found."""
     if request.namespace and all(f"namespace {request.namespace}" in problem for problem in problems):
         return "--namespace"
-    return KIND_FIELD if request.resources else "--selector" if request.selector else "--namespace"
+    if request.resources:
+        return KIND_FIELD
+    return "--selector" if request.selector else "--namespace"
 
 
 class PointTask(_Model):

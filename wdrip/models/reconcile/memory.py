@@ -371,10 +371,10 @@ class _Attempts:
 @lru_cache(maxsize=16)
 def _by_subject(attempts: _Attempts) -> Mapping[str, Sequence[Attempt]]:
     """Index the attempts by subject: one decision looks them up thousands of times."""
-    found: dict[str, list[Attempt]] = {}
+    index: dict[str, list[Attempt]] = {}
     for attempt in attempts.all:
-        found.setdefault(attempt.subject, []).append(attempt)
-    return found
+        index.setdefault(attempt.subject, []).append(attempt)
+    return index
 
 
 def pool_group(pool: str) -> str:

@@ -25,5 +25,6 @@ class Pause(Stored):
 
     def describe(self) -> str:
         """Return e.g. `paused until 2026-03-01 14:00:00 UTC by li: replacing a disk`."""
-        by, reason = f" by {self.by}" if self.by else "", f": {self.reason}" if self.reason else ""
+        by = f" by {self.by}" if self.by else ""
+        reason = f": {self.reason}" if self.reason else ""
         return f"paused until {self.end}{by}{reason}"

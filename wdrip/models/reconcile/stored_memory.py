@@ -33,9 +33,10 @@ class StoredMemory(Stored):
 
     def is_due(self, memory: Memory, at: datetime) -> bool:
         """True if the stored memory must be overwritten with `memory`, which was observed at `at`."""
-        read, was_read = memory.members_read == at, self.memory.members_read == self.at
+        members_current = memory.members_read == at
+        members_were_current = self.memory.members_read == self.at
         # `wdrip status` uses this to tell current members from last known ones.
-        if read != was_read and (read or memory.first_seen):
+        if members_current != members_were_current and (members_current or memory.first_seen):
             return True
         return at - self.at >= REWRITE_AFTER or _stable_part(memory) != _stable_part(self.memory)
 

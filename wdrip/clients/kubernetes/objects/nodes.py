@@ -120,9 +120,8 @@ def is_crashing(starts: Iterable[datetime], lease_renewed: datetime | None) -> b
     if lease_renewed is None or len(last_starts) < CRASH_LOOP_STARTS:
         return False
     longest_run = max(later - earlier for earlier, later in pairwise(last_starts))
-    return longest_run <= MAX_CRASH_INTERVAL and lease_renewed - last_starts[-1] < max(
-        longest_run, _MIN_STABLE_RUN
-    )
+    current_run = lease_renewed - last_starts[-1]
+    return longest_run <= MAX_CRASH_INTERVAL and current_run < max(longest_run, _MIN_STABLE_RUN)
 
 
 def oom_victims_by_node(events: Iterable[Json]) -> dict[str, tuple[str, ...]]:

@@ -57,47 +57,47 @@ def is_other_script(text: str) -> bool:
 
 
 def find_variable(text: str) -> Cause | None:
-    found = _VARIABLE.search(text)
-    if found is None:
+    match = _VARIABLE.search(text)
+    if match is None:
         return None
     # Omit the variable's default value, which may be a secret.
-    name = re.split(r"\W", found[0][2:])[0]
+    name = re.split(r"\W", match[0][2:])[0]
     return f"has the unexpanded variable ${{{name}}}", _EXPAND
 
 
 def find_lookalike(text: str) -> Cause | None:
     """Find the first character that an input method or a word processor puts in place of an ASCII one."""
-    found = _LOOKALIKE.search(text)
-    return describe_character(found[0]) if found else None
+    match = _LOOKALIKE.search(text)
+    return describe_character(match[0]) if match else None
 
 
 def find_non_ascii(text: str) -> Cause | None:
-    found = _NOT_ASCII.search(text)
-    return describe_character(found[0]) if found else None
+    match = _NOT_ASCII.search(text)
+    return describe_character(match[0]) if match else None
 
 
 def find_typing_error(text: str) -> Cause | None:
     """Find a lookalike character in unquoted text. Chinese punctuation in Chinese text is accepted."""
     if text.isascii():
         return None
-    found = _AROUND_TEXT.search(text)
-    if found is None and (comment := _COMMENT_IN_VALUE.search(text)):
+    match = _AROUND_TEXT.search(text)
+    if match is None and (comment := _COMMENT_IN_VALUE.search(text)):
         problem = "has a `#` without a space before it" if comment[2] == "#" else describe_character("＃")[0]
         return problem, f"begin a comment with a space and `#`{OR_QUOTE}"
-    if found is None and not is_other_script(text):
-        found = _LOOKALIKE.search(_APOSTROPHE.sub("", text))
-    if found is None:
+    if match is None and not is_other_script(text):
+        match = _LOOKALIKE.search(_APOSTROPHE.sub("", text))
+    if match is None:
         return None
-    problem, remedy = describe_character(found[0])
+    problem, remedy = describe_character(match[0])
     return problem, remedy + OR_QUOTE
 
 
 def find_separator(text: str) -> Cause | None:
     """Find a Chinese comma in an item of a `[…]` list, where it was probably meant as a separator."""
-    found = re.search("[，、]", text)
-    if found is None:
+    match = re.search("[，、]", text)
+    if match is None:
         return None
-    problem, remedy = describe_character(found[0])
+    problem, remedy = describe_character(match[0])
     return problem, remedy + OR_QUOTE
 
 

@@ -34,12 +34,11 @@ class _Dumper(yaml.SafeDumper):
 
 def _represent_text(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
     """Represent a string in YAML: as a `|` block if it has several lines, in quotes if it is ambiguous."""
+    is_ambiguous = _NEEDS_QUOTES.fullmatch(text) and not _ADDRESS_OR_VERSION.fullmatch(text)
     style = None
     if _LINES.fullmatch(text):
         style = "|"
-    elif not (text.isascii() and text.isprintable()) or (
-        _NEEDS_QUOTES.fullmatch(text) and not _ADDRESS_OR_VERSION.fullmatch(text)
-    ):
+    elif is_ambiguous or not text.isascii() or not text.isprintable():
         style = '"'
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style)
 
@@ -143,14 +142,11 @@ class _Editor:
         remaining, kept, spans = list(wanted), [], []
         previous = self._line_start(node.start)
         for item, current in zip(node.children, items, strict=True):
-            kept.append(
-                bool(remaining)
-                and (
-                    current == remaining[0]
-                    or (_same_name(current, remaining[0]) and self.update(item, current, remaining[0]))
-                )
-            )
-            if kept[-1]:
+            keep = bool(remaining) and current == remaining[0]
+            if remaining and not keep and _same_name(current, remaining[0]):
+                keep = self.update(item, current, remaining[0])
+            kept.append(keep)
+            if keep:
                 del remaining[0]
             dash = _DASH.search(self.text, previous, item.start + 1) if node.plain else None
             spans.append((dash.end() - 1 if dash else item.start, item.end))
@@ -175,7 +171,8 @@ class _Editor:
                 self.edits.append((comma.end() - 1, comma.end(), ""))
         if added:
             position = spans[last_kept][1]
-            self.edits.append((position, position, ", " * (last_kept >= 0) + to_json(added)[1:-1]))
+            separator = ", " if last_kept >= 0 else ""
+            self.edits.append((position, position, separator + to_json(added)[1:-1]))
 
     def _replace_value(self, parent: Node, key: Node, value: Node, wanted: Any) -> None:
         """Replace the value of `key` with `wanted`, in the style (block or flow) of its parent mapping."""
@@ -188,10 +185,12 @@ class _Editor:
         elif is_block:
             self._replace_span(len(self.text[: value.start].rstrip(" ")), value.end, "")
         else:
-            newline = "\n" * self.text.endswith("\n", 0, value.end)
-            self._replace_span(value.start, value.end, " " * (value.start == after_colon) + inline + newline)
+            space = " " if value.start == after_colon else ""
+            newline = "\n" if self.text.endswith("\n", 0, value.end) else ""
+            self._replace_span(value.start, value.end, space + inline + newline)
         if is_block:
-            self._insert_lines(value.end, wanted, self._column(key.start) + 2 * isinstance(wanted, dict))
+            nesting = 2 if isinstance(wanted, dict) else 0
+            self._insert_lines(value.end, wanted, self._column(key.start) + nesting)
 
     def _replace_span(self, start: int, end: int, new: str) -> None:
         comments = "".join(_COMMENT_LINE.findall(self.text, start, end))

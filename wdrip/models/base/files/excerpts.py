@@ -74,7 +74,8 @@ class Lines:
 
     def _mask(self, number: int) -> str:
         """Return the line with this number, and hide whatever in it may be a secret."""
-        line, (parent, grandparent) = self.content(number), self._find_parents(number)
+        line = self.content(number)
+        parent, grandparent = self._find_parents(number)
         keys = list(_KEY.finditer(line))
         start = _match_end(_ITEM, line)
         if _SECRET_WORD.search(parent) and not self.is_public(parent, grandparent):
@@ -91,14 +92,12 @@ class Lines:
             # In `a=b`, `08:00` and `system:masters`, what looks like a key is part of a value.
             is_key = key is keys[0] and begins_with_key
             is_key = is_key or "{" in line[: key.start()] or line[key.end() - 1 :].startswith((": ", "："))
-            if not self._shows(key[1], parent) if is_key else _SECRET_WORD.search(key[1]):
+            if _SECRET_WORD.search(key[1]) or (is_key and not self.is_public(key[1], parent)):
                 rest = line[key.end() :]
-                line = line[: key.end()] + (" " * rest.startswith(" ") + _HIDDEN if rest else "")
+                space = " " if rest.startswith(" ") else ""
+                line = line[: key.end()] + (space + _HIDDEN if rest else "")
                 break
         return _URL_PATH.sub(rf"\1{_HIDDEN}", _URL_SECRET.sub(_HIDDEN, _hide_keyless_entry(line)))
-
-    def _shows(self, key: str, parent: str) -> bool:
-        return self.is_public(key, parent) and not _SECRET_WORD.search(key)
 
     def _find_parents(self, number: int) -> tuple[str, str]:
         """Return the keys of a line's parent and grandparent, judging by indentation."""
@@ -106,10 +105,10 @@ class Lines:
         indent = _match_end(_ITEM, self.content(number))
         for above in range(number - 1, max(number - 1000, -1), -1):
             line = self.content(above)
-            if line.strip() and (found := _match_end(_ITEM, line)) < indent:
+            if line.strip() and (line_indent := _match_end(_ITEM, line)) < indent:
                 key = _KEY.search(line)
                 parents.append(key[1] if key else "")
-                indent = found
+                indent = line_indent
         parents += ["", ""]
         return parents[0], parents[1]
 
@@ -117,7 +116,7 @@ class Lines:
 def _hide_keyless_entry(line: str) -> str:
     """Hide the rest of a `{…}` line from the first entry without a key, which may be part of a secret."""
     entries = _LIST_OR_KEYLESS.finditer(line, line.index("{")) if "{" in line else ()
-    return next((line[: found.end()] + _HIDDEN for found in entries if found["comma"]), line)
+    return next((line[: match.end()] + _HIDDEN for match in entries if match["comma"]), line)
 
 
 def format_key(written: str) -> str:
@@ -127,5 +126,5 @@ def format_key(written: str) -> str:
 
 
 def _match_end(pattern: re.Pattern[str], line: str) -> int:
-    found = pattern.match(line)
-    return found.end() if found else 0
+    match = pattern.match(line)
+    return match.end() if match else 0

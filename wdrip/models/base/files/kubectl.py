@@ -60,8 +60,8 @@ def _read_scalar(node: Node) -> Any:
     if _NOT_FINITE.fullmatch(text):
         raise NodeError(node.line, "has a number that JSON cannot represent", "put it in quotes")
     digits = text if text[0] == "." else text.replace("_", "")
-    if found := _INTEGER.fullmatch(digits):
-        number = int(digits, 8 if found["octal"] else 0)
+    if match := _INTEGER.fullmatch(digits):
+        number = int(digits, 8 if match["octal"] else 0)
         if -(2**63) <= number < 2**64:
             return number
     if _FLOAT.fullmatch(digits) and math.isfinite(real := float(digits)):

@@ -24,8 +24,8 @@ def expand_home(path: str, environment: Mapping[str, str]) -> Path:
 def expand_path(field: str, text: str, folder: Path, environment: Mapping[str, str]) -> Path:
     """Expand `~` and variables in a path, relative to `folder`. Raises InvalidInput for unset variables."""
 
-    def expand(found: re.Match[str]) -> str:
-        name = found[1] or found[2]
+    def expand(match: re.Match[str]) -> str:
+        name = match[1] or match[2]
         if not environment.get(name):
             raise InvalidInput(
                 field, f"has the variable ${name}, which is not set", "set it, or write the path"
@@ -39,8 +39,8 @@ def expand_path(field: str, text: str, folder: Path, environment: Mapping[str, s
 
 def find_path_mistake(path: str) -> Cause | None:
     """Find a mistake in a path: a control character, Windows syntax, or a full-width `~`."""
-    if found := re.search("[\x00-\x1f\x85\u2028\u2029]", path):
-        problem = f"{describe_character(found[0])[0]}, probably from a backslash in double quotes"
+    if match := re.search("[\x00-\x1f\x85\u2028\u2029]", path):
+        problem = f"{describe_character(match[0])[0]}, probably from a backslash in double quotes"
         return problem, "write the path with `/`"
     if _WINDOWS.search(path):
         problem = "is a Windows path, but backslashes, drives and %VARIABLE% have no meaning on this system"

@@ -69,9 +69,9 @@ class Shape:
 
     @classmethod
     def of(cls, *annotations: Any, markers: Iterable[object] = ()) -> "Shape":
-        found = list(markers)
-        types = tuple(member for annotation in annotations for member in _flatten(annotation, found))
-        return cls(types, tuple(found))
+        all_markers = list(markers)
+        types = tuple(member for annotation in annotations for member in _flatten(annotation, all_markers))
+        return cls(types, tuple(all_markers))
 
     def allows(self, *classes: type) -> bool:
         return any(issubclass(candidate, classes) for candidate, _ in self.types)
@@ -117,8 +117,8 @@ class Shape:
             for key in {name, field.alias or name}:
                 fields.setdefault(key, []).append(field)
         return {
-            key: Shape.of(*(item.annotation for item in found), markers=found[0].metadata)
-            for key, found in fields.items()
+            key: Shape.of(*(item.annotation for item in candidates), markers=candidates[0].metadata)
+            for key, candidates in fields.items()
         }
 
     def _fields(self) -> Iterator[tuple[str, FieldInfo]]:
@@ -152,7 +152,7 @@ def shape_of(model: type[BaseModel]) -> Shape:
 @cache
 def find_public_keys(model: type[BaseModel]) -> IsPublic:
     """Return a function that tells if a key's value may be shown: the key is known, and names no secret."""
-    fields, secrets, free, lists = set[str](), set[str](), set[str](), set[str]()
+    fields, secrets, mappings, lists = set[str](), set[str](), set[str](), set[str]()
     seen = set[type]()
 
     def visit(shape: Shape) -> None:
@@ -165,7 +165,7 @@ def find_public_keys(model: type[BaseModel]) -> IsPublic:
             is_secret = child.allows(SecretStr) or child.item.allows(SecretStr)
             (secrets if is_secret else fields).add(key.lower())
             if child.allows(Mapping) and not is_secret:
-                free.add(key.lower())
+                mappings.add(key.lower())
             if child.is_list and not child.item.is_mapping:
                 lists.add(key.lower())
             visit(child)
@@ -177,6 +177,6 @@ def find_public_keys(model: type[BaseModel]) -> IsPublic:
         key, parent = key.lower(), parent.lower()
         if key == ITEM:
             return parent in lists and parent not in secrets
-        return key not in secrets and (key in fields or parent in free)
+        return key not in secrets and (key in fields or parent in mappings)
 
     return is_public

@@ -127,9 +127,9 @@ def _looks_like_gbk(sample: bytes) -> bool:
     as_utf8 = sample.decode(errors="replace")
     if len(re.findall("[\u4e00-\u9fff]", as_utf8)) > as_utf8.count("\ufffd"):
         return False
-    others = re.sub("[\x00-\x7f]", "", sample.decode(_CHINESE, errors="ignore"))
-    common = len(others.encode("gb2312", errors="ignore")) // 2
-    return 3 * common >= 2 * len(others)
+    non_ascii = re.sub("[\x00-\x7f]", "", sample.decode(_CHINESE, errors="ignore"))
+    common = len(non_ascii.encode("gb2312", errors="ignore")) // 2
+    return 3 * common >= 2 * len(non_ascii)
 
 
 def _normalize(text: str, name: str) -> str:
@@ -137,9 +137,9 @@ def _normalize(text: str, name: str) -> str:
     # Concatenated files have a byte order mark at the start of each. DOS tools end a file with Ctrl-Z.
     text = text.replace("\r\n", "\n").replace("\r", "\n").lstrip("\ufeff").replace("\n\ufeff", "\n")
     text = text.removesuffix("\x1a")
-    if found := _NOT_PRINTABLE.search(text):
-        line = text.count("\n", 0, found.start()) + 1
-        problem = f"line {line} has the control character U+{ord(found[0]):04X}"
+    if match := _NOT_PRINTABLE.search(text):
+        line = text.count("\n", 0, match.start()) + 1
+        problem = f"line {line} has the control character U+{ord(match[0]):04X}"
         raise InvalidInput(name, problem, "remove it, or check that this is a text file")
     return _json_as_yaml(text) if _NEXT_OBJECT.match(text) else text
 

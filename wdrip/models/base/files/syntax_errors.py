@@ -28,14 +28,15 @@ _LINE_STARTS = (
 
 def _explain(error: yaml.MarkedYAMLError, lines: Lines) -> tuple[str, str, int]:
     """Return the problem, the remedy, and the line that has the cause."""
-    last = error.problem_mark.line if error.problem_mark else 0
-    context = error.context_mark.line if error.context_mark else last
+    error_line = error.problem_mark.line if error.problem_mark else 0
+    context = error.context_mark.line if error.context_mark else error_line
     if "quoted scalar" in (error.context or ""):
         if "escape" in (error.problem or "") or "hexdecimal" in (error.problem or ""):
-            return "has a backslash in double quotes", "use single quotes, or write `\\\\`", last
+            return "has a backslash in double quotes", "use single quotes, or write `\\\\`", error_line
         unclosed = ("has a quote that is not closed", "close it")
         return *(find_lookalike(lines.content(context)) or unclosed), context
-    for number in _find_suspects(lines, last, context if "block" not in (error.context or "") else last):
+    is_in_block = "block" in (error.context or "")
+    for number in _find_suspects(lines, error_line, error_line if is_in_block else context):
         if cause := _find_cause(lines.content(number)):
             return *cause, number
     if "flow" in (error.context or ""):
@@ -43,7 +44,11 @@ def _explain(error: yaml.MarkedYAMLError, lines: Lines) -> tuple[str, str, int]:
         return "has a `[` or `{` that is not closed, or lacks a comma", "add what is missing", number
     if "simple key" in (error.context or ""):
         return "has a line without `key:`", "add the colon, or begin a comment with `#`", context
-    return f"cannot be parsed ({error.problem})", "check the indentation of this line and the one above", last
+    return (
+        f"cannot be parsed ({error.problem})",
+        "check the indentation of this line and the one above",
+        error_line,
+    )
 
 
 def syntax_error(error: yaml.MarkedYAMLError, lines: Lines) -> InvalidInput:
@@ -51,20 +56,20 @@ def syntax_error(error: yaml.MarkedYAMLError, lines: Lines) -> InvalidInput:
     return InvalidInput(lines.name, f"is not YAML: it {problem}", f"{remedy} ({lines.locate(number)})")
 
 
-def _find_suspects(lines: Lines, last: int, context: int) -> Iterator[int]:
+def _find_suspects(lines: Lines, error_line: int, context: int) -> Iterator[int]:
     """Yield the lines that may have the mistake: keyless lines above the error, then the reported lines."""
     above = []
-    for number in range(last - 1, max(last - _LINES_BACK, -1), -1):
+    for number in range(error_line - 1, max(error_line - _LINES_BACK, -1), -1):
         if line := lines.content(number):
             if _KEY_AND_VALUE.fullmatch(line):
                 break
             above.append(number)
     yield from reversed(above)
-    yield from (context, last)
+    yield from (context, error_line)
     # An unclosed quote further up may have been closed by the quote of a later value.
     yield from (
         number
-        for number in range(last - 1, max(last - _LINES_BACK, -1), -1)
+        for number in range(error_line - 1, max(error_line - _LINES_BACK, -1), -1)
         if _lacks_quote(lines.content(number))
     )
 
@@ -85,8 +90,8 @@ def _find_cause(written: str) -> Cause | None:
     value = entry[1] if entry else ""
     is_flow = value.startswith(("[", "{"))
     structure = line if is_flow else line.removesuffix(value)
-    if found := find_lookalike(structure) or (find_variable(line) if is_flow or not entry else None):
-        return found
+    if mistake := find_lookalike(structure) or (find_variable(line) if is_flow or not entry else None):
+        return mistake
     if not entry and re.match(r" *[\w.-]+:\S", line):
         return "lacks the space after a colon", "write `key: value`"
     return _find_need_for_quotes(value, is_flow=is_flow)

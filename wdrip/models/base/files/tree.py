@@ -101,12 +101,12 @@ def parse_documents(source: Source) -> Iterator[Node]:
 def _check_suspects_first(source: Source) -> None:
     """Parse the documents that are likely to exceed a limit first, so that a large file fails quickly."""
     text = source.text
-    starts = [0, *(found.end() - len("---") for found in _NEXT_DOCUMENT.finditer(text)), len(text)]
+    starts = [0, *(match.end() - len("---") for match in _NEXT_DOCUMENT.finditer(text)), len(text)]
     suspects = set[int]()
     for sign in _SIGNS_OF_EXCESS:
         position = 0
-        while found := sign.search(text, position):
-            number = bisect_right(starts, found.start())
+        while match := sign.search(text, position):
+            number = bisect_right(starts, match.start())
             suspects.add(number)
             position = starts[number]
     spans = [(starts[number - 1], starts[number]) for number in sorted(suspects)]
@@ -142,7 +142,7 @@ def _parse_leniently(source: Source) -> list[Node]:
         return list(parse_documents(source))
     except yaml.MarkedYAMLError as error:
         # Accept what libyaml rejects but is unambiguous: a tab in a blank or comment line, and `{zones:[a]}`.
-        text = _TABS_BEFORE_NOTHING.sub(lambda found: " " * len(found[0]), source.text)
+        text = _TABS_BEFORE_NOTHING.sub(lambda match: " " * len(match[0]), source.text)
         if text != source.text:
             return _parse_leniently(replace(source, text=text))
         if error.problem != "found unexpected ':'":
@@ -194,7 +194,8 @@ def _compose(parser: Any, source: Source) -> Iterator[Node]:  # noqa: PLR0912 - 
                 raise NodeError(mark.line, problem, "add the anchor, or put the value in quotes")
             target, more_values, more_size, levels = anchors[event.anchor]
             node = replace(target, line=mark.line, start=mark.index, end=event.end_mark.index, is_alias=True)
-            values, size, deepest = values + more_values, size + more_size, max(deepest, len(stack) + levels)
+            values, size = values + more_values, size + more_size
+            deepest = max(deepest, len(stack) + levels)
             if deepest > limits.depth:
                 raise _depth_error(source, mark.line)
         else:

@@ -115,10 +115,7 @@ class TypedReader:
         if shape.allows(SecretStr) and (cause := self._find_unquoted_secret(node)):
             self.warnings.append(FieldProblem(at, *cause, node.line))
         if node.is_null:
-            # A section whose lines are all commented out is empty.
-            return (
-                None if shape.allows(NoneType) else [] if shape.is_list else {} if shape.is_mapping else None
-            )
+            return _empty_value(shape)
         overridden = shape.marker(OverriddenBy)
         if overridden is not None and any(name in self.variables for name in overridden.variables):
             return node.text
@@ -148,11 +145,8 @@ class TypedReader:
     def _read_mapping(self, node: Node, shape: Shape, at: Location, verbatim: bool) -> dict[str, Any]:
         result = {}
         for name, (key, value) in self._find_entries(node, at).items():
-            if (
-                not verbatim
-                and not shape.keys
-                and (cause := key.plain and characters.find_typing_error(name))
-            ):
+            is_free_key = not verbatim and not shape.keys
+            if is_free_key and key.plain and (cause := characters.find_typing_error(name)):
                 self.warnings.append(FieldProblem((*at, name), *cause, key.line))
             result[name] = self.read(value, shape.below(name), (*at, name), verbatim=verbatim)
         return result
@@ -194,6 +188,13 @@ class TypedReader:
                 )
 
 
+def _empty_value(shape: Shape) -> Any:
+    """Return what null means for a field. A section whose lines are all commented out is empty."""
+    if shape.allows(NoneType) or not (shape.is_list or shape.is_mapping):
+        return None
+    return [] if shape.is_list else {}
+
+
 def _resolve_tag(node: Node) -> Node:
     """Convert the `!!binary` and `!!set` nodes that PyYAML writes. Raises NodeError for unknown tags."""
     if node.tag in _TAGS:
@@ -215,21 +216,22 @@ def _is_placeholder(node: Node, shape: Shape) -> bool:
 
 def _check_text(node: Node, shape: Shape, verbatim: bool) -> tuple[characters.Cause | None, bool]:
     """Return the most likely mistake in a value, and whether it makes the value unusable."""
-    text, is_ascii, check = node.text, shape.marker(Ascii) is not None, shape.marker(Suspicious)
-    own = check.find(text) if check else None
+    text, check = node.text, shape.marker(Suspicious)
+    is_ascii = shape.marker(Ascii) is not None
+    field_mistake = check.find(text) if check else None
     if not verbatim:
         # A quoted `${VAR}` is literal, unless it is the whole value, as in an unrendered template.
         if (node.plain or characters.is_variable(text)) and (cause := characters.find_variable(text)):
             return cause, is_ascii
         if is_ascii and (cause := characters.find_non_ascii(text)):
-            return own if own and characters.is_other_script(text) else cause, True
+            return field_mistake if field_mistake and characters.is_other_script(text) else cause, True
         if (node.plain or is_ascii) and (
             cause := characters.find_variable(text)
             or characters.find_shell_variable(text)
             or characters.find_typing_error(text)
         ):
             return cause, False
-    return own, check is not None and check.unusable
+    return field_mistake, check is not None and check.unusable
 
 
 def find_node(root: Node, location: Location) -> tuple[Node | None, int]:
@@ -239,8 +241,9 @@ def find_node(root: Node, location: Location) -> tuple[Node | None, int]:
         if node.kind is LIST and isinstance(part, int) and part < len(node.children):
             node = node.children[part]
             line = node.line
-        elif node.kind is MAPPING and (found := [pair for pair in node.pairs() if pair[0].text == part]):
-            line, node = found[-1][0].line, found[-1][1]
+        elif node.kind is MAPPING and (pairs := [pair for pair in node.pairs() if pair[0].text == part]):
+            key, node = pairs[-1]
+            line = key.line
         else:
             return None, line
     return node, line
@@ -329,6 +332,7 @@ def _read_value(key: str, text: str, shape: Shape) -> tuple[Any, list[str]]:
         raise InvalidInput(key, error.problem, error.remedy) from None
     # In a field that accepts no string, a warning explains why the value is invalid, so it is an error.
     is_other_type = not shape.allows(str) and not shape.is_mapping
-    if problems := [found for found in reader.warnings if found.unusable or is_other_type] + reader.problems:
+    serious = [warning for warning in reader.warnings if warning.unusable or is_other_type]
+    if problems := serious + reader.problems:
         raise InvalidInput(key, problems[0].problem, problems[0].remedy)
-    return value, [f"{key}: {found.problem}; {found.remedy}" for found in reader.warnings]
+    return value, [f"{key}: {warning.problem}; {warning.remedy}" for warning in reader.warnings]

@@ -56,7 +56,7 @@ def test_version_is_ramped_promoted_and_rolled_back(
             assert "`wdrip rollout ramp`" in line(capsys, NEW)
 
             assert rollout.main(["ramp", "100"]) == 0
-            assert f"{NEW} takes 100 %" in capsys.readouterr().err
+            assert f"100 % of the clusters will move to version {NEW}" in capsys.readouterr().err
             assert rollout.main(["status", "-w", "--timeout", "60"]) == 0
             until(lambda: clusters_on(capsys, NEW) == [name])
             assert "ramping 100 %" in line(capsys, NEW)
@@ -136,7 +136,7 @@ def test_clusters_of_a_version_without_a_worker_are_named_everywhere_and_can_be_
             assert "75 s" in capsys.readouterr().err
         assert clusters_on(capsys, OLD) == [name]
         assert rollout.main(["rescue"]) == 0
-        assert f"{name}: version {NEW}" in capsys.readouterr().err
+        assert f"{name}: moved to version {NEW}" in capsys.readouterr().err
         until(lambda: clusters_on(capsys, NEW) == [name])
         operator.world.cluster.scale(2)
         until(lambda: operator.world.cluster.voting() == 2)

@@ -38,6 +38,8 @@ class ValidationResult(_Task):
     software: PackageEntry | None = None
     image: str = Field("", exclude_if=lambda image: not image)
     """The id of the image, if the configuration names a family."""
+    continuous_backup: bool | None = Field(None, exclude_if=lambda enabled: enabled is None)
+    """The new cluster's `backup.continuous`."""
     notes: list[Text]
     """Messages for the user, e.g. that the provided version differs from the requested one."""
 

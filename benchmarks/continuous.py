@@ -12,7 +12,7 @@ from tests.e2e import recording
 from tests.e2e.live_cluster import NAME, LiveCluster
 from tests.e2e.serving import back_up
 
-_SETTINGS = "backup: {intervalSeconds: 86400, keep: 10, continuous: true}\n"
+_SETTINGS = "backup: {intervalSeconds: 86400, keep: 10}\n"
 """A scheduled snapshot would shorten the replay, and those after a recovery must not displace its base."""
 
 _LOSS_RUNS = 5

@@ -60,6 +60,8 @@ class Validation(ActivityGroup):
             package=choice.package.name,
             software=choice.package,
             image=candidate.image_id if candidate.image_id != config.iaas.image else "",
+            # It is on unless the file turns it off. Off is stored as no key, as in earlier versions.
+            continuous_backup=None if config.backup.continuous is False else True,
             notes=notes,
         )
 

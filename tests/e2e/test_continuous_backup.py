@@ -27,14 +27,14 @@ OUTAGE_SECONDS = 120
 
 @pytest.fixture(scope="module")
 def cluster(stack, tmp_path_factory):
-    """One master that records. No scheduled backup interferes."""
+    """One master, which records because that is the default. No scheduled backup interferes."""
     folder = tmp_path_factory.mktemp(NAME)
     kubectl, kubeconfig = folder / "kubectl", folder / "config.txt"
     build = ("build", "--kubernetes", NEWEST_VERSION, "--upload", "--extract", "kubectl", str(kubectl))
     stack.wdrip(*build, seconds=1800)
     config = ExampleConfig(stack, folder).write(NAME)
     text = with_version(config.read_text(), NEWEST_VERSION, "  encryptSecrets: true\n")
-    config.write_text(f"{text}backup: {{intervalSeconds: 86400, continuous: true}}\n")
+    config.write_text(f"{text}backup: {{intervalSeconds: 86400}}\n")
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", NAME, "-w", str(kubeconfig))
     yield LiveCluster(stack, kubeconfig, NAME, kubectl)

@@ -60,7 +60,12 @@ class SimulatedActivities(RecoveryActivities):
             if request.config.iaas.region == "cn-nowhere":
                 raise InvalidInput("iaas.region", "there is no region cn-nowhere", "use cn-hangzhou")
         return ValidationResult(
-            asked=VERSIONS, actual=VERSIONS, package=PACKAGE.name, software=PACKAGE, notes=["a note"]
+            asked=VERSIONS,
+            actual=VERSIONS,
+            package=PACKAGE.name,
+            software=PACKAGE,
+            notes=["a note"],
+            continuous_backup=request.config.backup.continuous,
         )
 
     # index

@@ -23,6 +23,7 @@ from wdrip.models.config.component_arguments import Component
 from wdrip.models.config.manifests import Addons
 from wdrip.models.config.provider import WdripConfig
 from wdrip.models.package import PackageIndex, PackageManifest
+from wdrip.planning.change.differences import with_value
 
 REQUEST = CreateRequest(config=example_config("c1"), provider="alibaba.test")
 
@@ -50,6 +51,12 @@ def test_example_configuration_is_accepted_with_the_actual_versions(cloud: Memor
     assert found.asked.kubernetes == "1.20.4-aliyun.1"
     assert found.actual.kubernetes == "v1.20.2"
     assert any("docker 19.03.5 was requested" in note for note in found.notes)
+
+
+@pytest.mark.parametrize("written, stored", [(None, True), (True, True), (False, None)])
+def test_a_new_cluster_has_continuous_backup_unless_it_is_turned_off(cloud, run, written, stored):
+    request = with_value(REQUEST, "config.backup.continuous", written)
+    assert run(Validation(cloud.clients()).validate_cluster, request).continuous_backup is stored
 
 
 def test_a_configuration_that_would_not_fit_into_the_workflows_state_is_refused(

@@ -99,7 +99,7 @@ class BackupPolicy(StoredDocument):
     continuous: Annotated[bool, Strict()] | None = Field(
         None,
         description="Record etcd's changes between snapshots, for point-in-time recovery. If omitted, "
-        "`wdrip apply` leaves it unchanged.",
+        "a new cluster has it, and `wdrip apply` leaves it unchanged.",
         exclude_if=lambda continuous: continuous is None,
     )
     recovery_window_seconds: _Seconds | None = Field(

@@ -83,13 +83,14 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
             self.state.create = request
         notes = [*result.notes, *describe_ignored(request)]
         iaas = request.config.iaas.model_copy(update={"image": result.image or request.config.iaas.image})
+        backup = request.config.backup.model_copy(update={"continuous": result.continuous_backup})
         self.state.record = ClusterRecord(
             name=self.cluster.name,
             uid=workflow.uuid4().hex,
             provider=request.provider,
             region=request.config.iaas.region,
             phase=Phase.CREATING,
-            config=request.config.model_copy(update={"iaas": iaas}),
+            config=request.config.model_copy(update={"iaas": iaas, "backup": backup}),
             asked=result.asked,
             actual=result.actual,
             package=result.package,

@@ -229,7 +229,7 @@ class MachineSteps:
 
     @step_activity("tag_machines")
     def tag_machines(self, task: StepCall) -> StepResult:
-        """Restore the missing cluster, role, pool and spec tags of machines."""
+        """Restore the missing cluster, role, pool, spec and data disk tags of machines."""
         return StepResult(
             attempts=tuple(
                 run_attempt_on(task, instance_id, partial(self._tag, task, instance_id))
@@ -249,15 +249,13 @@ class MachineSteps:
             )
         role = names.ROLE_WORKER if pool else names.ROLE_MASTER
         tags = {names.TAG_ROLE: role, **({names.TAG_NODE_POOL: pool} if pool else {})}
-        if names.TAG_SPEC not in instance.tags:
+        with suppress(WdripError):
+            known = read_memory(self._clients, task.cluster).memory.machines.get(instance_id)
             # Without this tag, an upgraded master and its backups would seem to have the original version.
-            with suppress(WdripError):
-                remembered = read_memory(self._clients, task.cluster).memory.machines.get(instance_id)
-                if remembered and remembered.spec:
-                    tags[names.TAG_SPEC] = remembered.spec
-                if remembered and remembered.data_disks:
-                    # Without this tag, a new system disk would not mount the data disks.
-                    tags[names.TAG_DATA_DISKS] = str(remembered.data_disks)
+            if known and known.spec and not instance.tags.get(names.TAG_SPEC):
+                tags[names.TAG_SPEC] = known.spec
+            if known and known.data_disks and not instance.data_disks:
+                tags[names.TAG_DATA_DISKS] = str(known.data_disks)
         ecs.tag_instances([instance_id], {**cluster_tags(record), **tags})
         return f"tagged as a {role}"
 

@@ -6,6 +6,7 @@ Each function is idempotent on the machine. On failure it raises PermanentError 
 import hashlib
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from uuid import uuid4
 
 from activities.machine.run_command import log_tail, run_operation, start_unattended
@@ -59,23 +60,37 @@ def prepare_identity(clients: Clients, task: NodeTask) -> str:
         ) from error
 
 
-def prepare_disks(clients: Clients, task: NodeTask, *, were_used: bool = False) -> None:
+def prepare_disks(
+    clients: Clients, task: NodeTask, *, were_used: bool = False, expected: bool = False
+) -> None:
     """Format and mount the data disks with which the machine was launched, whatever its spec says now.
 
     were_used: the machine has run pods before, so unknown content of an encrypted disk may be users' data.
+    expected: the machine's pool has data disks.
     """
     machine = task.machine
     known_uses = f"etcd|containers|{patterns.MOUNT_PATH}"
-    if not machine.data_disks:
+    has_etcd_disk = machine.role == names.ROLE_MASTER and task.record.config.iaas.etcd_disk is not None
+    if not (machine.data_disks or were_used or expected or has_etcd_disk):
         return
     ecs = clients.ecs(task.record.provider)
     for seconds in DISK_PAUSES:
         pause(seconds)
-        disks = [disk for disk in ecs.own_disks(machine.instance_id) if re.fullmatch(known_uses, disk.use)]
-        if len(disks) == machine.data_disks:
+        own = ecs.own_disks(machine.instance_id)
+        disks = [disk for disk in own if re.fullmatch(known_uses, disk.use)]
+        # A count of 0 may only mean that the tag was lost, so ECS's list decides.
+        if not own or machine.data_disks not in (0, len(disks)):
+            continue
+        if disks and were_used and not machine.data_disks:
+            # The disks must be mounted even if ECS has no room for the tag.
+            with suppress(PermanentError):
+                ecs.tag_instances([machine.instance_id], {names.TAG_DATA_DISKS: str(len(disks))})
+        if disks:
             listed = [(disk.disk_id, disk.use, disk.encrypted and not were_used) for disk in disks]
             run(clients, task, operations.prepare_disks(listed))
-            return
+        return
+    if not own:
+        raise PermanentError(f"ECS lists no disk of {machine.instance_id}")
     raise PermanentError(
         f"{machine.instance_id} was launched with {machine.data_disks} data disks, but has {len(disks)}",
         remedy="restore its disks and their descriptions in the ECS console, or replace the machine",

@@ -47,11 +47,11 @@ class NodeJoiner:
         )
         bootstrap.hand_over_secrets(self._clients, handover)
 
-    def join_control_plane(self, node: NodeTask) -> str:
+    def join_control_plane(self, node: NodeTask, *, optional_setup: bool = False) -> str:
         """Run `kubeadm join` for a master, and configure the pod network. The keys are sent again, because
         the machine's client certificate for the join is valid for only an hour.
 
-        Returns the failure of its set-up, if that is tolerated.
+        Returns the failure of its set-up, if that is optional.
         """
         self.prepare(node)
         record, machine = node.record, node.machine
@@ -61,10 +61,14 @@ class NodeJoiner:
             node, operations.join_control_plane(config, machine.node_name, *endpoint, machine.private_ip)
         )
         Recorders(self._clients, record).install(machine.instance_id)
-        return MachineSetup(self._clients, node).run_on_master(MachineSetup.run_after_join)
+        return MachineSetup(self._clients, node).run_on_master(
+            MachineSetup.run_after_join, optional=optional_setup
+        )
 
     def join_worker(self, node: NodeTask, pool: str, spec: NodePoolSpec) -> None:
         """Install the software, join the machine to the pool, and configure the pod network."""
+        if spec.infra.data_disks and not node.machine.data_disks:
+            bootstrap.prepare_disks(self._clients, node, expected=True)
         self.prepare(node)
         setup = MachineSetup(self._clients, node, spec.setup or "")
         setup.run_before_join()

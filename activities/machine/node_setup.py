@@ -9,24 +9,21 @@ from functools import cached_property
 from temporalio import activity
 
 from activities.machine import bootstrap
-from activities.machine.lookup import machines_in_service
 from activities.store.logs import store_log
 from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
 from activities.tasks import NodeTask
 from wdrip.errors import PermanentError, SetupFailedError
 from wdrip.models.base.log_reference import append_log_reference
-from wdrip.models.change.change import StageKind
-from wdrip.models.config.node_setup import Setup
+from wdrip.models.config.node_setup import MAX_PHASE_SECONDS, Setup
 from wdrip.nodes import node_setup
 from wdrip.nodes.launcher import NodeOperation
-from wdrip.planning.change.machines import list_outdated_masters
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import setup_archive
 from wdrip.security.snapshot_cipher import decrypt_bytes
 
 RECOVERY_SECONDS = 600
-"""The longest time limit in a recovery, whose stages have fixed deadlines."""
+"""The time limit of a whole phase in a recovery, whose stages have fixed deadlines."""
 
 
 @dataclass(frozen=True)
@@ -51,45 +48,36 @@ class MachineSetup:
         archive = setup_archive(node_setup.setup_files(folder, contents, self._output_key))
         certificate = bootstrap.prepare_identity(self.clients, self.node)
         bootstrap.send_secrets(self.clients, self.node, archive, certificate)
-        self._run(node_setup.run_before_join(folder, self._seconds))
+        self._run(node_setup.run_before_join(folder, *self._limits))
 
     def run_after_join(self) -> None:
         """Run the `postKubeadmCommands`. If the first phase has failed, raise its failure instead."""
         if self._setups:
-            self._run(node_setup.run_after_join(self._seconds))
+            self._run(node_setup.run_after_join(*self._limits))
 
-    def run_on_master(self, phase: Callable[["MachineSetup"], None]) -> str:
-        """Run a phase on a master of an existing cluster, and return the failure if it is tolerated.
+    def run_on_master(self, phase: Callable[["MachineSetup"], None], *, optional: bool) -> str:
+        """Run a phase on a master of an existing cluster.
 
-        A failure is raised only in a rollout, which can stop and retain the old masters. Any other new master
-        may be needed for the quorum.
+        optional: return a failure instead of raising it, because the master replaces a broken or lost one.
         """
         try:
             phase(self)
         except PermanentError as error:
-            if self._is_rollout():
+            if not optional:
                 raise
             activity.logger.warning("a master continues without its set-up: %s", error)
             return f"the master's set-up is incomplete: {error}"
         return ""
-
-    def _is_rollout(self) -> bool:
-        """Return whether this is a new master in a rollout that still has outdated masters."""
-        record = self.node.record
-        if self.staged_secrets_key or record.stage_kind is not StageKind.ROLL_MASTERS:
-            return False
-        machines = machines_in_service(self.clients.ecs(record.provider), record)
-        outdated_ids = {master.instance_id for master in list_outdated_masters(record, machines)}
-        return bool(outdated_ids) and self.node.machine.instance_id not in outdated_ids
 
     @property
     def _setups(self) -> dict[str, Setup]:
         return self.node.record.config.node_setup.select(self.name)
 
     @property
-    def _seconds(self) -> int:
-        seconds = self.node.record.config.node_setup.timeout_seconds
-        return min(seconds, RECOVERY_SECONDS) if self.staged_secrets_key else seconds
+    def _limits(self) -> tuple[int, int]:
+        """The seconds for each command, and for a whole phase."""
+        phase = RECOVERY_SECONDS if self.staged_secrets_key else MAX_PHASE_SECONDS
+        return self.node.record.config.node_setup.timeout_seconds, phase
 
     @cached_property
     def _bundle(self) -> SecretsBundle:

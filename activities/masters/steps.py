@@ -74,7 +74,10 @@ class MasterSteps:
         """Install the software, send the secrets, add the machine to etcd as a learner, and start etcd."""
         node = self._node_task(task, task.act.target.instance_id)
         self._joiner.prepare(node, with_other_images=False)
-        note = MachineSetup(self._clients, node).run_on_master(MachineSetup.run_before_join)
+        optional = node.machine.instance_id in task.act.target.optional_setup
+        note = MachineSetup(self._clients, node).run_on_master(
+            MachineSetup.run_before_join, optional=optional
+        )
         # Load the images while etcd starts: etcd needs none of them, and mostly waits.
         run_both(partial(self._start_learner, task, node), partial(load_other_images, self._clients, node))
         return note
@@ -104,7 +107,8 @@ class MasterSteps:
         """Join machines that are etcd voters to the control plane, in parallel, with their pod network."""
 
         def join_one(instance_id: str) -> Attempt:
-            join = self._joiner.join_control_plane
+            optional = instance_id in task.act.target.optional_setup
+            join = partial(self._joiner.join_control_plane, optional_setup=optional)
             return run_attempt_on(task, instance_id, lambda: join(self._node_task(task, instance_id)))
 
         calls = [partial(join_one, instance_id) for instance_id in task.act.target.instance_ids]

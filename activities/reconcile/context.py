@@ -189,7 +189,11 @@ def begin_pass(access: Access, task: Task) -> PassContext:
     if not loaded.fresh:
         observation = observation.model_copy(update={"bucket_reachable": False})
         observed = observed.model_copy(update={"observation": observation})
-    memory = record_pauses(refresh_memory(previous, observation, observed.pools), observation, task.pause)
+    memory = refresh_memory(previous, observation, observed.pools, record.config.node_setup.extra_time)
+    if task.unwritten:
+        # The MasterSet still has the backup's size, so the recovery's size would look like a scale-up.
+        memory = memory.model_copy(update={"masters_reached": 0})
+    memory = record_pauses(memory, observation, task.pause)
     memory = record_held(ControlPlane(observation, memory, record.config, record))
     # Failed writes are reported until the next status is written.
     failed_writes = select_write_blockers(previous.obstacles) if observation.api is Health.HEALTHY else ()

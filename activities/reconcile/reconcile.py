@@ -32,6 +32,7 @@ from wdrip.planning.facts.blockers import (
     write_blockers,
 )
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.retries import SETUP_STEPS
 from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.reclaims import MAX_RECLAIMS, list_unhandled, uses_spot
@@ -234,8 +235,7 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
 
 def _setup_timeout(decision: Decision, plane: ControlPlane) -> int:
     """Return the seconds that the user's set-up may add to the decided join; 0 for other decisions."""
-    joins = (StepKind.GROW_POOLS, StepKind.JOIN_WORKER, StepKind.JOIN_ETCD, StepKind.JOIN_CONTROL_PLANE)
-    is_join = isinstance(decision, Act) and decision.step in joins
+    is_join = isinstance(decision, Act) and decision.step in SETUP_STEPS
     return int(plane.config.node_setup.extra_time.total_seconds()) if is_join else 0
 
 

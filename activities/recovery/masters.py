@@ -57,13 +57,15 @@ class RecoveryMasters(ActivityGroup):
         machine = to_machine_record(await_running(ecs, self._launch_machine(task)), names.ROLE_MASTER)
         staged = names.staged_secrets_key(record.name, task.attempt_id)
         NodeJoiner(self._clients).prepare(NodeTask(record=record, machine=machine), staged)
-        self._prepare_setup(task, machine).run_on_master(MachineSetup.run_before_join)
+        self._prepare_setup(task, machine).run_on_master(MachineSetup.run_before_join, optional=True)
         return machine
 
     @stage_activity("finish_recovery_setup")
     def finish_recovery_setup(self, task: StageCall) -> str:
         """Run the new master's `postKubeadmCommands`. Return why its set-up is incomplete, if it is."""
-        return self._prepare_setup(task, task.node.machine).run_on_master(MachineSetup.run_after_join)
+        return self._prepare_setup(task, task.node.machine).run_on_master(
+            MachineSetup.run_after_join, optional=True
+        )
 
     @stage_activity("prove_backup")
     def run_restore_test(self, task: StageCall) -> Verification:

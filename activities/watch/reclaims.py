@@ -5,6 +5,7 @@ from collections import defaultdict
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import lru_cache
 from logging import getLogger
 from time import monotonic
 
@@ -24,7 +25,7 @@ _log = getLogger(__name__)
 
 @dataclass
 class _Poll:
-    """The latest poll of one provider, which is an account in a region."""
+    """The latest poll of an account in a region."""
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     next_at: float = float("-inf")
@@ -38,6 +39,8 @@ class ReclaimWatch:
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
         self._polls = defaultdict[str, _Poll](_Poll)
+        """Each provider's copy of its shared poll, so that not every cluster reads the configuration."""
+        self._shared_poll = lru_cache(256)(lambda _account: _Poll())
 
     @activity.defn
     async def await_reclaims(self, task: ReclaimTask) -> dict[str, str]:
@@ -57,11 +60,26 @@ class ReclaimWatch:
         async with poll.lock:
             if monotonic() >= poll.next_at:
                 try:
-                    poll.notices = await asyncio.to_thread(self._list_notices, cluster.provider)
+                    shared = await self._read_shared(cluster.provider)
+                    poll.notices, poll.next_at = shared.notices, shared.next_at
                 except WdripError as error:
                     _log.warning("the notices for spot instances could not be read: %s", error)
-                poll.next_at = monotonic() + POLL_SECONDS
+                    poll.next_at = monotonic() + POLL_SECONDS
         return poll.notices.get(cluster.uid, {})
+
+    async def _read_shared(self, key: str) -> _Poll:
+        """Return the current poll of all providers that have this one's region and credentials."""
+        provider = await asyncio.to_thread(self._clients.provider, key)
+        # Other credentials of the same account may see other instances, e.g. those of one resource group.
+        credentials = provider.access_key_id, provider.access_key_secret, provider.credentials
+        poll = self._shared_poll((provider.region, provider.endpoints.ecs, credentials))
+        async with poll.lock:
+            if monotonic() >= poll.next_at:
+                try:
+                    poll.notices = await asyncio.to_thread(self._list_notices, key)
+                finally:
+                    poll.next_at = monotonic() + POLL_SECONDS
+        return poll
 
     def _list_notices(self, provider: str) -> dict[str, dict[str, str]]:
         notices: dict[str, dict[str, str]] = {}

@@ -37,7 +37,7 @@ def separate_setups(
             if stored.get(revision) == content:
                 return revision
         # A digest would let readers of the record guess a password in an otherwise known file.
-        revision = f"r{secrets.token_hex(6)}"
+        revision = f"r{secrets.token_hex(6)}-{setup.command_count}"
         new[revision] = content
         return revision
 

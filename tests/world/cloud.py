@@ -15,7 +15,7 @@ from pydantic import SecretStr
 from activities.support.clients import Clients
 from tests.world.addons import addon_item, addon_pod_item
 from tests.world.plenty import Plenty
-from wdrip.clients.ecs import EcsClient, Image, Instance, InstanceType, Zone
+from wdrip.clients.ecs import EcsClient, Image, Instance, InstanceType, MachineDisk, Zone
 from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.errors import AlreadyExistsError, ImmutableError, NotFoundError, NothingToChangeError
 from wdrip.clients.kubernetes.api import ClusterApi
@@ -278,6 +278,9 @@ class MemoryMachines:
             for one in self.machines.values()
             if (ids is None or one.instance_id in ids) and (tags or {}).items() <= dict(one.tags).items()
         ]
+
+    def own_disks(self, instance_id: str) -> list[MachineDisk]:
+        return [MachineDisk(f"d-{instance_id}", "", 40, False, "")]
 
     def delete_instance(self, instance_id: str) -> None:
         self.machines.pop(instance_id, None)

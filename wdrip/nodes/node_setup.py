@@ -77,18 +77,24 @@ def _render_file(file: SetupFile) -> str:
     )
 
 
-def run_before_join(folder: str, seconds: int) -> NodeOperation:
+def run_before_join(folder: str, seconds: int, phase_seconds: int) -> NodeOperation:
     """Write the files and run the `preKubeadmCommands` that `setup_files` delivered to that folder."""
-    return _render(BEFORE_JOIN, "pre", folder, seconds)
+    return _render(BEFORE_JOIN, "pre", folder, seconds, phase_seconds)
 
 
-def run_after_join(seconds: int) -> NodeOperation:
+def run_after_join(seconds: int, phase_seconds: int) -> NodeOperation:
     """Run the `postKubeadmCommands` of the set-up that `run_before_join` ran last, if there is one."""
-    return _render(AFTER_JOIN, "post", "", seconds)
+    return _render(AFTER_JOIN, "post", "", seconds, phase_seconds)
 
 
-def _render(name: str, phase: str, folder: str, seconds: int) -> NodeOperation:
-    parameters = {"ROOT": f"/{_FOLDER}", "PHASE": phase, "FOLDER": folder, "SECONDS": str(seconds)}
+def _render(name: str, phase: str, folder: str, seconds: int, phase_seconds: int) -> NodeOperation:
+    parameters = {
+        "ROOT": f"/{_FOLDER}",
+        "PHASE": phase,
+        "FOLDER": folder,
+        "SECONDS": str(seconds),
+        "PHASE_SECONDS": str(phase_seconds),
+    }
     # The script itself records which entries have succeeded.
     return render(name, parameters, script="run-setup", caches_success=False)
 

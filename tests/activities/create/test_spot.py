@@ -1,6 +1,7 @@
 """Spot instances and subscriptions, through the real SDK against a local cloud without machines."""
 
 import asyncio
+from dataclasses import replace
 from uuid import uuid4
 
 import pytest
@@ -45,9 +46,14 @@ def test_price_limit_below_the_market_counts_as_sold_out(local, create) -> None:
     assert [EcsClient(local.provider).instance(one).spot for one in ids] == [True, False]
 
 
-def test_one_poll_gives_each_cluster_its_own_notices(local, create, monkeypatch) -> None:
+def test_one_poll_gives_each_cluster_of_an_account_its_own_notices(local, create, monkeypatch) -> None:
     first, ecs, polls = create(), EcsClient(local.provider), []
-    records = [first, first.model_copy(update={"uid": uuid4().hex})]
+    records = [first, first.model_copy(update={"uid": uuid4().hex, "provider": "other"})]
+    providers = {
+        first.provider: local.provider,
+        "other": replace(local.provider, key="other", bucket="other"),
+    }
+    monkeypatch.setattr(local.clients, "provider", providers.__getitem__)
     *ids, _without_notice = [launch(local, record, SpotOptions()) for record in (*records, first)]
     for instance_id in ids:
         local.admin.request("POST", f"/machines/{instance_id}/reclaim", {})

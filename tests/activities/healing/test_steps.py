@@ -97,10 +97,12 @@ def test_missing_tags_are_restored(cloud: ScriptedCloud, run: Run, record: Clust
     assert cloud.machines.machines["i-w"].tags == {**tags(record), **worker}
 
 
+@pytest.mark.parametrize("left", [{}, {names.TAG_SPEC: "a-b-c-d.e"}])
 def test_spec_and_disk_tags_are_restored_from_the_memory(
-    cloud: ScriptedCloud, run: Run, record: ClusterRecord
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord, left: dict[str, str]
 ) -> None:
     untagged_worker(cloud, record)
+    cloud.machines.tag_instances(["i-w"], left)
     own, at = indexed(cloud, record.model_copy(update={"vpc_id": "vpc-1"})), record.created
     known = KnownMachine(
         role=names.ROLE_WORKER, node_pool="p", created=at, seen=at, spec="a-b-c-d.e", data_disks=2
@@ -113,10 +115,11 @@ def test_spec_and_disk_tags_are_restored_from_the_memory(
     assert cloud.machines.machines["i-w"].data_disks == 2
 
 
-def test_healing_never_takes_an_encrypted_disk_with_content_for_blank(cloud, run, record, monkeypatch):
+@pytest.mark.parametrize("tag", [{names.TAG_DATA_DISKS: "1"}, {}], ids=["tagged", "tag lost"])
+def test_healing_finds_the_data_disks_and_never_takes_them_for_blank(cloud, run, record, monkeypatch, tag):
     disks = []
     cloud.api.pools["p"] = pool_item()
-    cloud.machines.add("i-w", tags(record) | {names.TAG_DATA_DISKS: "1"}, names.ROLE_WORKER, "p")
+    cloud.machines.add("i-w", tags(record) | tag, names.ROLE_WORKER, "p")
     cloud.machines.own_disks = lambda _: [MachineDisk("d-1", "/mnt/data", 20, True, "")]
 
     def refuse(listed):
@@ -127,6 +130,7 @@ def test_healing_never_takes_an_encrypted_disk_with_content_for_blank(cloud, run
     step = task(record, StepKind.JOIN_WORKER, instance_id="i-w")
     assert outcomes(run(MachineSteps(cloud.clients()).join_worker, step)) == [("i-w", Outcome.FAILED)]
     assert disks == [("d-1", "/mnt/data", False)]
+    assert cloud.machines.machines["i-w"].data_disks == 1
 
 
 @pytest.mark.parametrize(

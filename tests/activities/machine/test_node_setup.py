@@ -23,8 +23,6 @@ from tests.world.cloud import answer
 from wdrip import names
 from wdrip.errors import InvalidInput, SetupFailedError
 from wdrip.models.apply.plan import ChangeRequest, PlanTask
-from wdrip.models.change.change import Change, ChangeStage, StageKind
-from wdrip.models.cluster.digests import master_digest, untagged_specs
 from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.reconcile.decision import Launch
 from wdrip.models.reconcile.memory import Outcome
@@ -142,6 +140,22 @@ def test_command_that_never_ends_fails(cloud, record, machine, apply, run, seen,
         run(MachineSetup(cloud, NodeTask(record=record, machine=machine)).run_before_join)
 
 
+def test_each_command_has_the_whole_time_limit(cloud, record, machine, apply, run, seen, sandbox):
+    # A command's parent process is `timeout`, whose arguments show the limit.
+    commands = ["sleep 1", "true", "cat /proc/$PPID/cmdline >/etc/limit"]
+    record = apply(record, {"all": {"preKubeadmCommands": commands}})
+    run(MachineSetup(cloud, NodeTask(record=record, machine=machine)).run_before_join)
+    assert "300" in sandbox.path("/etc/limit").read_text().split("\0")
+    assert record.config.node_setup.extra_time.total_seconds() == 900
+
+
+def test_commands_together_have_a_time_limit_too(cloud, record, machine, apply, run, seen, monkeypatch):
+    monkeypatch.setattr("activities.machine.node_setup.MAX_PHASE_SECONDS", 1)
+    record = apply(record, {"all": {"preKubeadmCommands": ["sleep 600"]}})
+    with pytest.raises(SetupFailedError, match="1 s for all commands together"):
+        run(MachineSetup(cloud, NodeTask(record=record, machine=machine)).run_before_join)
+
+
 def test_revision_changes_only_with_the_content_and_unused_ones_are_removed(cloud, record, apply):
     first = apply(record, SIMPLE)
     assert apply(first, SIMPLE) == first
@@ -173,19 +187,20 @@ def test_failure_after_the_join_fails_the_launch(cloud, record, apply, pools, ru
 
 
 @pytest.mark.parametrize(
-    ("stage", "outcome"), [(StageKind.ROLL_MASTERS, Outcome.FAILED), (None, Outcome.DONE)]
+    ("target", "outcome"), [({}, Outcome.FAILED), ({"optional_setup": ("i-m2",)}, Outcome.DONE)]
 )
-def test_failure_on_a_master_stops_only_a_rollout(cloud, record, apply, run, stage, outcome):
-    change = stage and Change(
-        id="1", summary="", started=record.created, stages=[ChangeStage(kind=stage, title="")]
-    )
-    record = apply(record.model_copy(update={"untagged": untagged_specs(record), "change": change}), SIMPLE)
+def test_failure_fails_a_masters_join_unless_its_setup_is_optional(
+    cloud, record, apply, run, target, outcome
+):
+    record = apply(record, SIMPLE)
     steps = masters(cloud, record)
-    cloud.machines.tag_instances(["i-m2"], {names.TAG_SPEC: master_digest(record)})
     cloud.machines.outputs |= {BEFORE_JOIN: FAILED, AFTER_JOIN: FAILED}
     for method, step in (
-        (steps.join_etcd, task(record, StepKind.JOIN_ETCD, instance_id="i-m2")),
-        (steps.join_control_plane, task(record, StepKind.JOIN_CONTROL_PLANE, instance_ids=("i-m2",))),
+        (steps.join_etcd, task(record, StepKind.JOIN_ETCD, instance_id="i-m2", **target)),
+        (
+            steps.join_control_plane,
+            task(record, StepKind.JOIN_CONTROL_PLANE, instance_ids=("i-m2",), **target),
+        ),
     ):
         (attempt,) = run(method, step).attempts
         assert attempt.outcome is outcome

@@ -22,7 +22,7 @@ from wdrip.clients.oss import Bucket
 from wdrip.errors import TemporaryError
 from wdrip.models.backup.requests import UploadedSnapshot
 from wdrip.models.cluster.owner import Owner
-from wdrip.security.encryption import read_key_id
+from wdrip.security.encryption import decrypt_object, encrypt_object, read_key_id
 from wdrip.security.key_file import MasterKey, read_keys
 from wdrip.store.backups import BackupStore
 from wdrip.store.keys import secrets_lock
@@ -69,6 +69,17 @@ def test_backups_from_before_a_rotation_stay_usable_with_the_new_key_alone(team:
     assert BackupStore(team.bucket, "prod").entry(DATE).key_id in usable_fingerprints(
         team.provider, team.bucket
     )
+
+
+def test_setup_logs_stay_readable_with_the_new_key_alone(team: Team):
+    old, now = team.fill().keys, datetime.now(UTC)
+    folders = [names.logs_folder(cluster, "uid") for cluster in ("prod", "never-created")]
+    logs = [names.log_key(folder, now, "pre-kubeadm-commands", "ab12") for folder in folders]
+    for log in logs:
+        team.bucket.put(log, encrypt_object(b"output", old, log))
+    assert key.main(["rotate"]) == 0
+    for log in logs:
+        assert decrypt_object(team.bucket.get(log), MasterKey(team.keys.key), log) == b"output"
 
 
 def assert_next_rotation_finishes(team, old, secrets):

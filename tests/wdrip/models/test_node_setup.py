@@ -65,3 +65,7 @@ def test_bad_input_is_named_without_its_content(section, message):
         read(section)
     assert message in str(raised.value)
     assert "swordfish" not in str(raised.value)
+
+
+def test_time_limit_may_have_a_unit_like_other_durations():
+    assert read("{timeoutSeconds: 10m}").node_setup.timeout_seconds == 600

@@ -16,9 +16,14 @@ from pydantic import BeforeValidator, Field, SecretStr, StrictInt, model_validat
 from wdrip.errors import InvalidInput
 from wdrip.models.base import patterns
 from wdrip.models.base.parsing import OneOf, StoredDocument, field_error
+from wdrip.models.base.times import duration_to_seconds
 
 MAX_BYTES = 256 * 1024
 """The size limit of all set-ups together. They are decrypted for each API session, and are in each backup."""
+
+MAX_PHASE_SECONDS = 2700
+"""The time limit of all commands before the join together, and of those after it. A machine's certificate for
+the join is valid for an hour, and is issued before the commands run."""
 
 MAX_ENTRIES = 100
 MAX_NAMES = 32
@@ -108,6 +113,14 @@ class Setup(StoredDocument):
     def has_content(self) -> bool:
         return bool(self.files or self.pre_kubeadm_commands or self.post_kubeadm_commands)
 
+    @property
+    def command_count(self) -> int:
+        """The number of commands, with all files as one. A revision ends with it, for the deadlines."""
+        if self.has_content:
+            return bool(self.files) + len(self.pre_kubeadm_commands) + len(self.post_kubeadm_commands)
+        found = re.search(r"-([0-9]+)$", self.revision)
+        return int(found[1]) if found else 1
+
     def reveal(self) -> str:
         """Return the files and commands as plain JSON, which must be encrypted before it is stored."""
         files = [
@@ -146,12 +159,10 @@ class NodeSetup(StoredDocument):
         exclude_if=lambda named: not named,
         description="Set-ups by name, with the same keys as `all`. A NodePool selects one with `spec.setup`.",
     )
-    # A machine's certificate for the join is valid for an hour, and is issued before the commands run.
-    timeout_seconds: Annotated[StrictInt, Field(ge=1, le=1800)] = Field(
+    timeout_seconds: Annotated[StrictInt, Field(ge=1, le=1800), BeforeValidator(duration_to_seconds)] = Field(
         default=300,
         alias="timeoutSeconds",
-        description="Time limit of a machine's commands before the join, and again of those after it; "
-        "at most 1800.",
+        description="Time limit of each command; at most 1800.",
     )
 
     @property
@@ -166,7 +177,9 @@ class NodeSetup(StoredDocument):
     @property
     def extra_time(self) -> timedelta:
         """How much longer the set-ups can make a join."""
-        return timedelta(seconds=2 * self.timeout_seconds if self.all or self.named else 0)
+        commands = max((setup.command_count for setup in self.named.values()), default=0)
+        commands += self.all.command_count if self.all else 0
+        return timedelta(seconds=min(commands * self.timeout_seconds, 2 * MAX_PHASE_SECONDS))
 
     def select(self, name: str) -> dict[str, Setup]:
         """Return one machine's set-ups in order, by path. name: its pool's `spec.setup`, or empty."""

@@ -87,6 +87,8 @@ class MachineState(WorkflowState):
     """True if that tag is missing, and `spec` comes from the memory."""
     data_disks: int = Field(default=0, exclude_if=lambda count: not count)
     """The number of data disks with which it was launched."""
+    lost_data_disks: bool = Field(False, exclude_if=lambda lost: not lost)
+    """True if `names.TAG_DATA_DISKS` is missing, and `data_disks` comes from the memory."""
     spot: bool = Field(False, exclude_if=lambda spot: not spot)
     subscribed_until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
     """When its subscription expires; None if it has none, or that has expired."""

@@ -256,6 +256,8 @@ class Memory(WorkflowState):
     Node, it has lost it."""
     masters_scaled_from: int = 0
     """The MasterSet's `replicas` before the running scale-down, else its current value; 0 if unknown."""
+    masters_reached: int = Field(0, exclude_if=lambda count: not count)
+    """How many of the desired masters the cluster has had; 0 if unknown. Further ones are a scale-up."""
     last_members: tuple[EtcdMember, ...] = ()
     """The last membership that could be read."""
     members_read: AwareDatetime | None = None
@@ -295,6 +297,8 @@ class Memory(WorkflowState):
     """Instance ids of the machines whose Nodes were last seen with `names.ANNOTATION_PAUSED`."""
     held: tuple[str, ...] = Field((), exclude_if=lambda held: not held)
     """Instance ids of the broken worker nodes that stay because of their local volumes, oldest hold first."""
+    failed_rejoins: tuple[str, ...] = Field((), exclude_if=lambda failed: not failed)
+    """Instance ids of the worker nodes with data disks that failed to join with a new system disk."""
     mounted_claims: dict[str, tuple[str, ...]] = Field(
         default_factory=dict, exclude_if=lambda claims: not claims
     )

@@ -39,6 +39,7 @@ LEASE_OVERDUE = timedelta(seconds=12)
 """A kubelet renews its lease every 10 s. This delay proves nothing alone, but can confirm another symptom."""
 
 _NO_DATA = NodeData()
+_ON_DATA_DISKS = NodeData(unknown="it has data disks, and failed to join with a new system disk")
 
 _OUTDATED = "an outdated master is being replaced"
 
@@ -175,11 +176,21 @@ class ControlPlane:
         planned: the machine would be replaced because it is outdated.
         """
         reason = why_held(machine.instance_id, machine.node_name, self.node_data(machine))
+        if not reason and self._has_stranded_disks(machine):
+            reason = why_held(machine.instance_id, machine.node_name, _ON_DATA_DISKS)
         if not reason or self.was_node_deleted(machine) or (planned and self.change_ignores_nodes):
             return ""
         specs = {pool.name: pool.spec for pool in self.observation.node_pools or ()}
         may_delete = has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool))
         return "" if may_delete else reason
+
+    def _has_stranded_disks(self, machine: MachineState) -> bool:
+        """True if the machine failed to join again, and has a data disk that is not for containers."""
+        if machine.instance_id not in self.memory.failed_rejoins:
+            return False
+        pools = (pool for pool in self.observation.node_pools or () if pool.name == machine.node_pool)
+        disks = (disk for pool in pools for disk in pool.spec.infra.data_disks)
+        return machine.data_disks > sum(disk.container_storage for disk in disks)
 
     def why_master_held(self, master: Master) -> str:
         """Return why wdrip must not replace a working master; empty if it may."""
@@ -211,7 +222,11 @@ class ControlPlane:
 
     def count_failures(self, subject: str, step: StepKind) -> int:
         """Count the step's recent failures on the subject since its last success."""
-        return retries.count_failures(self.memory, subject, step, self.at)
+        period = RECENT
+        if step in retries.SETUP_STEPS:
+            # Otherwise a slow set-up's failures would expire before the last try. Two masters may take turns.
+            period += 2 * MAX_TRIES * self.config.node_setup.extra_time
+        return retries.count_failures(self.memory, subject, step, self.at, period)
 
     def has_given_up(self, subject: str, step: StepKind) -> bool:
         """True if the step has failed MAX_TRIES times on the subject.
@@ -278,6 +293,9 @@ class ControlPlane:
         """Return when the next machine of a group of this size may be replaced; None means now."""
         # Outdated masters, e.g. those of a failed change, do not count towards the hourly limit.
         ignored = {besides, *self.outdated.ids}
+        if group == MASTERS and self.config.node_setup.all:
+            # A scale-up with a failing set-up must not use up the limit that a broken master needs.
+            ignored |= {one.subject for one in self.memory.attempts if one.cause and one.cause.setup}
         return circuit_breakers.throttled_until(self.memory, group, size, ignored, self.at)
 
     def master_throttled_until(self, master: Master) -> datetime | None:
@@ -431,6 +449,11 @@ class ControlPlane:
     def is_replacement_planned(self, master: Master) -> bool:
         """True if the master works, and is replaced for a change or before the cloud's maintenance."""
         return master.id in self.to_replace and not self._faults[master.id]
+
+    def replaces_broken_master(self, new: Master | None = None) -> bool:
+        """True if a joining master, or else the next one to be launched, replaces a broken or lost one."""
+        older = self.masters[: self.masters.index(new)] if new else self.masters
+        return sum(not self._faults.get(master.id) for master in older) < self.memory.masters_reached
 
     def is_replaced_as_outdated(self, master: Master) -> bool:
         """True if a change replaces the master although nothing is wrong with it."""

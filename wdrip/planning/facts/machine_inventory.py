@@ -165,7 +165,7 @@ def _fill_in(machine: MachineState, known: Mapping[str, _Facts]) -> MachineState
     if facts.get("spec") and not machine.spec:
         machine = machine.model_copy(update={"spec": facts["spec"], "lost_spec": True})
     if facts.get("data_disks") and not machine.data_disks:
-        machine = machine.model_copy(update={"data_disks": facts["data_disks"]})
+        machine = machine.model_copy(update={"data_disks": facts["data_disks"], "lost_data_disks": True})
     lacks_role_or_pool = not machine.role or (machine.role == names.ROLE_WORKER and not machine.node_pool)
     if not lacks_role_or_pool and machine.is_confirmed:
         return machine

@@ -16,14 +16,19 @@ RECENT = timedelta(hours=1)
 MAX_TRIES = 3
 """Attempts to join or start one machine; after that, a new machine is cheaper."""
 
+SETUP_STEPS = (StepKind.GROW_POOLS, StepKind.JOIN_WORKER, StepKind.JOIN_ETCD, StepKind.JOIN_CONTROL_PLANE)
+"""The steps that run the user's set-up, and can therefore take `NodeSetup.extra_time` longer."""
+
 JOIN_GRACE = timedelta(minutes=5)
 """A Node that has just joined is NotReady until its pod network is there."""
 
 
-def count_failures(memory: Memory, subject: str, step: StepKind, at: datetime) -> int:
+def count_failures(
+    memory: Memory, subject: str, step: StepKind, at: datetime, period: timedelta = RECENT
+) -> int:
     """Count the step's recent failures on the subject since its last success."""
     count = 0
-    for attempt in reversed(memory.tried(subject, (step,), at - RECENT)):
+    for attempt in reversed(memory.tried(subject, (step,), at - period)):
         if attempt.outcome is Outcome.DONE:
             break
         count += 1

@@ -68,6 +68,7 @@ def refresh_memory(
     memory: Memory,
     observation: ClusterObservation,
     pools: Mapping[str, PoolObservation] = MappingProxyType({}),
+    setup_time: timedelta = timedelta(),
 ) -> Memory:
     """Return the memory updated with an observation. Call it before every decision.
 
@@ -76,10 +77,11 @@ def refresh_memory(
     since they came from a wrong clock and would block everything until then.
 
     pools: the observations of the pools that could be read, by name.
+    setup_time: see `NodeSetup.extra_time`.
     """
     memory = _drop_future_entries(memory, observation.at)
     machines = _update_machines(memory, observation)
-    joined = _update_joined(memory, observation, machines)
+    joined = _update_joined(memory, observation, machines, setup_time)
     first_seen = _update_first_seen(memory, observation, machines, joined)
     differing_ids, compared_at = last_comparison(memory, observation.members or ())
     comparison_failed = memory.comparison_failed
@@ -97,6 +99,8 @@ def refresh_memory(
             "lost_nodes": _update_lost_nodes(memory, observation),
             "mounted_claims": _update_mounted_claims(memory, observation, machines),
             "masters_scaled_from": _update_scaled_from(memory, observation),
+            "masters_reached": _update_masters_reached(memory, observation),
+            "failed_rejoins": _update_failed_rejoins(memory, machines),
             "system_events": observation.system_events or memory.system_events,
             "first_seen": first_seen,
             "unelected": leases.find_unelected(memory, first_seen, observation),
@@ -166,6 +170,23 @@ def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
     return max(memory.masters_scaled_from or serving - 1, desired)
 
 
+def _update_masters_reached(memory: Memory, observation: ClusterObservation) -> int:
+    """Return the new value of `Memory.masters_reached`."""
+    if observation.master_set is None:
+        return memory.masters_reached
+    desired = observation.master_set.replicas
+    # A recovery resets the memory, and all the masters that it brings back replace lost ones.
+    return min(desired, max(memory.masters_reached or desired, len(observation.backends or ())))
+
+
+def _update_failed_rejoins(memory: Memory, machines: Mapping[str, KnownMachine]) -> tuple[str, ...]:
+    """Return the new value of `Memory.failed_rejoins`, which outlasts the attempts."""
+    outcomes = dict.fromkeys(memory.failed_rejoins, Outcome.FAILED)
+    outcomes |= {one.subject: one.outcome for one in memory.attempts if one.step is StepKind.JOIN_WORKER}
+    failed = (instance for instance, outcome in outcomes.items() if outcome is Outcome.FAILED)
+    return tuple(instance for instance in failed if instance in machines and machines[instance].data_disks)
+
+
 def _update_lost_nodes(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:
     """Return the existing machines that have no Node because wdrip deleted it."""
     if observation.nodes is None:
@@ -231,6 +252,7 @@ def retain_workers(memory: Memory) -> Memory:
         joined=joined,
         pools=pools or None,
         held=memory.held,
+        failed_rejoins=memory.failed_rejoins,
         mounted_claims=memory.mounted_claims,
     )
 
@@ -277,7 +299,10 @@ def _known_machine(machine: MachineState, at: datetime) -> KnownMachine:
 
 
 def _update_joined(
-    memory: Memory, observation: ClusterObservation, machines: Mapping[str, KnownMachine]
+    memory: Memory,
+    observation: ClusterObservation,
+    machines: Mapping[str, KnownMachine],
+    setup_time: timedelta,
 ) -> tuple[str, ...]:
     """Return the instance ids of the machines that have ever joined.
 
@@ -289,7 +314,7 @@ def _update_joined(
     older = {
         machine.instance_id
         for machine in observation.machines
-        if _predates_memory(memory, machine, observation.at)
+        if _predates_memory(memory, machine, observation.at - setup_time)
     }
     return tuple(sorted(with_node | older | (set(memory.joined) & set(machines))))
 

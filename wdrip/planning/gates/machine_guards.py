@@ -131,7 +131,7 @@ def wait_for_uncertain(plane: ControlPlane, machines: Sequence[MachineState]) ->
 def plan_tags(plane: ControlPlane) -> Act | Settled:
     """Restore tags that have been missing for RETAG_AFTER, for the masters or one pool at a time.
 
-    If only the spec tag is missing, it is restored at once: backups and plans read the version from it.
+    The tags for the spec and the data disks are restored at once, because backups, plans and joins read them.
     """
     due = [machine for machine in plane.observation.machines if _is_due_for_tags(plane, machine)]
     if not due:
@@ -148,7 +148,7 @@ def plan_tags(plane: ControlPlane) -> Act | Settled:
 
 def _is_due_for_tags(plane: ControlPlane, machine: MachineState) -> bool:
     is_long_untagged = _can_be_tagged(machine) and _retag_time(plane, machine) <= plane.at
-    needs_tags = is_long_untagged or (machine.is_confirmed and machine.lost_spec)
+    needs_tags = is_long_untagged or (machine.is_confirmed and (machine.lost_spec or machine.lost_data_disks))
     return needs_tags and plane.pause_until(machine.instance_id, StepKind.TAG_MACHINES) is None
 
 

@@ -10,6 +10,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind, voters
 from wdrip.planning.facts import symptoms
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.retries import SETUP_STEPS
 from wdrip.planning.facts.topology import Master
 from wdrip.planning.masters.backup_first import backup_first
 
@@ -146,4 +147,7 @@ def plan_attempt(plane: ControlPlane, master: Master, step: StepKind, why: str) 
         backup = backup_first(plane, master.id, f"{step.value} of {master.id}")
         if backup is not None:
             return backup
-    return Act(step=step, target=master.target, reason=f"{master.id}: {why}")
+    target = master.target
+    if step in SETUP_STEPS and plane.config.node_setup.all and plane.replaces_broken_master(master):
+        target = target.model_copy(update={"optional_setup": (master.id,)})
+    return Act(step=step, target=target, reason=f"{master.id}: {why}")

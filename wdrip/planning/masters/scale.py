@@ -213,7 +213,10 @@ def _combine_joins(acts: Sequence[Act]) -> Act:
     """Combine the JoinControlPlane steps of several masters into one."""
     return Act(
         step=StepKind.JOIN_CONTROL_PLANE,
-        target=Target(instance_ids=tuple(act.target.instance_id for act in acts)),
+        target=Target(
+            instance_ids=tuple(act.target.instance_id for act in acts),
+            optional_setup=tuple(master for act in acts for master in act.target.optional_setup),
+        ),
         reason="; ".join(act.reason for act in acts),
     )
 
@@ -309,8 +312,9 @@ def _back_off_failed_joins(plane: ControlPlane) -> Wait | None:
     The wait starts at an hour and grows with their number.
     """
     failed: dict[str, Attempt] = {}
+    is_setup_optional = plane.replaces_broken_master()
     for attempt in reversed(plane.memory.attempts):
-        if attempt.step not in _JOINS:
+        if attempt.step not in _JOINS or (is_setup_optional and attempt.known_cause.setup):
             continue
         if attempt.outcome is Outcome.DONE and attempt.step is StepKind.JOIN_CONTROL_PLANE:
             break

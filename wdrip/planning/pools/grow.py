@@ -8,7 +8,6 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.decision import Act, Decision, Launch, StepKind, Target, Wait, first_of
 from wdrip.planning.create.images import why_pool_image_fails
-from wdrip.planning.facts.symptoms import JOIN_DEADLINE
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.pools.backoff import (
     MAX_IDENTICAL_FAILURES,
@@ -17,6 +16,7 @@ from wdrip.planning.pools.backoff import (
     find_vacated_zones,
 )
 from wdrip.planning.pools.context import PoolContext
+from wdrip.planning.pools.machines import join_deadline
 from wdrip.planning.pools.spec import zones_for
 
 MAX_LAUNCHES = 10
@@ -39,7 +39,7 @@ def plan_growth(context: PoolContext, replaced: Sequence[MachineState] = ()) -> 
     interrupted = find_interrupted(context)
     slots = (1 if one_at_a_time else MAX_LAUNCHES) - len(machines.joining)
     if slots <= 0 and not interrupted:
-        return wait_for_joins(machines.joining)
+        return wait_for_joins(context)
     missing = min(pool.desired - len(machines.active), max(slots, 0))
     new = _place_replacements(context, replaced[:missing]) if replaced else _place_launches(context, missing)
     # The autoscaler has its own backoff for the zones that it requires.
@@ -83,8 +83,9 @@ def find_interrupted(context: PoolContext) -> list[MachineState]:
     return [machine for machine in joining if memory.last(machine.instance_id, StepKind.GROW_POOLS) is None]
 
 
-def wait_for_joins(joining: Sequence[MachineState]) -> Wait:
-    until = min(machine.created for machine in joining) + JOIN_DEADLINE
+def wait_for_joins(context: PoolContext) -> Wait:
+    joining = context.machines.joining
+    until = min(join_deadline(context.plane, machine) for machine in joining)
     message = f"{describe_machines(joining)} must be Ready by {until:%H:%M:%S} UTC, or will be replaced"
     return Wait(message=message, until=until, reason_code=Reason.JOINING)
 

@@ -13,7 +13,7 @@ from wdrip import names
 from wdrip.models.api.node_pool import NodeMarks
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.facts.symptoms import JOIN_DEADLINE
+from wdrip.planning.pools.machines import join_deadline
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.spec import find_spec_problems
 
@@ -51,7 +51,7 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
             if node is None or node.paused or node.deleted is not None:
                 continue
             # Skip a joining Node: the join step writes its annotation.
-            joining = not node.last_applied and not launch and plane.at < machine.created + JOIN_DEADLINE
+            joining = not node.last_applied and not launch and plane.at < join_deadline(plane, machine)
             if not joining and (applied := node.last_applied or pool_memory.first_marks) != desired:
                 stale[node.name] = applied, desired
     return stale

@@ -220,7 +220,7 @@ def _plan_without_excess(context: PoolContext) -> Decision:
             or grow.plan_growth(context)
         )
     if machines.joining:
-        return grow.wait_for_joins(machines.joining)
+        return grow.wait_for_joins(context)
     return (
         shrink.remove_unneeded(context)
         or rollout.replace_for_maintenance(context)

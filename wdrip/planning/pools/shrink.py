@@ -17,7 +17,6 @@ from wdrip.models.observation.workload import NodeLoad
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.facts.symptoms import JOIN_DEADLINE
 from wdrip.planning.facts.system_events import find_due, find_near
 from wdrip.planning.facts.topology import describe_machines, instance_of
 from wdrip.planning.gates.crds import describe_crd_problem
@@ -26,7 +25,12 @@ from wdrip.planning.pools.backoff import is_undeletable, removal_backoff, write_
 from wdrip.planning.pools.batch import wait_for_workloads
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.grow import MAX_LAUNCHES
-from wdrip.planning.pools.machines import classify_machines, find_failed_setup, has_failed_rollout
+from wdrip.planning.pools.machines import (
+    classify_machines,
+    find_failed_setup,
+    has_failed_rollout,
+    join_deadline,
+)
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.size import effective_size, is_being_removed
 
@@ -142,8 +146,8 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
     ]
     tripped = is_tripped(len(had_node), len(machines.all) - len(machines.held))
     if removable := [machine for machine in failed if not tripped or machine not in had_node][:MAX_LAUNCHES]:
-        minutes = JOIN_DEADLINE.total_seconds() / 60
-        problem = f"failed, or had no Node {minutes:g} minutes after the launch; being replaced"
+        minutes = (join_deadline(plane, removable[0]) - removable[0].created) // timedelta(minutes=1)
+        problem = f"failed, or had no Node {minutes} minutes after the launch; being replaced"
         if attempt := find_failed_setup(plane, removable[0]):
             problem = f"failed in the set-up: {attempt.detail}"
         elif has_failed_rollout(plane, removable[0]):

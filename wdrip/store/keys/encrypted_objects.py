@@ -10,6 +10,7 @@ from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.nodes.node_setup import is_setup_log
 from wdrip.security.encryption import decrypt_object, read_key_id
 from wdrip.security.key_file import MasterKey
 from wdrip.store.backups import BackupStore
@@ -23,7 +24,7 @@ OpenBucket = Callable[[str, str], Bucket]
 
 @dataclass(frozen=True)
 class EncryptedObject:
-    """The encrypted secrets of a cluster, of a backup, or of a recovery in progress."""
+    """The encrypted secrets of a cluster, a backup or a recovery in progress, or the log of a set-up."""
 
     bucket: Bucket
     key: str
@@ -35,6 +36,7 @@ class EncryptedObject:
     @property
     def cluster(self) -> str:
         inside = self.key.removeprefix(names.SECRETS_PREFIX).removeprefix(_BACKUPS)
+        inside = inside.removeprefix(names.LOGS_PREFIX)
         return inside.partition("/")[0] if "/" in inside else inside.removesuffix(".sealed")
 
     @property
@@ -45,7 +47,7 @@ class EncryptedObject:
     @property
     def purpose(self) -> str:
         """The object key that the ciphertext is bound to. For a copy, this is the original's object key."""
-        return self.key if self.key.endswith(".staged.sealed") else names.secrets_key(self.cluster)
+        return self.key if self.key.endswith((".staged.sealed", ".log")) else names.secrets_key(self.cluster)
 
 
 def cluster_secrets(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:
@@ -57,6 +59,12 @@ def cluster_secrets(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:
 def backup_secrets(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:
     """List the secrets in the backups of one cluster or of all, oldest first for each cluster."""
     return _list_encrypted(bucket, names.backup_folder(cluster) if cluster else _BACKUPS)
+
+
+def setup_logs(bucket: Bucket, cluster: str = "") -> list[EncryptedObject]:
+    """List the stored output of the set-ups of one cluster or of all."""
+    logs = bucket.list(names.logs_prefix(cluster) if cluster else names.LOGS_PREFIX)
+    return [EncryptedObject(bucket, found.key) for found in logs if is_setup_log(found.key)]
 
 
 def cluster_names(bucket: Bucket) -> list[str]:

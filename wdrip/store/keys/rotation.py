@@ -35,6 +35,7 @@ from wdrip.store.keys.encrypted_objects import (
     cluster_names,
     cluster_secrets,
     copy_locations,
+    setup_logs,
 )
 from wdrip.store.keys.index import update_index
 from wdrip.store.keys.master_key import require_active_key, resolve_key_index
@@ -135,7 +136,8 @@ class Rotation:
         Raises PermanentError if a cluster is still busy or a bucket is unreachable when the timeout expires.
         """
         keys, result = load_key(self.provider).select(fingerprint), ReencryptionResult()
-        remaining = cluster_names(self.bucket)
+        # A create that failed may have left only its logs.
+        remaining = sorted({*cluster_names(self.bucket), *(log.cluster for log in setup_logs(self.bucket))})
 
         def reencrypt_remaining() -> list[str]:
             reasons = []
@@ -177,6 +179,8 @@ class Rotation:
                     self._reencrypt_object(encrypted, keys, result)
             except ForbiddenError as error:
                 result.left[f"oss://{name}/{names.backup_folder(cluster)}"] = str(error)
+        for encrypted in setup_logs(self.bucket, cluster):
+            self._reencrypt_object(encrypted, keys, result)
 
     def _reencrypt_object(
         self,

@@ -1,5 +1,7 @@
 """What a set-up means for pools, changes and recoveries."""
 
+from datetime import timedelta
+
 import pytest
 
 from tests.activities.scripted import pool_item
@@ -10,6 +12,7 @@ from tests.wdrip.planning.pools.observations import (
     attempt,
     grow_failed,
     machine,
+    ready,
     removed,
     seen,
 )
@@ -18,14 +21,20 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.digests import DesiredSpecs, tag_with_new_disk, worker_tag
 from wdrip.models.config.node_setup import NodeSetup
-from wdrip.models.observation.workload import PoolObservation
+from wdrip.models.observation.workload import NodeData, PoolObservation
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Settled
+from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.machines import require_used_setups
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.machine_inventory import LookupResult, MachineInventory
+from wdrip.planning.facts.symptoms import refresh_memory
+from wdrip.planning.gates.machine_guards import plan_tags
+from wdrip.planning.healing.workers import heal_workers, record_held
 from wdrip.planning.pools.scale import plan_pool
+from wdrip.planning.pools.shrink import list_held
 from wdrip.planning.recovery.settings import merge_settings
 
 NAMED = {"nodeSetup.named.gpu.revision": "r1", "nodeSetup.named.db.revision": "r2"}
@@ -57,6 +66,72 @@ def test_interrupted_join_is_resumed_although_the_node_is_ready():
     assert [launch.instance_id for launch in plan("gpu", young).target.launches] == ["i-1"]
     assert isinstance(plan("gpu", young, attempt("i-1", StepKind.GROW_POOLS, Outcome.DONE, 1)), Settled)
     assert isinstance(plan("gpu", [machine(1)]), Settled)
+
+
+WITH_DISK = machine(1).model_copy(update={"data_disks": 1})
+MOUNTED = {"mountPath": "/mnt/data"}
+
+
+def after_failed_rejoin(health, use, *, consent=False):
+    """Return the control plane after three joins with a new system disk have failed in the set-up."""
+    pool = a_pool(1, infra={"dataDisks": [{"size": "40G", "type": "cloud_essd", **use}]})
+    node = ready(WITH_DISK, health, delete_local_volumes=consent)
+    observation = seen([pool], [WITH_DISK], [node], node_data={node.name: NodeData()})
+    done = [attempt("i-1", step, Outcome.DONE, 20) for step in (StepKind.DRAIN, StepKind.REPLACE_SYSTEM_DISK)]
+    joins = [
+        attempt("i-1", StepKind.JOIN_WORKER, Outcome.FAILED, ago, cause=Cause(setup=True))
+        for ago in (9, 6, 3)
+    ]
+    memory = Memory(attempts=(*done, *joins), first_seen={"unready/i-1": WITH_DISK.created})
+    memory = record_held(ControlPlane(observation, refresh_memory(memory, observation), RECORD.config))
+    return ControlPlane(observation, memory, RECORD.config)
+
+
+def deletes(plane):
+    pool = plane.observation.node_pools[0]
+    decisions = heal_workers(plane), plan_pool(plane, pool, PoolObservation(), ZONES)
+    return any(
+        getattr(one, "step", None) in (StepKind.DELETE_MACHINE, StepKind.SHRINK_POOL) for one in decisions
+    )
+
+
+@pytest.mark.parametrize("health", [Health.HEALTHY, Health.UNHEALTHY])
+def test_failed_rejoin_deletes_a_mounted_data_disk_only_with_consent(health):
+    plane = after_failed_rejoin(health, MOUNTED)
+    assert not deletes(plane)
+    (notice,) = list_held(plane, plane.observation.node_pools[0])
+    assert "data disks" in notice.message and "kubectl annotate" in notice.message
+    later = plane.observation.model_copy(update={"at": plane.at + timedelta(days=3)})
+    assert not deletes(ControlPlane(later, refresh_memory(plane.memory.at(later.at), later), RECORD.config))
+    assert deletes(after_failed_rejoin(health, MOUNTED, consent=True))
+    assert deletes(after_failed_rejoin(health, {"containerStorage": True}))
+
+
+def test_tag_of_the_data_disks_is_restored_if_it_alone_is_lost():
+    before = seen([a_pool(1)], [WITH_DISK])
+    memory = refresh_memory(Memory(), before)
+    machines = MachineInventory(before.at, RECORD, memory, [machine(1)], None, None).machines(LookupResult())
+    step = plan_tags(ControlPlane(seen([a_pool(1)], machines), memory, RECORD.config))
+    assert step.target.instance_ids == ("i-1",)
+
+
+def test_wait_for_a_join_includes_the_time_of_the_setup():
+    pool, memory = a_pool(1), Memory(attempts=(attempt("i-1", StepKind.GROW_POOLS, Outcome.DONE, 1),))
+    plane = ControlPlane(seen([pool], [machine(1, minutes=12)], []), memory, RECORD.config)
+    assert plan_pool(plane, pool, PoolObservation(), ZONES).until == plane.at + timedelta(minutes=3)
+
+
+def test_new_memory_does_not_take_a_machine_in_its_setup_for_joined():
+    observation = seen([a_pool(2)], [machine(1, minutes=12), machine(2)], [])
+    assert refresh_memory(Memory(), observation, {}, timedelta(minutes=5)).joined == ("i-2",)
+
+
+def test_join_that_fails_slowly_is_given_up():
+    config = cluster(edits=NAMED | {"nodeSetup.timeoutSeconds": 1800}).config
+    joins = tuple(attempt("i-1", StepKind.JOIN_WORKER, Outcome.FAILED, ago) for ago in (64, 32, 0))
+    assert ControlPlane(seen([], []), Memory(attempts=joins), config).has_given_up(
+        "i-1", StepKind.JOIN_WORKER
+    )
 
 
 def test_named_setup_outdates_only_the_pools_that_use_it():

@@ -23,7 +23,7 @@ from tests.world.adversarial.neighbours.timeline import Timeline
 from tests.world.adversarial.sources import HostileBucket
 from tests.world.machines import ZONES, Host
 from wdrip import names
-from wdrip.clients.ecs import Image, Instance, InstanceType, Zone
+from wdrip.clients.ecs import Image, Instance, InstanceType, MachineDisk, Zone
 from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.errors import OutOfStockError
 from wdrip.clients.kubernetes.api import ClusterApi
@@ -257,6 +257,9 @@ class Ecs:
 
     def image(self, image_id: str) -> Image:
         return Image(image_id, image_id, "Available", 20)
+
+    def own_disks(self, instance_id: str) -> list[MachineDisk]:
+        return [MachineDisk(f"d-{instance_id}", "", 40, False, "")]
 
     def system_disk_gigabytes(self, _instance_id: str) -> int:
         return 40

@@ -25,7 +25,8 @@ finish_failed() {
 
 # run_entry NUMBER FIELD
 run_entry() {
-    local code=0 left=$((WDRIP_SECONDS - SECONDS))
+    local code=0 began=$SECONDS left=$((WDRIP_PHASE_SECONDS - SECONDS))
+    local limit="$WDRIP_PHASE_SECONDS s for all commands together"
     has_run=yes
     # A command that reboots the machine would otherwise run again and again.
     if [[ -e $phase/$1.started ]]; then
@@ -34,6 +35,9 @@ run_entry() {
     fi
     : >"$phase/$1.started"
     say "$2" >>"$phase/output"
+    if ((WDRIP_SECONDS <= left)); then
+        left=$WDRIP_SECONDS limit="$WDRIP_SECONDS s"
+    fi
     # To timeout, 0 means no limit.
     ((left > 0)) || left=1
     env -u PRIVATE -u LC_ALL timeout --kill-after=5 "$left" /bin/bash -e "$phase/$1.sh" \
@@ -43,8 +47,8 @@ run_entry() {
         return
     fi
     rm "$phase/$1.started"
-    if ((SECONDS >= WDRIP_SECONDS && (code == 124 || code == 137))); then
-        finish_failed "$2 exceeded the time limit of $WDRIP_SECONDS s"
+    if ((SECONDS - began >= left && (code == 124 || code == 137))); then
+        finish_failed "$2 exceeded the time limit of $limit"
     fi
     finish_failed "$2 failed with exit code $code"
 }

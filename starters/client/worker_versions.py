@@ -3,12 +3,13 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
 from starters.client.session import load_config
-from starters.client.temporal import translate_rpc_errors
+from starters.client.temporal import PREFLIGHT_SECONDS, is_transient, retry_read, translate_rpc_errors
 from wdrip.clients.temporal.worker_deployment import (
     cancel_workflow_move,
     describe_deployment,
@@ -36,7 +37,7 @@ from wdrip.planning.worker_versions.plan import (
 
 _SIGNAL = "go_over"
 _RETRYABLE = (RPCStatusCode.FAILED_PRECONDITION, RPCStatusCode.RESOURCE_EXHAUSTED)
-"""Statuses worth a retry: another change came first, or many workers registered at the same time."""
+"""Statuses worth a short retry: another change came first, or many workers registered at the same time."""
 _PROPAGATION_SECONDS = 15
 """A new worker, or a change of versions, takes some seconds to reach every task queue."""
 _MAX_PARALLEL = 10
@@ -73,9 +74,9 @@ class Rescue:
 async def read_worker_versions(client: Client) -> WorkerVersions:
     """Return which version manages which clusters. Raises PermanentError if Temporal refuses."""
     with translate_rpc_errors():
-        deployment = await describe_deployment(client)
-        workers = await live_workers(client)
-        workflows = await open_workflows(client)
+        deployment = await retry_read(partial(describe_deployment, client))
+        workers = await retry_read(partial(live_workers, client))
+        workflows = await retry_read(partial(open_workflows, client))
     return WorkerVersions(
         deployment,
         tuple(list_version_uses(deployment, workers, workflows)),
@@ -157,7 +158,7 @@ async def _find_blockers(
     moving = [workflow for workflow in workflows if workflow.build_id != build]
     with translate_rpc_errors():
         builds = {build, *(workflow.build_id for workflow in moving)} if moving else set()
-        features = {version: await get_features(client, version) for version in builds}
+        features = {version: await retry_read(partial(get_features, client, version)) for version in builds}
     # If the target has every feature, the bucket need not be read.
     moving = [workflow for workflow in moving if (SUPPORTED | features[workflow.build_id]) - features[build]]
     if not moving:
@@ -204,7 +205,8 @@ async def _try_move(client: Client, workflow: OpenWorkflow, build: str) -> bool:
     # Temporal backs off between the attempts of a failing workflow task.
     timeout = _PROPAGATION_SECONDS * (4 if workflow.failing else 1)
     deadline = asyncio.get_running_loop().time() + timeout
-    while (pinned_build := await get_pinned_build(client, workflow.id)) not in (build, ""):
+    read_pinned_build = partial(get_pinned_build, client, workflow.id)
+    while (pinned_build := await retry_read(read_pinned_build)) not in (build, ""):
         if asyncio.get_running_loop().time() > deadline:
             await cancel_workflow_move(client, workflow.id)
             return False
@@ -232,18 +234,21 @@ async def _change_deployment(client: Client, change: Callable[[Deployment], Awai
     """Change the deployment and wait until every task queue knows. Raises PermanentError if Temporal
     refuses."""
     with translate_rpc_errors():
-        deadline = asyncio.get_running_loop().time() + _PROPAGATION_SECONDS
+        clock = asyncio.get_running_loop().time
+        started = clock()
         while True:
             try:
                 await change(await describe_deployment(client))
                 break
             except RPCError as error:
-                timed_out = asyncio.get_running_loop().time() > deadline
-                if timed_out or error.status not in _RETRYABLE:
+                # A change whose reply was lost can be repeated, because it sets absolute values.
+                timeout = _PROPAGATION_SECONDS if error.status in _RETRYABLE else PREFLIGHT_SECONDS
+                if not is_transient(error) or clock() - started > timeout:
                     raise
             await asyncio.sleep(0.5)
-        while not (await describe_deployment(client)).propagated:
-            if asyncio.get_running_loop().time() > deadline:
+        deadline = clock() + _PROPAGATION_SECONDS
+        while not (await retry_read(partial(describe_deployment, client))).propagated:
+            if clock() > deadline:
                 # Temporal may never report it (temporalio/temporal#11842). The remaining clusters notice the
                 # change within minutes.
                 break
@@ -253,7 +258,7 @@ async def _change_deployment(client: Client, change: Callable[[Deployment], Awai
 async def _signal_clusters(client: Client) -> None:
     """Signal a version change to all clusters, which would otherwise take up to five minutes to notice."""
     with translate_rpc_errors():
-        workflows = await open_workflows(client)
+        workflows = await retry_read(partial(open_workflows, client))
     clusters = [workflow for workflow in workflows if workflow.type == CLUSTER and workflow.build_id]
     slots = asyncio.Semaphore(_MAX_PARALLEL)
 

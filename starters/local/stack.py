@@ -13,7 +13,9 @@ from pathlib import Path
 from urllib.parse import quote, urlsplit
 
 from temporalio.client import Client
+from temporalio.service import RPCError, RPCStatusCode
 
+from starters.client.temporal import retry_read, translate_rpc_errors
 from starters.client.worker_versions import promote, read_worker_versions
 from starters.local.access import remove_access, temporal_address, write_access
 from starters.local.processes import BackgroundProcess, is_listening, load_or_assign_ports, ports_file
@@ -28,10 +30,11 @@ TEMPORAL_ENVIRONMENT = {"GOGC": "400"}
 """Environment of the development server. Less frequent garbage collection saves a fifth of its CPU time,
 measured with `benchmarks.fleet`."""
 
-_TEMPORAL_SECONDS = 60
-_CLOUD_SECONDS = 60
-_WORKER_SECONDS = 60
-_VERSION_SECONDS = 10
+# Enough for a busy host. A process that exits is noticed at once.
+_TEMPORAL_SECONDS = 180
+_CLOUD_SECONDS = 180
+_WORKER_SECONDS = 180
+_VERSION_SECONDS = 30
 # The worker's graceful shutdown gives running activities time to finish.
 _WORKER_STOP_SECONDS = 40
 _STOP_SECONDS = 20
@@ -263,10 +266,11 @@ async def _deploy_version(address: str, pid: int | None) -> list[str]:
 
     The very first version makes itself current. A later one is promoted here: the stack has no other worker.
     """
-    client = await Client.connect(address)
-    deadline = asyncio.get_running_loop().time() + _VERSION_SECONDS
+    client, deadline = await _connect(address), None
     while True:
         state = await read_worker_versions(client)
+        # Count from the first answer, which a busy server may delay.
+        deadline = deadline or asyncio.get_running_loop().time() + _VERSION_SECONDS
         own_version = next((use for use in state.versions if _has_worker(use, pid)), None)
         if state.deployment.current and own_version is not None:
             break
@@ -291,9 +295,24 @@ def _worker_polls(address: str, pid: int | None) -> bool:
     """True if the worker with this PID polls Temporal, which also lists recently stopped workers."""
 
     async def list_identities() -> list[str]:
-        # Use the address directly: the user's environment may name another server.
-        queue = await describe_queue(await Client.connect(address))
+        client = await _connect(address)
+        with translate_rpc_errors():
+            queue = await retry_read(lambda: describe_queue(client))
         return [worker.identity for worker in queue.workers]
 
     marker = f"{pid}@"
     return any(identity.startswith(marker) for identity in asyncio.run(list_identities()))
+
+
+async def _connect(address: str) -> Client:
+    """Connect to the stack's Temporal server, and retry while it is slow. Raises PermanentError."""
+
+    async def attempt() -> Client:
+        try:
+            # Use the address directly: the user's environment may name another server.
+            return await Client.connect(address)
+        except RuntimeError as error:
+            raise RPCError(f"cannot connect to {address}", RPCStatusCode.UNAVAILABLE, b"") from error
+
+    with translate_rpc_errors():
+        return await retry_read(attempt)

@@ -12,6 +12,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 import yaml
 from temporalio.client import Client
+from temporalio.service import RPCError, RPCStatusCode, _BridgeServiceClient
 
 from starters import down, get, rollout, up
 from starters.local.access import write_access
@@ -50,6 +51,30 @@ def _pids(stack: LocalStack) -> dict[str, int | None]:
     return {process.name: process.pid() for process in stack.processes}
 
 
+def _lose_first_replies(patch: pytest.MonkeyPatch) -> set[str]:
+    """Let the first connection and the first call of each kind time out. Return those that did."""
+    lost, call, connect = set(), _BridgeServiceClient._rpc_call, Client.connect
+
+    def lose(name, error):
+        if name not in lost:
+            lost.add(name)
+            raise error
+
+    async def slow_call(self, rpc, *arguments, **options):
+        answer = await call(self, rpc, *arguments, **options)
+        lose(rpc, RPCError("Timeout expired", RPCStatusCode.CANCELLED, b""))
+        return answer
+
+    async def slow_connect(address):
+        lose("connect", RuntimeError("Failed client connect"))
+        return await connect(address)
+
+    patch.setattr(_BridgeServiceClient, "_rpc_call", slow_call)
+    patch.setattr(Client, "connect", slow_connect)
+    patch.setattr("starters.client.temporal.PAUSE_SECONDS", 0.05)
+    return lost
+
+
 @pytest.mark.slow
 def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing(
     stack: LocalStack, capsys: Output, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
@@ -77,7 +102,10 @@ def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing
     os.kill(first["worker"], signal.SIGKILL)
     assert wait_until(lambda: _pids(stack)["worker"] is None)
     monkeypatch.setenv("WDRIP_BUILD_ID", "0.3.0-second")
-    assert up.main(["--state", str(stack.state_dir)]) == 0
+    with monkeypatch.context() as patch:
+        lost = _lose_first_replies(patch)
+        assert up.main(["--state", str(stack.state_dir)]) == 0
+    assert lost >= {"connect", "describe_task_queue", "set_worker_deployment_current_version"}
     assert "replacing 0.3.0-first" in capsys.readouterr().out
     assert rollout.main(["status"]) == 0
     assert "0.3.0-second   current" in capsys.readouterr().out

@@ -46,7 +46,11 @@ def apply_policy_changes(policy: BackupPolicy, changes: Iterable[str]) -> Backup
     for change in changes:
         for warning in apply_assignment(BackupPolicy, document, change):
             log(f"warning: {warning}")
-    return read_document(BackupPolicy, document)
+    wanted = read_document(BackupPolicy, document)
+    if wanted.continuous is None:
+        # As in a file, no value leaves this setting unchanged.
+        return wanted.model_copy(update={"continuous": policy.continuous})
+    return wanted
 
 
 async def read_requested_policy(record: ClusterRecord) -> BackupPolicy:

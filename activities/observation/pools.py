@@ -1,6 +1,6 @@
 """Gathering facts about each pool (loads, instance type, Node size) and the workload for the autoscaler."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import datetime
 
 from activities.machine.references import require_kms_keys
@@ -10,11 +10,12 @@ from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import ApiRead, ClusterObservation, NodePoolState
-from wdrip.models.observation.workload import REGION, NodeCapacity, PoolObservation, Workload
+from wdrip.models.observation.workload import REGION, NodeCapacity, NodeLoad, PoolObservation, Workload
 from wdrip.models.reconcile.memory import Memory, PoolMemory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.autoscaler.startup import find_newest_schedulable
 from wdrip.planning.pools.autoscaler.template import estimate_allocatable, measure_allocatable
+from wdrip.planning.pools.drain import loads_by_node
 from wdrip.planning.pools.instance_types import TypeChoice, choose_types
 from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.spec import zones_for
@@ -50,7 +51,7 @@ def observe_pools(
             estimate_type(ecs, record.config, pool, type_id, nodes) if can_scale and not allocatable else None
         )
         pools[pool.name] = PoolObservation(
-            loads={name: load for name, load in view.loads.items() if name in names},
+            loads=_find_loads(view, pool, names),
             refusal=refusal,
             instance_type=type_id,
             gpus=gpus,
@@ -69,6 +70,15 @@ def list_suitable_types(ecs: EcsClient, config: ClusterConfig, pool: NodePoolSta
     """Return the types for the pool's next machines, best first. Raises InvalidInput if none suits."""
     zones = zones_for(pool.spec, config.iaas.all_zones)
     return choose_types(pool.spec.infra, zones, ecs.zones(), ecs.instance_types(), config.iaas.instance)
+
+
+def _find_loads(view: ApiView, pool: NodePoolState, nodes: Collection[str]) -> dict[str, NodeLoad]:
+    """Return the loads of the pool's Nodes. They are needed only to choose among surplus machines."""
+    bounds = pool.spec.autoscaling
+    size = min(pool.desired, bounds.max) if bounds else pool.desired
+    if view.pods and (pool.deleting or len(nodes) > size):
+        return dict(loads_by_node(pod for pod in view.pods if pod.node in nodes))
+    return {name: load for name, load in view.loads.items() if name in nodes}
 
 
 def _find_spec_change(memory: Memory, pool: NodePoolState, now: datetime) -> datetime | None:

@@ -119,6 +119,7 @@ class ApiView:
     """None while a CRD is missing or terminating: no user asked to delete the objects that go with it."""
     terminating_pools: tuple[StoredObject, ...] = ()
     loads: Mapping[str, NodeLoad] = field(default_factory=dict)
+    """Empty if a pool is autoscaled, because `pods` then has all pods."""
     node_capacities: tuple[NodeCapacity, ...] = ()
     pods: tuple[PodState, ...] = ()
     budgets: tuple[BudgetState, ...] = ()
@@ -264,8 +265,7 @@ def _with_pods(api: ClusterApi, reads: ApiReads, view: ApiView, pods: tuple[PodS
     budgets = reads.get(ApiRead.BUDGETS, lambda: tuple(map(budget_state, api.list_budgets())))
     # Without the volumes, it is unknown in which zone a pending pod with claims can run.
     usable_pods, attachable = volumes or (tuple(pod for pod in pods if pod.node or not pod.claims), {})
-    loads = loads_by_node(pods)
-    return replace(view, pods=usable_pods, attachable=attachable, loads=loads, budgets=budgets or ())
+    return replace(view, pods=usable_pods, attachable=attachable, budgets=budgets or ())
 
 
 def _with_control_plane(

@@ -123,7 +123,7 @@ class ScriptedApi(MemoryApi):
 
     def nodes(self) -> list[NodeState]:
         self._answer()
-        return [node_state(item) for item in self.node_items.values()]
+        return [node_state(item) for item in list(self.node_items.values())]
 
     def list_pods(self, node: str = "", *, cached: bool = False) -> list[Json]:
         self.pods_read.append(node)

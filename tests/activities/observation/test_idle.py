@@ -119,7 +119,8 @@ def test_worker_that_stays_unhealthy_costs_no_commands_on_masters(
         ("grows", False),
         ("shrinks", True),
         ("is deleted", True),
-        ("is autoscaled", True),
+        ("is autoscaled", False),
+        ("is autoscaled, above its max", True),
         ("may have an unlisted machine", True),
     ],
 )
@@ -133,13 +134,16 @@ def test_pods_are_read_only_where_a_decision_needs_them(
     item = cloud.api.pools["p"] = pool_item(desired={"grows": 2, "shrinks": 0}.get(pool, 1))
     if pool == "is deleted":
         item["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-    if pool == "is autoscaled":
-        item["spec"]["autoscaling"] = {"min": 0, "max": 2}
+    if "autoscaled" in pool:
+        item["spec"]["autoscaling"] = {"min": 0, "max": 1}
+    if "above its max" in pool:
+        cloud.machines.add("i-w2", tags, names.ROLE_WORKER, "p")
+        item["spec"]["infra"]["desiredCapacity"] = 2
     if pool == "may have an unlisted machine":
         cloud.api.node_items["192.168.0.9.i-x"] = node_item("192.168.0.9.i-x")
     seen: Observed = run(partial(observe, cloud.clients(), record, Memory()))
     assert (node in seen.pools["p"].loads) is needed
-    assert ("" in cloud.api.pods_read) is (pool == "is autoscaled")
+    assert ("" in cloud.api.pods_read) is ("autoscaled" in pool)
     assert not cloud.api.pod_lists_from_etcd
 
 

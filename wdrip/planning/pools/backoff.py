@@ -12,7 +12,7 @@ from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.pools.machines import classify_machines, find_refused_join
+from wdrip.planning.pools.machines import PoolMachines, find_refused_join
 
 MAX_WRITE_BACKOFF = timedelta(minutes=10)
 """A refused write costs nothing, so it is retried often enough to recover soon."""
@@ -66,11 +66,13 @@ class LaunchFailures:
         return self.last + _exponential(INITIAL_BACKOFF, self.batches - 1, MAX_LAUNCH_BACKOFF)
 
 
-def why_unavailable(plane: ControlPlane, pool: NodePoolState, facts: PoolObservation) -> str:
+def why_unavailable(
+    plane: ControlPlane, pool: NodePoolState, facts: PoolObservation, machines: PoolMachines
+) -> str:
     """Return why the pool cannot add machines now, so that other pools must; empty if it can."""
     if facts.refusal:
         return facts.refusal
-    if refused := classify_machines(plane, pool.name).refused:
+    if refused := machines.refused:
         return _describe_refused_join("a join failed: ", plane, refused[0])
     if (wait := write_backoff(plane, pool.name, StepKind.SET_DESIRED)) is not None:
         return wait.message

@@ -32,6 +32,9 @@ def effective_size(plane: ControlPlane, pool: NodePoolState, removing: Collectio
     if pool_memory is not None and pool_memory.size is not None and find_rollout(plane, pool).is_active:
         # Use the remembered size, because the number of machines varies during a rollout.
         return max(pool.desired, min(pool_memory.size, bounds.max))
+    if len(plane.machines_by_pool.get(pool.name, ())) <= pool.desired:
+        # This is the usual case, and classifying the machines of a large pool takes time.
+        return pool.desired
     classified = classify_machines(plane, pool.name)
     machines = classified.confirmed
     staying = sum(

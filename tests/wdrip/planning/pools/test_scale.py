@@ -267,7 +267,7 @@ def test_zone_without_stock_is_skipped_but_the_pool_is_not() -> None:
     there = {"i-2": KnownMachine(zone_id=H, created=NOW, seen=NOW)}
     assert closed(*failed, came, machines=there) == ""
     found = plane(seen([pool], [machine(1)]), Memory(attempts=failed))
-    assert why_unavailable(found, pool, PoolObservation()) == ""
+    assert why_unavailable(found, pool, PoolObservation(), classify_machines(found, pool.name)) == ""
     assert why_zonal_launch_failed(found, pool) == "no stock"
     written = attempt("", StepKind.SET_DESIRED, Outcome.DONE, 0)
     found = plane(seen([pool], [machine(1)]), Memory(attempts=(*failed, written)))

@@ -106,14 +106,15 @@ def decide_scaling(
     several, the pool with the smallest machines grows.
     """
     nodes, on_node = sorted(nodes, key=lambda node: node.name), group_by_node(pods)
-    pending = sorted(find_pending_pods(pods, now), key=placement_order)
+    unscheduled = [pod for pod in pods if not pod.node]
+    pending = sorted(find_pending_pods(unscheduled, now), key=placement_order)
     # Simulating the Nodes takes time for every pod of the cluster, and only pending pods need it.
     simulated = [node for node in nodes if node.ready] if pending else []
     layout = Layout(SimulatedNode.of(node, on_node.get(node.name, ())) for node in simulated)
     scale_ups = [ScaleUp(pool, layout, nodes, on_node, now) for pool in sorted(pools, key=_machine_size)]
     # Do this before placing the pods: a placed pod's anti-affinity would also repel the pod itself.
     unhelped = {up.pool.name: up.find_pods_still_unplaced(pending) for up in scale_ups}
-    unplaceable = [(pod, pod.unplaceable) for pod in pods if pod.unplaceable]
+    unplaceable = [(pod, pod.unplaceable) for pod in unscheduled if pod.unplaceable]
     unplaced, pods_expected = [], False
     for pod in pending:
         target = layout.place(pod) or next(filter(None, (up.place_on_planned(pod) for up in scale_ups)), None)
@@ -207,7 +208,7 @@ def _describe_pool(
             zone: why for zone in zones if (why := backoff.why_zone_is_unavailable(plane, pool, facts, zone))
         },
         zonal_failure=backoff.why_zonal_launch_failed(plane, pool),
-        unavailable=backoff.why_unavailable(plane, pool, facts),
+        unavailable=backoff.why_unavailable(plane, pool, facts, machines),
         limited_to_one=AWAITING_FIRST_GPU if facts.gpus and not facts.allocatable else "",
         unremovable=_find_unremovable(plane, pool, facts, machines.active),
     )

@@ -145,11 +145,13 @@ class ScaleDown:
 
     def _utilization(self, node: NodeCapacity) -> float:
         """Return the larger of the CPU and memory shares requested by pods that would need another Node."""
-        pods = [pod for pod in self._pods_to_evict(node) if not is_expendable(pod)]
-        return max(
-            sum(pod.requests.get(resource, 0) for pod in pods) / max(1, node.allocatable.get(resource, 0))
-            for resource in (CPU, MEMORY)
-        )
+        cpu = memory = 0
+        for pod in self.on_node.get(node.name, ()):
+            if needs_eviction(pod) and not is_expendable(pod):
+                requests = pod.requests
+                cpu, memory = cpu + requests.get(CPU, 0), memory + requests.get(MEMORY, 0)
+        allocatable = node.allocatable
+        return max(cpu / max(1, allocatable.get(CPU, 0)), memory / max(1, allocatable.get(MEMORY, 0)))
 
 
 def why_unsafe_to_evict(pods: Iterable[PodState]) -> str:

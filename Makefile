@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 BIN := .venv/bin
 
-.PHONY: help setup lint format test test-fast test-long bench demo down docs lock clean
+.PHONY: help setup lint format test test-fast test-long bench demo down docs site site-serve pictures lock clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
@@ -39,6 +39,16 @@ docs: setup ## regenerate the references of configuration, commands and conditio
 	@$(BIN)/python hack/configuration_reference.py docs/reference/configuration.md
 	@$(BIN)/python -m hack.command_reference docs/reference/commands.md
 	@$(BIN)/python hack/conditions_reference.py docs/reference/conditions.md
+
+site: setup ## build the documentation site in build/site
+	@hack/site.sh build --strict
+
+site-serve: setup ## serve the documentation site on http://127.0.0.1:8000
+	@hack/site.sh serve
+
+pictures: setup ## run the tutorial on real machines, and write its output and pictures into the manual
+	@hack/prepare-machines.sh 1.37.3
+	@$(BIN)/python -m hack.pictures capture render check
 
 lock: setup ## pin the dependencies again from requirements/*.in
 	@hack/lock.sh

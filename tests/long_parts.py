@@ -101,6 +101,7 @@ PARTS = {
         _BOTH,
     ),
     "tutorial": Part("the commands of docs/get-started/tutorial.md", 15, _e2e("tutorial"), (NEWEST_VERSION,)),
+    "site": Part("the documentation site in a browser", 3, ("tests/docs",), versions=()),
     "examples": Part(
         "the programs in examples/, the dashboard", 15, (*_e2e("examples"), "tests/examples"), _BOTH
     ),
@@ -114,7 +115,7 @@ PARTS = {
 def run_part(part: Part) -> bool:
     """Build the part's packages and run its tests. True if they pass."""
     commands = [
-        ["hack/prepare-machines.sh", *part.versions],
+        *([["hack/prepare-machines.sh", *part.versions]] if part.versions else []),
         # It slows a disk down.
         ["hack/apt-install.sh", "strace"],
         *([sys.executable, "-m", "starters", "build", "--addon", addon] for addon in part.addons),

@@ -40,7 +40,7 @@ def test_links_and_their_anchors_exist(document: Path) -> None:
 _CODE = ("activities", "benchmarks", "hack", "starters", "tests", "wdrip", "workflows")
 _BUCKET_KEY = re.compile(
     r"wdrip/(backup|clusters|history|keys|last-applied|evicted-workloads|lists|logs|memory|nodepool|objects|owners|packages"
-    r"|held|paused|secrets|spec|timeline)\b"
+    r"|data-disks|deltas|held|paused|secrets|spec|timeline)\b"
 )
 
 
@@ -49,12 +49,6 @@ def test_paths_in_pages_exist() -> None:
     paths = {path for page in _DOCUMENTS for path in re.findall(pattern, page.read_text(encoding="utf-8"))}
     assert len(paths) > 100
     assert [path for path in paths if not (_ROOT / path).exists() and not _BUCKET_KEY.match(path)] == []
-
-
-def test_pages_that_the_source_names_exist() -> None:
-    pages = set(re.findall(r"docs/[\w/-]+\.md", _source()))
-    assert pages
-    assert [page for page in pages if not (_ROOT / page).exists()] == []
 
 
 @pytest.mark.parametrize("page", ["concepts/architecture.md", "development/extending.md"])

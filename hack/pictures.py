@@ -11,6 +11,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import quote
@@ -57,27 +58,29 @@ def capture(folder: Path) -> None:
 
 
 def _observe(home: Path, folder: Path, ended: threading.Event) -> None:
-    """Log the tutorial's progress, and take screenshots. A failed screenshot does not end the run."""
-
-    def running() -> str:
-        captures = read_captures(folder / _CAST)
-        return " ".join(captures[-1].command.split()[:2]) if captures else ""
-
-    previous = ""
-    while not ended.wait(1):
-        if (command := running()) != previous:
-            _logger.info("running %s", command)
-        previous = command
-        if command not in _PHOTOGRAPHED:
-            continue
-        try:
-            port = json.loads((home / FOLDER / "state/ports.json").read_text(encoding="utf-8"))["webUi"]
-            with open_browser() as tab:
-                # The pause leaves the cores to the machines.
-                while not ended.wait(4) and running() == command:
+    """Log the tutorial's progress, take screenshots, and save Temporal's database for further ones."""
+    state, previous = home / FOLDER / "state", ""
+    # One browser serves the whole run, because the Web UI's first load is slow.
+    with ExitStack() as stack, open_browser() as tab:
+        # The pause leaves the cores to the machines.
+        while not ended.wait(4):
+            captures = read_captures(folder / _CAST)
+            command = " ".join(captures[-1].command.split()[:2]) if captures else ""
+            if command != previous:
+                _logger.info("running %s", command)
+                if command == "wdrip create":
+                    # An open file can still be copied after `wdrip down` has removed it.
+                    for path in (state / "temporal.db", *state.glob("temporal.db-wal")):
+                        source = stack.enter_context(path.open("rb"))
+                        target = stack.enter_context((folder / path.name).open("wb"))
+                        stack.callback(shutil.copyfileobj, source, target)
+            previous = command
+            if command in _PHOTOGRAPHED:
+                try:
+                    port = json.loads((state / "ports.json").read_text(encoding="utf-8"))["webUi"]
                     _photograph(tab, f"http://127.0.0.1:{port}", _PHOTOGRAPHED[command], folder)
-        except Exception:
-            _logger.exception("a screenshot failed")
+                except Exception:
+                    _logger.exception("a screenshot failed, and the tutorial continues")
 
 
 def _photograph(tab: "Page", web: str, kind: str, folder: Path) -> None:
@@ -91,7 +94,7 @@ def _photograph(tab: "Page", web: str, kind: str, folder: Path) -> None:
     path = f"{quote(execution['workflowId'], safe='')}/{execution['runId']}"
     tab.set_viewport_size({"width": 1440, "height": 1300})
     tab.goto(f"{web}/namespaces/default/workflows/{path}/timeline")
-    tab.get_by_text(execution["workflowId"]).first.wait_for(timeout=30_000)
+    tab.get_by_text(execution["workflowId"]).filter(visible=True).first.wait_for()
     tab.wait_for_timeout(3000)
     picture = tab.screenshot()
     # Leaving the page also ends its animations, which would take a core.

@@ -11,7 +11,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import quote
@@ -68,14 +68,14 @@ def _observe(home: Path, folder: Path, ended: threading.Event) -> None:
             command = " ".join(captures[-1].command.split()[:2]) if captures else ""
             if command != previous:
                 _logger.info("running %s", command)
-                if command == "wdrip create":
-                    # An open file can still be copied after `wdrip down` has removed it.
-                    for path in (state / "temporal.db", *state.glob("temporal.db-wal")):
-                        source = stack.enter_context(path.open("rb"))
-                        target = stack.enter_context((folder / path.name).open("wb"))
-                        stack.callback(shutil.copyfileobj, source, target)
             previous = command
             if command in _PHOTOGRAPHED:
+                # An open file can still be copied after `wdrip down` has removed it.
+                for name in ("temporal.db", "temporal.db-wal"):
+                    with suppress(FileNotFoundError, FileExistsError):
+                        source = stack.enter_context((state / name).open("rb"))
+                        target = stack.enter_context((folder / name).open("xb"))
+                        stack.callback(shutil.copyfileobj, source, target)
                 try:
                     port = json.loads((state / "ports.json").read_text(encoding="utf-8"))["webUi"]
                     _photograph(tab, f"http://127.0.0.1:{port}", _PHOTOGRAPHED[command], folder)
@@ -96,11 +96,10 @@ def _photograph(tab: "Page", web: str, kind: str, folder: Path) -> None:
     tab.goto(f"{web}/namespaces/default/workflows/{path}/timeline")
     tab.get_by_text(execution["workflowId"]).filter(visible=True).first.wait_for()
     tab.wait_for_timeout(3000)
-    picture = tab.screenshot()
-    # Leaving the page also ends its animations, which would take a core.
-    tab.goto(listing)
-    state = "running" if execution["runId"] in tab.inner_text("pre") else "ended"
-    (folder / f"{time.time():.0f}-{kind}-{state}.png").write_bytes(picture)
+    state = "running" if tab.get_by_text("Request Cancellation").count() else "ended"
+    tab.screenshot(path=folder / f"{time.time():.0f}-{kind}-{state}.png")
+    # The page's animations would take a core.
+    tab.goto("about:blank")
 
 
 def select_scenes(captures: Sequence[Capture]) -> dict[str, list[Capture]]:

@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 BIN := .venv/bin
 
-.PHONY: help setup lint format test test-fast test-long bench demo down docs site site-serve pictures lock clean
+.PHONY: help setup lint format test test-fast test-long bench demo down docs site site-serve pictures wheel lock clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 14
@@ -49,6 +49,10 @@ site-serve: setup ## serve the documentation site on http://127.0.0.1:8000
 pictures: setup ## run the tutorial on real machines, and write its output and pictures into the manual
 	@hack/prepare-machines.sh 1.37.3
 	@$(BIN)/python -m hack.pictures capture render check
+
+wheel: setup ## build the wheel into dist/
+	@rm -rf build/lib
+	@$(BIN)/python -m pip --disable-pip-version-check wheel --quiet --no-deps --no-build-isolation --wheel-dir dist .
 
 lock: setup ## pin the dependencies again from requirements/*.in
 	@hack/lock.sh

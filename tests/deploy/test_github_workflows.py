@@ -1,0 +1,27 @@
+"""The workflows in .github, which no test runs."""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+_ROOT = Path(__file__).parents[2]
+_FILES = sorted(_ROOT.glob(".github/workflows/*.yml"))
+
+
+def test_workflows_run_only_make_targets_that_exist():
+    targets = re.findall(r"^([a-z-]+):", (_ROOT / "Makefile").read_text(), re.MULTILINE)
+    jobs = [job for file in _FILES for job in yaml.safe_load(file.read_text())["jobs"].values()]
+    commands = {step["run"] for job in jobs for step in job["steps"] if "run" in step}
+    assert "make test" in commands
+    assert commands <= {f"make {target}" for target in targets}
+
+
+@pytest.mark.long
+def test_actionlint_accepts_the_workflows():
+    program = subprocess.check_output([_ROOT / "hack/install-actionlint.sh"], text=True).strip()
+    command = [program, "-config-file", _ROOT / ".github/actionlint.yaml", *_FILES]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -13,13 +13,13 @@ from threading import Condition, Lock, Thread
 from time import monotonic
 
 from activities.support import clock
-from activities.watch.streams import Connect
 from wdrip.clients.kubernetes.api import MAX_SINGLE_NODE_READS, ClusterApi
 from wdrip.clients.kubernetes.objects.nodes import capacity_signature, node_capacity
 from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.stream import (
     PODS,
     ClusterStream,
+    Connect,
     StreamError,
     StreamProblem,
     WatchedObject,

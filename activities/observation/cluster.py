@@ -19,11 +19,11 @@ from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.load_balancer import find_incomplete_update, get_backends
 from activities.support.parallel import run_both, run_parallel
-from activities.watch.streams import Connect
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import EtcdCheckError, ThrottledError, UnreadableError
 from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.stream import Connect
 from wdrip.clients.ros import Stack
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.infrastructure.template import parse_stack_outputs

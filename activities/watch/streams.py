@@ -4,7 +4,7 @@ import asyncio
 import itertools
 import random
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from datetime import UTC, datetime
 from hashlib import sha256
 from typing import Self
@@ -16,6 +16,7 @@ from wdrip.clients.kubernetes.stream import (
     NODES,
     UNASSIGNED_PODS,
     ClusterStream,
+    Connect,
     Kind,
     StreamError,
     StreamProblem,
@@ -23,9 +24,6 @@ from wdrip.clients.kubernetes.stream import (
 )
 from wdrip.models.observation.cluster import LEADER_LEASES
 from wdrip.security.bundle import SecretsBundle
-
-Connect = Callable[[], AbstractAsyncContextManager[ClusterStream]]
-"""Opens a session with the cluster's API server."""
 
 PROBE_SECONDS = 10.0
 """The interval between checks of the server and its etcd: an idle stream does not show their health."""

@@ -9,8 +9,8 @@ supports it, which saves the server memory. The rows of a table are small, and a
 import asyncio
 import json
 import tempfile
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
@@ -257,6 +257,10 @@ class ClusterStream:
                     yield response
                 finally:
                     response.close()
+
+
+Connect = Callable[[], AbstractAsyncContextManager[ClusterStream]]
+"""Opens a session with the cluster's API server."""
 
 
 def _find_proxy(server: str) -> str | None:

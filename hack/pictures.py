@@ -92,7 +92,7 @@ def _photograph(tab: "Page", web: str, kind: str, folder: Path) -> None:
         return
     execution = found[0]["execution"]
     path = f"{quote(execution['workflowId'], safe='')}/{execution['runId']}"
-    tab.set_viewport_size({"width": 1440, "height": 1300})
+    tab.set_viewport_size({"width": 1440, "height": 1500})
     tab.goto(f"{web}/namespaces/default/workflows/{path}/timeline")
     tab.get_by_text(execution["workflowId"]).filter(visible=True).first.wait_for()
     tab.wait_for_timeout(3000)

@@ -98,7 +98,8 @@ def on_env(_environment: Environment, files: Files, **_: object) -> None:
     def translate(item: Any) -> StructureItem:
         title = _CHINESE_TITLES.get(item.title, item.title)
         if item.is_section:
-            section = Section(title, [translate(child) for child in item.children])
+            # A tab opens its first page, so translations come first.
+            section = Section(title, sorted(map(translate, item.children), key=lambda child: child.is_link))
             for child in section.children:
                 child.parent = section
             return section

@@ -31,7 +31,8 @@ def assert_on_disk(cluster: LiveCluster, instance_id: str, use: str, *paths: str
 
 
 def assert_etcd_on_disks(cluster: LiveCluster, count: int) -> None:
-    cluster.await_masters(count, JOINED_SECONDS)
+    # After a recovery, the MasterSet still has the status from the backup.
+    cluster.await_healthy(count)
     for master in cluster.masters():
         assert_on_disk(cluster, master.instance_id, "etcd", "/var/lib/etcd/member-data/member/wal")
 

@@ -17,7 +17,7 @@ from wdrip.planning.pools.autoscaler.startup import find_newest_schedulable
 from wdrip.planning.pools.autoscaler.template import estimate_allocatable, measure_allocatable
 from wdrip.planning.pools.drain import loads_by_node
 from wdrip.planning.pools.instance_types import TypeChoice, choose_types
-from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.machines import classify_machines, measure_setup_time
 from wdrip.planning.pools.spec import zones_for
 from wdrip.planning.workloads.scheduling import PODS
 
@@ -43,7 +43,8 @@ def observe_pools(
         own = [node for node in nodes if node.pool == pool.name]
         same_type = [node for node in own if node.ready and types[node.name] == type_id]
         last_known = previous.measured if previous.instance_type == type_id else {}
-        allocatable = measure_allocatable(same_type, gpus or 0, last_known, now)
+        setup_time = measure_setup_time(plane, pool.name)
+        allocatable = measure_allocatable(same_type, gpus or 0, last_known, now - setup_time)
         autoscaled = pool.spec.autoscaling is not None
         can_scale = autoscaled and pods_readable and not pool.deleting
         needs_workload |= can_scale

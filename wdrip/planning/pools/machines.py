@@ -110,6 +110,20 @@ def join_deadline(plane: ControlPlane, machine: MachineState) -> datetime:
     return machine.created + JOIN_DEADLINE + plane.config.node_setup.extra_time
 
 
+def measure_setup_time(plane: ControlPlane, pool: str) -> timedelta:
+    """Return the duration of the pool's slowest recent join, up to the time limit of the set-up.
+
+    A Node is Ready before its `postKubeadmCommands` end, so its GPUs and taints may be this much later.
+    """
+    successful_join = pool_group(pool), StepKind.GROW_POOLS, Outcome.DONE
+    durations = [
+        attempt.finished - attempt.started
+        for attempt in plane.memory.attempts
+        if (attempt.group, attempt.step, attempt.outcome) == successful_join
+    ]
+    return min(max([timedelta(), *durations]), plane.config.node_setup.extra_time)
+
+
 def _may_lack_setup(plane: ControlPlane, machine: MachineState) -> bool:
     """True if the machine's join was interrupted, perhaps before its `postKubeadmCommands`."""
     if not plane.config.node_setup.extra_time or plane.at >= join_deadline(plane, machine):

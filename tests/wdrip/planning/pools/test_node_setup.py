@@ -4,7 +4,10 @@ from datetime import timedelta
 
 import pytest
 
+from activities.observation.pools import observe_pools
+from activities.observation.workload import ApiView
 from tests.activities.scripted import pool_item
+from tests.wdrip.planning import pods_and_nodes
 from tests.wdrip.planning.change.clusters import NOW, apply, carry_out, cluster, kinds
 from tests.wdrip.planning.pools.observations import (
     ZONES,
@@ -21,11 +24,12 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.digests import DesiredSpecs, tag_with_new_disk, worker_tag
 from wdrip.models.config.node_setup import NodeSetup
-from wdrip.models.observation.workload import NodeData, PoolObservation
+from wdrip.models.observation.cluster import Observed
+from wdrip.models.observation.workload import NodeData, NodeTaint, PoolObservation
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import Memory, Outcome
+from wdrip.models.reconcile.memory import Memory, Outcome, PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.change.machines import require_used_setups
 from wdrip.planning.facts.control_plane import ControlPlane
@@ -33,6 +37,8 @@ from wdrip.planning.facts.machine_inventory import LookupResult, MachineInventor
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.machine_guards import plan_tags
 from wdrip.planning.healing.workers import heal_workers, record_held
+from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
+from wdrip.planning.pools.autoscaler.template import GPU
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.shrink import list_held
 from wdrip.planning.recovery.settings import merge_settings
@@ -119,6 +125,30 @@ def test_wait_for_a_join_includes_the_time_of_the_setup():
     pool, memory = a_pool(1), Memory(attempts=(attempt("i-1", StepKind.GROW_POOLS, Outcome.DONE, 1),))
     plane = ControlPlane(seen([pool], [machine(1, minutes=12)], []), memory, RECORD.config)
     assert plan_pool(plane, pool, PoolObservation(), ZONES).until == plane.at + timedelta(minutes=3)
+
+
+@pytest.mark.parametrize("taints", [(), (NodeTaint(key="starting", value="", effect="NoSchedule"),)])
+@pytest.mark.parametrize(("join_minutes", "is_overdue"), [(1, True), (4, False)])
+def test_gpus_and_startup_taints_get_the_time_that_the_setup_took(taints, join_minutes, is_overdue):
+    pool, new = a_pool(1, setup="gpu", autoscaling={"min": 0, "max": 5}), machine(1, minutes=12)
+    new, node = new.model_copy(update={"instance_type": "gpu"}), pods_and_nodes.node(new.node_name, "a")
+    with_gpu, earlier = {**node.allocatable, GPU: 1}, new.created - timedelta(hours=1)
+    update = {"taints": taints, "allocatable": with_gpu} if taints else {}
+    node = node.model_copy(update={"created": new.created, "ready_since": new.created, **update})
+    pod = pods_and_nodes.pod("train", requests={GPU: 1}, unschedulable_since=earlier)
+    join = attempt("i-1", StepKind.GROW_POOLS, Outcome.DONE, 12 - join_minutes)
+    known = PoolMemory(
+        shape=pool.spec_digest, generation=2, instance_type="gpu", gpus=1, measured=with_gpu, opened=earlier
+    )
+    memory = Memory(attempts=(join.model_copy(update={"started": new.created}),), pools={"a": known})
+    observation = seen([pool], [new])
+    view = ApiView(
+        observation.nodes, None, (pool,), (), frozenset(), (), node_capacities=(node,), pods=(pod,)
+    )
+    pools, workload = observe_pools(None, RECORD, memory, observation, view)
+    observed = Observed(observation=observation, pools=pools, workload=workload)
+    decision = plan_autoscaling(observed, memory, RECORD.config)["a"]
+    assert (decision.desired, bool(decision.unplaced)) == (1, is_overdue)
 
 
 def test_new_memory_does_not_take_a_machine_in_its_setup_for_joined():

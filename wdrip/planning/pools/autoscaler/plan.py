@@ -36,7 +36,7 @@ from wdrip.planning.pools.autoscaler.template import (
     build_template,
     with_expected_gpus,
 )
-from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.machines import classify_machines, measure_setup_time
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.size import effective_bounds, with_effective_size
 from wdrip.planning.pools.spec import zones_for
@@ -63,6 +63,7 @@ def plan_autoscaling(
         return {}
     plane = ControlPlane(observation, memory, config, record)
     zone_labels = _find_zone_labels(workload.nodes, observation.machines)
+    setup_times = {name: measure_setup_time(plane, name) for name in observed.pools}
     scaled, starting = [], set[str]()
     for pool in observation.node_pools or ():
         bounds, facts = pool.spec.autoscaling, observed.pools[pool.name]
@@ -72,9 +73,10 @@ def plan_autoscaling(
         if template is None:
             continue
         pool_nodes = [node for node in workload.nodes if node.pool == pool.name]
-        taints = pool.spec.taints
+        # The time of the set-up does not count towards a Node's startup deadline.
+        taints, as_of = pool.spec.taints, now - setup_times[pool.name]
         starting |= {
-            node.name for node in pool_nodes if is_starting(node, taints, facts.newest_schedulable, now)
+            node.name for node in pool_nodes if is_starting(node, taints, facts.newest_schedulable, as_of)
         }
         base = _describe_pool(plane, with_effective_size(plane, pool), bounds, facts, template)
         machines = plane.machines_by_pool.get(pool.name, ())
@@ -82,12 +84,12 @@ def plan_autoscaling(
             *base.upcoming,
             *(machine.zone_id for machine in machines if machine.node_name in starting),
         )
-        stuck = find_stuck_node(pool_nodes, taints, facts.newest_schedulable, now)
+        stuck = find_stuck_node(pool_nodes, taints, facts.newest_schedulable, as_of)
         scaled.append(replace(base, upcoming=upcoming, stuck=stuck, zone_labels=zone_labels))
     if not scaled:
         return {}
     decisions = decide_scaling(
-        scaled, _adjust_nodes(observed, workload, starting), workload.pods, workload.budgets, now
+        scaled, _adjust_nodes(observed, workload, starting, setup_times), workload.pods, workload.budgets, now
     )
     may_remove = _NEEDED_FOR_REMOVALS.isdisjoint(observation.unreadable)
     return {name: decision for name, decision in decisions.items() if may_remove or not decision.remove}
@@ -161,7 +163,9 @@ def record_scaling(memory: Memory, scaling: Mapping[str, ScalingDecision]) -> Me
     return memory.model_copy(update={"pools": pools})
 
 
-def _adjust_nodes(observed: Observed, workload: Workload, starting: set[str]) -> list[NodeCapacity]:
+def _adjust_nodes(
+    observed: Observed, workload: Workload, starting: set[str], setup_times: Mapping[str, timedelta]
+) -> list[NodeCapacity]:
     """Return the Nodes with their expected GPUs. Starting and reclaimed ones are not Ready."""
     gpus = {
         machine.node_name: facts.gpus or 0
@@ -174,7 +178,7 @@ def _adjust_nodes(observed: Observed, workload: Workload, starting: set[str]) ->
     nodes = [
         node.model_copy(update={"ready": False}) if node.name in closed else node for node in workload.nodes
     ]
-    return with_expected_gpus(nodes, gpus, observed.observation.at)
+    return with_expected_gpus(nodes, gpus, observed.observation.at, setup_times)
 
 
 def _describe_pool(

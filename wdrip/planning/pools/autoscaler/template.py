@@ -97,13 +97,21 @@ def measure_allocatable(
 
 
 def with_expected_gpus(
-    nodes: Iterable[NodeCapacity], gpus: Mapping[str, int], now: datetime
+    nodes: Iterable[NodeCapacity],
+    gpus: Mapping[str, int],
+    now: datetime,
+    setup_times: Mapping[str, timedelta] | None = None,
 ) -> list[NodeCapacity]:
-    """Return the Nodes with the GPUs that are about to appear. gpus: the expected number, by Node name."""
+    """Return the Nodes with the GPUs that are about to appear.
+
+    gpus: the expected number, by Node name. setup_times: the extra time that they get, by pool.
+    """
 
     def adjust(node: NodeCapacity) -> NodeCapacity:
         expected = gpus.get(node.name, 0)
-        if not expected or not node.ready or node.allocatable.get(GPU) or not _may_still_report(node, now):
+        if not expected or not node.ready or node.allocatable.get(GPU):
+            return node
+        if not _may_still_report(node, now - (setup_times or {}).get(node.pool, timedelta())):
             return node
         # Treat the Node as newly Ready, so that the autoscaler does not conclude that it helps no pod.
         return node.model_copy(

@@ -61,14 +61,16 @@ for them. `wdrip status` prints their message. The reason itself is in the field
 
 def reference() -> str:
     """Return the page as Markdown."""
+    on_objects = set().union(*MASTER_SET_CONDITIONS.values(), *NODE_POOL_CONDITIONS.values())
     parts = [
         _HEAD,
         _NEEDS_USER,
         _needs_user_table(),
-        *_sections("MasterSet", MASTER_SET_CONDITIONS),
-        *_sections("NodePool", NODE_POOL_CONDITIONS),
+        _section("MasterSet", MASTER_SET_CONDITIONS),
+        _section("NodePool", NODE_POOL_CONDITIONS),
+        "## Reasons\n" + _reasons_table(sorted(on_objects)),
         _CLUSTER,
-        _table("reason", CLUSTER_REASONS, meanings(Reason)),
+        _reasons_table(CLUSTER_REASONS),
     ]
     return "\n".join(parts)
 
@@ -83,12 +85,13 @@ def meanings(enum: type[StrEnum]) -> dict[str, str]:
     }
 
 
-def _sections(kind: str, conditions: Mapping[ConditionType, Iterable[Reason]]) -> list[str]:
-    reasons = meanings(Reason)
-    return [
-        f"## {kind}\n{_table('type', conditions, meanings(ConditionType))}",
-        *(f"### {kind} `{type_}`\n{_table('reason', conditions[type_], reasons)}" for type_ in conditions),
-    ]
+def _section(kind: str, conditions: Mapping[ConditionType, Iterable[Reason]]) -> str:
+    meaning = meanings(ConditionType)
+    section = f"## {kind}\n| type | meaning | [reasons](#reasons) |\n| --- | --- | --- |\n"
+    for type_, reasons in conditions.items():
+        names = ", ".join(f"`{reason}`" for reason in reasons)
+        section += f"| `{type_}` | {meaning[type_]} | {names} |\n"
+    return section
 
 
 def _needs_user_table() -> str:
@@ -99,9 +102,10 @@ def _needs_user_table() -> str:
     return table
 
 
-def _table(heading: str, values: Iterable[str], meaning: Mapping[str, str]) -> str:
-    rows = "".join(f"| `{value}` | {meaning[value]} |\n" for value in values)
-    return f"| {heading} | meaning |\n| --- | --- |\n{rows}"
+def _reasons_table(reasons: Iterable[Reason]) -> str:
+    meaning = meanings(Reason)
+    rows = "".join(f"| `{reason}` | {meaning[reason]} |\n" for reason in reasons)
+    return f"| reason | meaning |\n| --- | --- |\n{rows}"
 
 
 if __name__ == "__main__":

@@ -26,7 +26,7 @@ as JSON Schema.
 | `WDRIP_DOWNLOAD_MIRROR` | base URL under which `wdrip build` finds `dl.k8s.io/…` and `github.com/…` |
 | `WDRIP_DEBUG` | `1` shows tracebacks |
 | `WDRIP_BUILD_ID` | the worker's version in Temporal, instead of the one made from release and code, \
-e.g. `0.3.0-1f2e3d4c`; workers of one version must run the same code |
+e.g. `0.5.0-1f2e3d4c`; workers of one version must run the same code |
 | `WDRIP_GENERATE_KEY` | `0`: only `wdrip key create` generates a key; set in the container image |
 | `WDRIP_METRICS_ADDRESS` | `host:port` on which the worker serves metrics for Prometheus; none by default |
 """
@@ -37,6 +37,13 @@ Make it private (`chmod 600`); wdrip warns when others can read it.
 _CLUSTER = """
 ## `config.yaml`: a cluster
 """
+_DESCRIBED_ELSEWHERE = {
+    "iaas.etcdDisk": "It has the keys of `iaas.disk`.",
+    "kubernetes.auditPolicy": "`wdrip schema cluster` lists its keys.",
+    "kubernetes.controllerManager": "It has `extraArgs`, like `kubernetes.apiServer`.",
+    "kubernetes.scheduler": "It has `extraArgs`, like `kubernetes.apiServer`.",
+}
+"""Sections whose keys get no rows, because they repeat another section or a type of Kubernetes."""
 
 
 def reference() -> str:
@@ -56,8 +63,9 @@ def _rows(schema: Schema, definitions: dict[str, Schema], prefix: str) -> Iterat
         path = f"{prefix}{key}{'[]' if is_list else ''}"
         default = "required" if key in required else _default(declared)
         meaning = declared.get("description") or field.get("description") or ""
-        yield f"`{path}`", _type(field, is_list), default, _cell(meaning)
-        if "properties" in field:
+        pointer = _DESCRIBED_ELSEWHERE.get(path, "")
+        yield f"`{path}`", _type(field, is_list), default, _cell(f"{meaning} {pointer}")
+        if "properties" in field and not pointer:
             yield from _rows(field, definitions, f"{path}.")
 
 

@@ -1,4 +1,4 @@
-"""Record a release: `python -m tests.contract.record COMMIT`. See docs/reference/compatibility.md.
+"""Record a release: `python -m tests.contract.record COMMIT`. See docs/development/testing.md.
 
 The commit's own code writes its stored documents and workflow histories, and describes its surface. A file
 that is recorded is never written again, but a release gets the kinds of files that it lacks.

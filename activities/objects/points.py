@@ -91,7 +91,7 @@ class ObjectPoints(ActivityGroup):
             return task.search.with_notes("only snapshots are searched: no delta records the deletion")
         chain, deletion = found
         point = store.resolve_revision(chain.history, deletion.first.revision - 1)
-        return add_undo_point(task.search, chain, deletion, point).with_notes(point.warning)
+        return add_undo_point(task.search, chain, deletion, point)
 
 
 def _list_deleted(api: ObjectsApi, request: FindRequest) -> Iterator[Pattern]:

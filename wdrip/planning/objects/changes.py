@@ -173,5 +173,6 @@ def add_undo_point(
         before = format_time(min(deletion.related).time - timedelta(milliseconds=1))
         listed = abbreviate_list(list(dict.fromkeys(str(change.ref) for change in deletion.related)), 3)
         notes.append(f"for what was deleted shortly before that, add --at {before}: {listed}")
+    notes.append(point.warning)
     beyond = sum(date not in covered for date in newer)
     return search.model_copy(update={"point": point, "dates_before_point": beyond}).with_notes(*notes)

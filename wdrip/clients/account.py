@@ -155,8 +155,8 @@ class OffersClient(EcsSdk):
             image_id=iaas.image,
             instance_type=iaas.instance,
             instance_charge_type="PostPaid",
-            v_switch_id=network and network.vswitch_id,
-            security_group_id=network and network.security_group_id,
+            v_switch_id=network.vswitch_id if network else None,
+            security_group_id=network.security_group_id if network else None,
             system_disk=models.RunInstancesRequestSystemDisk(
                 category=iaas.disk.type, size=str(iaas.disk.gigabytes)
             ),

@@ -25,6 +25,7 @@ class BucketDeniedError(ForbiddenError):
 
     def __init__(self, action: str, field: str, problem: str, remedy: str) -> None:
         self.field, self.problem, self.remedy = field, problem, remedy
+        # UnusableBucketError is also an InvalidInput, whose message starts with the field.
         subject = field if isinstance(self, InvalidInput) else f"cannot {action}"
         WdripError.__init__(self, f"{subject}: {problem}; {remedy}")
 

@@ -188,8 +188,10 @@ class EcsClient(AssistantClient):
 
     def instance_types(self) -> list[InstanceType]:
         """Return all instance types. The list is cached for `CATALOGUE_SECONDS`."""
-        if self._catalogue is not None and monotonic() < self._catalogue[0]:
-            return list(self._catalogue[1])
+        if self._catalogue is not None:
+            expires_at, cached = self._catalogue
+            if monotonic() < expires_at:
+                return list(cached)
         types = self._list_instance_types()
         if types:
             self._types.update({entry.type_id: entry for entry in types})
@@ -252,7 +254,7 @@ class EcsClient(AssistantClient):
             security_group_id=security_group_id,
             system_disk=models.RunInstancesRequestSystemDisk(category=disk_type, size=str(disk_gigabytes)),
             ram_role_name=role_name or None,
-            auto_release_time=release_at and f"{release_at.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}",
+            auto_release_time=f"{release_at.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}" if release_at else None,
             http_endpoint="enabled",
             http_tokens=metadata_tokens,
             deployment_set_id=deployment_set_id or None,
@@ -283,10 +285,11 @@ class EcsClient(AssistantClient):
         if ids is None:
             instances = list(self._list_instances(None, tags))
             if tags and len(instances) >= _TAG_FILTER_LIMIT:
+                # The list may have been cut off, so fetch the remaining machines by id.
                 missing = self._list_tagged_ids(tags) - {instance.instance_id for instance in instances}
                 instances += self.instances(ids=sorted(missing), tags=tags)
             return instances
-        # The tags are compared here, because the limit of the filter also applies together with ids.
+        # Compare the tags here, because _TAG_FILTER_LIMIT applies even to a request that names ids.
         batches = (ids[start : start + _PAGE_SIZE] for start in range(0, len(ids), _PAGE_SIZE))
         listed = (instance for batch in batches for instance in self._list_instances(batch, {}))
         return [instance for instance in listed if tags.items() <= instance.tags.items()]
@@ -399,7 +402,7 @@ class EcsClient(AssistantClient):
         body = self._call_idempotent(
             self._ecs.replace_system_disk, request, f"replace the system disk of {instance_id}"
         )
-        # The caller takes a PermanentError to mean that the machine still has its old disk.
+        # Ignore a failure to tag: the caller would take it to mean that the machine still has its old disk.
         with suppress(PermanentError):
             self.change_tags("disk", [body.disk_id], tags or {})
 
@@ -525,6 +528,7 @@ def _parse_instance(entry: Any) -> Instance:
         charge_type=entry.instance_charge_type or "PostPaid",
         expires=parse_time(entry.expired_time),
         spot=(entry.spot_strategy or "NoSpot") != "NoSpot",
+        # Of several locks, always report the same one.
         lock=min(
             (str(lock.lock_reason).lower() for lock in sdk_list(entry.operation_locks, "lock_reason")),
             default="",

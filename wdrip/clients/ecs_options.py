@@ -47,6 +47,7 @@ class MachineOptions:
         """Add the settings to a RunInstancesRequest. The cluster's tags take precedence over a pool's."""
         request.key_pair_name, request.resource_group_id = self.key_pair_name, self.resource_group_id
         if self.security_group_ids:
+            # ECS takes either one group or a list, so the request's own group moves into the list.
             groups = filter(None, (request.security_group_id, *self.security_group_ids))
             request.security_group_id, request.security_group_ids = None, list(dict.fromkeys(groups))
         _set_level_and_encryption(request.system_disk, self.system_disk)

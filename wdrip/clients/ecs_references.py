@@ -73,6 +73,7 @@ class ReferenceClient:
         return str(body["ResourceGroup"]["Status"]) if body else None
 
     def _find(self, send: RpcSender, request: Parameters, what: str) -> dict[str, Any]:
+        """Return the response body; empty if the resource does not exist."""
         try:
             return dict(self._call(send, request, f"look up {what}"))
         except NotFoundError as error:

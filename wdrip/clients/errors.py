@@ -215,9 +215,10 @@ def classify(error: BaseException, action: str) -> WdripError:
     # The RPC SDKs wrap what the source of their credentials raises.
     if isinstance(cause := getattr(error, "inner_exception", error), WdripError):
         return cause
-    if _status(error) <= 0 and (why := _match_reason(error, _NO_CONNECTION)):
+    has_no_response = _status(error) <= 0
+    if has_no_response and (why := _match_reason(error, _NO_CONNECTION)):
         return UnreachableError(f"cannot {action}: {_server(error)} cannot be reached, {why}")
-    if _status(error) <= 0 and (why := _match_reason(error, _NO_ANSWER)):
+    if has_no_response and (why := _match_reason(error, _NO_ANSWER)):
         return TemporaryError(f"cannot {action}: {why} from {_server(error)}")
     if refusal := find_refusal(_status_field(error, "message")):
         return _classify_refusal(refusal, _status(error), action)
@@ -355,6 +356,7 @@ def _status_field(error: BaseException, field: str) -> str:
 
 
 def _status(error: BaseException) -> int:
+    """Return the HTTP status. Without a response it is 0, or negative in oss2."""
     status = _first_attribute(error, "status_code", "status")
     return int(status) if isinstance(status, int) or (isinstance(status, str) and status.isdigit()) else 0
 

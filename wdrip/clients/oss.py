@@ -85,7 +85,8 @@ class Bucket:
                 # Only the bucket's owner may read its settings.
                 self.reject_suspended_versioning(self.settings())
             except NotFoundError:
-                return self._create_bucket(f"create bucket {self.name}")
+                self._create_bucket()
+                return True
         except BucketDeniedError as error:
             raise error.refusal() from error
         return False
@@ -119,6 +120,7 @@ class Bucket:
                 version = self._oss.put_object(key, content, headers=headers).versionid
         except (AlreadyExistsError, ImmutableError):
             return False
+        # Without a version ID the bucket has no versioning, so OSS has enforced the condition.
         return not version or self._delete_unless_first(key, version)
 
     def get(self, key: str) -> bytes | None:
@@ -288,7 +290,8 @@ class Bucket:
         """Return the ID of the oldest version since the object was last deleted; empty if there is none."""
         first_version, after = "", dict[str, str]()
         while True:
-            # One at a time: in a longer page, the SDK does not show where a deletion lies between versions.
+            # OSS lists the newest version first. Read one at a time, because in a longer page the SDK does
+            # not show where a deletion lies between versions.
             page = self._oss.list_object_versions(prefix=key, max_keys=1, **after)
             if not page.versions or page.versions[0].key != key:
                 return first_version
@@ -305,17 +308,17 @@ class Bucket:
                 f"enable it again: `ossutil bucket-versioning --method put oss://{self.name} enabled`",
             )
 
-    def _create_bucket(self, action: str) -> bool:
+    def _create_bucket(self) -> None:
         try:
-            with self._calling(action):
+            with self._calling(f"create bucket {self.name}"):
                 self._management.create_bucket("private")
         except AlreadyExistsError as error:
             problem = f"bucket {self.name} belongs to another account (BucketAlreadyExists)"
             raise InvalidInput("bucketName", problem, CHOOSE_ANOTHER_NAME) from error
-        return True
 
     @contextmanager
     def _calling(self, action: str) -> Iterator[None]:
+        """Convert the SDK's exceptions to wdrip's errors, which say "cannot `action`"."""
         with session(self._provider).translate_errors(action), explain_refusals(self.name, action):
             yield
 

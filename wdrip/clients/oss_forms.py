@@ -50,6 +50,7 @@ def sign_upload_form(provider: Provider, prefix: str, max_bytes: int) -> UploadF
     ]
     document = {"expiration": f"{expires_at:%Y-%m-%dT%H:%M:%S}.000Z", "conditions": conditions}
     policy = base64.b64encode(json.dumps(document).encode()).decode()
+    # Signature V4: each part of the scope derives the next key, and the last key signs the policy.
     signature = f"aliyun_v4{keys.secret}".encode()
     for text in (*scope, policy):
         signature = hmac.digest(signature, text.encode(), "sha256")

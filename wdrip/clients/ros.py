@@ -18,7 +18,7 @@ from wdrip.planning.change.price import Quote
 TIMEOUT_MINUTES = 60
 """How long ROS tries an operation; its default."""
 
-_EVENTS_PER_PAGE = 50
+_PAGE_SIZE = 50
 
 _HOURS = {"/Hour": 1, "/Day": 24}
 """By the `PriceUnit` of an estimate. A price in any other unit, such as traffic, is not an hourly one."""
@@ -147,6 +147,7 @@ class RosClient:
         except NotFoundError:
             return None
         outputs = {entry["OutputKey"]: entry.get("OutputValue") for entry in body.outputs or []}
+        # During an operation some outputs may have no value yet. Return all of them or none.
         if body.status.endswith("_IN_PROGRESS") and None in outputs.values():
             outputs = {}
         return Stack(
@@ -165,7 +166,7 @@ class RosClient:
     def find_stack(self, name: str) -> str | None:
         """Return the id of the stack of that name that is not deleted, or None."""
         request = self._models.ListStacksRequest(
-            region_id=self._region, stack_name=[name], page_size=_EVENTS_PER_PAGE
+            region_id=self._region, stack_name=[name], page_size=_PAGE_SIZE
         )
         body = self._call(self._ros.list_stacks, request, f"look up stack {name}")
         existing = (entry for entry in body.stacks or [] if entry.status != "DELETE_COMPLETE")
@@ -197,12 +198,12 @@ class RosClient:
         events: list[StackEvent] = []
         for page in range(1, 1000):
             request = self._models.ListStackEventsRequest(
-                region_id=self._region, stack_id=stack_id, page_number=page, page_size=_EVENTS_PER_PAGE
+                region_id=self._region, stack_id=stack_id, page_number=page, page_size=_PAGE_SIZE
             )
             body = self._call(self._ros.list_stack_events, request, f"list the events of stack {stack_id}")
             entries = body.events or []
             events.extend(_parse_event(entry) for entry in entries)
-            if len(entries) < _EVENTS_PER_PAGE:
+            if len(entries) < _PAGE_SIZE:
                 break
         return events
 
@@ -214,6 +215,7 @@ class RosClient:
         update = ("ALIYUN::ROS::Stack", "UPDATE_IN_PROGRESS")
         recent = takewhile(lambda event: (event.type, event.status) != update, self.events(stack_id))
         failed = [event for event in recent if event.status.endswith("_FAILED")]
+        # The stack's own failure is reported only if no resource explains it.
         resources = [event for event in failed if event.type != "ALIYUN::ROS::Stack"]
         return [f"{event.name} ({event.type}): {event.reason}" for event in reversed(resources or failed)]
 

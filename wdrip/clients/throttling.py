@@ -44,6 +44,7 @@ class _ApiUsage:
     def start_minute(self, minute: int) -> None:
         """In a new minute, reset the counts and split half the limit among the clusters that called."""
         if minute > self.minute:
+            # Calls from outside a workflow are counted under the empty name.
             clusters = len(self.calls.keys() - {""})
             self.share = max(_MIN_SHARE, self.limit // 2 // clusters) if clusters > 1 else math.inf
             self.minute, self.calls = minute, Counter()
@@ -67,9 +68,10 @@ class Throttling:
         usage.calls[cluster] += 0  # The cluster gets a share even if this call is postponed.
         if (left := usage.blocked_until - now) > 0:
             raise ThrottledError(f"{api} is throttled for all clusters of this account", _add_jitter(left))
-        if (left := _MINUTE / 2 - now % _MINUTE) > 0 and usage.is_used_up(cluster):
+        first_half_left = _MINUTE / 2 - now % _MINUTE
+        if first_half_left > 0 and usage.is_used_up(cluster):
             message = f"{api} is throttled, and other clusters of this account come first"
-            raise ThrottledError(message, _add_jitter(left))
+            raise ThrottledError(message, _add_jitter(first_half_left))
         usage.calls[cluster] += 1
 
     def record_throttled(self, api: str, requested_delay: float | None) -> float:
@@ -89,5 +91,5 @@ def _add_jitter(seconds: float) -> float:
 @lru_cache(maxsize=256)
 def throttling(account: str, region: str) -> Throttling:
     """Return the state that all clients of this account (`Provider.account`) and region share."""
-    del account, region
+    del account, region  # They are only the key of the cache.
     return Throttling()

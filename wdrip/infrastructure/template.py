@@ -186,29 +186,11 @@ def _network(config: ClusterConfig) -> dict[str, Any]:
 
 def _security_group(config: ClusterConfig) -> dict[str, Any]:
     # Allow all traffic from the VPC and from pods, which use their own addresses.
-    ingress = [
-        {
-            "IpProtocol": "all",
-            "PortRange": "-1/-1",
-            "SourceCidrIp": str(cidr),
-            "NicType": "intranet",
-            "Policy": "accept",
-            "Priority": 1,
-        }
-        for cidr in (config.iaas.vpccidr, config.network.podcidr)
-    ] + [
-        {
-            "IpProtocol": "tcp",
-            "PortRange": f"{names.API_PORT}/{names.API_PORT}",
-            "SourceCidrIp": source,
-            "NicType": "intranet",
-            "Policy": "accept",
-            "Priority": 1,
-        }
-        # A layer-4 load balancer keeps the client's address. The list also applies here, because networks
-        # that are connected to the VPC can bypass the load balancer.
-        for source in config.api_endpoint.allowed_sources or ("0.0.0.0/0",)
-    ]
+    ingress = [_ingress_rule("all", -1, str(cidr)) for cidr in (config.iaas.vpccidr, config.network.podcidr)]
+    # A layer-4 load balancer keeps the client's address. The allow-list also applies here, because networks
+    # that are connected to the VPC can bypass the load balancer.
+    api_sources = config.api_endpoint.allowed_sources or ("0.0.0.0/0",)
+    ingress += [_ingress_rule("tcp", names.API_PORT, source) for source in api_sources]
     return _resource(
         "ECS::SecurityGroup",
         {
@@ -220,6 +202,18 @@ def _security_group(config: ClusterConfig) -> dict[str, Any]:
             "Tags": _tags(config),
         },
     )
+
+
+def _ingress_rule(protocol: str, port: int, source: str) -> dict[str, Any]:
+    """Return a rule that admits traffic from the range `source`. Port -1 means all ports."""
+    return {
+        "IpProtocol": protocol,
+        "PortRange": f"{port}/{port}",
+        "SourceCidrIp": source,
+        "NicType": "intranet",
+        "Policy": "accept",
+        "Priority": 1,
+    }
 
 
 def _outbound_access(config: ClusterConfig, first_zones: Sequence[str]) -> dict[str, Any]:
@@ -375,7 +369,6 @@ def _roles(cluster: str) -> dict[str, Any]:
         f"Kubernetes{role.title()}Role": _resource(
             "RAM::Role",
             {
-                # Role names are unique in the account, so they contain the cluster's name.
                 "RoleName": _role_name(cluster, role),
                 "Description": f"Machines of a wdrip cluster: {role}",
                 "AssumeRolePolicyDocument": _TRUST_ECS,

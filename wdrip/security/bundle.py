@@ -103,6 +103,7 @@ class SecretsBundle:
         texts = {name: getattr(self, name) for name in _TEXTS}
         if self.secretbox_key:
             texts[_SECRETBOX_KEY] = self.secretbox_key
+        # Packages and set-ups are omitted when empty, so their stored values must not come back.
         others = {name: value for name, value in self.stored.items() if name not in (_PACKAGES, _SETUPS)}
         packages = {_PACKAGES: self.packages} if self.packages else {}
         setups = {_SETUPS: dict(self.setups)} if self.setups else {}

@@ -82,7 +82,8 @@ def decrypt_object(encrypted: bytes, key: MasterKey, purpose: str) -> bytes:
     key = key.select(key_id)
     associated = _associated_data(key.id, purpose)
     try:
-        return _decrypt(_decrypt(key.key, data_key, associated), content, associated)
+        plain_data_key = _decrypt(key.key, data_key, associated)
+        return _decrypt(plain_data_key, content, associated)
     except InvalidTag as error:
         raise PermanentError(f"{purpose} is damaged, or was encrypted for another location") from error
 

@@ -105,7 +105,8 @@ def parse_keys(content: bytes, source: str, field: str = FIELD) -> MasterKey:
         if len(encoded) != _KEY_CHARACTERS:
             raise damage_error(f"is damaged: key {number} is not {KEY_BYTES} bytes in base64")
         keys.append(base64.b64decode(f"{encoded}="))
-    is_note = keys and len(rest.strip()) < _MIN_KEY_FRAGMENT
+    # What follows the last `=` is either a user's note or the start of a key that was cut off.
+    is_note = bool(keys) and len(rest.strip()) < _MIN_KEY_FRAGMENT
     if re.fullmatch(f"[{_BASE64}]+", rest.strip()) and not is_note:
         raise damage_error(f"is truncated: key {len(keys) + 1} is incomplete")
     if not keys:

@@ -16,12 +16,14 @@ _PATTERNS = (
     (r"\bLS0tLS1CRUdJTiB(?!DRVJU)[\w+/=]+", HIDDEN),
     # The query of a pre-signed URL, with its signature.
     (r"(https?://[^\s?\"'<>]+)\?[^\s\"'<>]*", rf"\1?{HIDDEN}"),
+    # The user and password in a URL.
     (r"((?:https?|socks[45][ah]?|smtps?)://)[^\s/@\"']+@", rf"\1{HIDDEN}@"),
     # The webhooks of Slack and Feishu have their secret in the path.
     (r"(hooks\.slack\.com/|/open-apis/bot/v2/hook/)[\w/-]+", rf"\1{HIDDEN}"),
     # kubeadm's tokens.
     (r"\b[a-z0-9]{6}\.[a-z0-9]{16}\b", HIDDEN),
     (r"(--certificate-key[ =])\S+", rf"\1{HIDDEN}"),
+    # The value of a flag such as `--db-password VALUE`.
     (
         r"(?i)((?<!\S)--?[\w-]{0,40}(?:secret|password|passwd|token) +)(?!\[hidden\])[^\s-]\S{5,}",
         rf"\1{HIDDEN}",
@@ -39,6 +41,7 @@ _PATTERNS = (
         r"(?i)(passw(?:or)?d[\w-]{0,40}(?:\\?[\"'])?\s*[:=]\s*(\\?[\"']))(?:(?!\2)[^\n]){1,200}(?=\2)",
         rf"\1{HIDDEN}",
     ),
+    # Any other `NAME=VALUE` or `NAME: VALUE` whose name suggests a secret.
     (
         r"(?i)(\b[\w-]{0,40}(?:secret|password|passwd|token|client-key-data|private[-_]?key)[\w-]{0,40}"
         r"(?:\\?[\"'])?\s*[:=]\s*(?:\\?[\"'])?)"
@@ -75,13 +78,19 @@ def _hide_cut_keys(log: str) -> str:
     lines: list[str] = []
     for line in log.split("\n"):
         end = _KEY_END.search(line)
-        # The last line of a key may be short.
-        shortest = 1
-        while end and lines and _is_base64(lines[-1].rstrip().rpartition(" ")[2], shortest):
-            lines.pop()
-            shortest = 40
+        if end:
+            _drop_trailing_base64(lines)
         lines.append(HIDDEN + line[end.end() :] if end else line)
     return "\n".join(lines)
+
+
+def _drop_trailing_base64(lines: list[str]) -> None:
+    """Remove the body of a key from the end of `lines`. Only each line's last word has to be base64."""
+    # Only the last line of a key may be short.
+    shortest = 1
+    while lines and _is_base64(lines[-1].rstrip().rpartition(" ")[2], shortest):
+        lines.pop()
+        shortest = 40
 
 
 def _is_base64(word: str, shortest: int) -> bool:

@@ -50,15 +50,16 @@ class BackupStore:
         """Return `index()` and the problem with the stored index, which is empty if there is none."""
         stored, problem = self._read_index()
         if stored is None or problem:
-            index = self._refresh_index(stored, (), self._entry_dates())
+            index = self._refresh_index(stored, known=(), dates=self._entry_dates())
             has_no_backups = stored is None and index == BackupIndex()
             return index, "" if has_no_backups else problem
         # This version may be able to parse entries that the index's writer could not.
-        return self._refresh_index(stored, stored.entries, stored.not_understood), ""
+        return self._refresh_index(stored, known=stored.entries, dates=stored.not_understood), ""
 
     def scan_entries(self) -> BackupIndex:
         """Build the index from the backups' entries, ignoring those in the stored index."""
-        return self._refresh_index(self._read_index()[0], (), self._entry_dates())
+        stored, _ = self._read_index()
+        return self._refresh_index(stored, known=(), dates=self._entry_dates())
 
     def unreadable_dates(self) -> tuple[str, ...]:
         """Return the dates of the entries that this version cannot parse, newest first. Ignores the index."""
@@ -146,7 +147,7 @@ class BackupStore:
         if dates and problem:
             _log.warning("%s; rebuilding the index from the backups' own entries", problem)
         for _ in range(_MAX_REWRITES):
-            index = self._refresh_index(old_index, (), dates)
+            index = self._refresh_index(old_index, known=(), dates=dates)
             text = index.model_dump_json(indent=2).encode()
             self._bucket.put(names.backup_index_key(self._cluster), text)
             indexed_dates, dates = dates, self._entry_dates()
@@ -173,13 +174,14 @@ class BackupStore:
     def claim_copy(self, date: str, uid: str) -> BackupClaim:
         """Claim the second copy of this date and start its upload. Idempotent.
 
-        `uid` is the cluster's. The claim of another cluster has a different `attempt_id`.
+        The cluster's `uid` serves as the `attempt_id`, so the caller can recognize another cluster's claim.
         """
         claim = self._read_claim(date)
         if claim is None:
             path = names.backup_key(self._cluster, date)
             claim = BackupClaim(attempt_id=uid, upload_id=self._bucket.begin_parts(path))
             if not self._bucket.create(names.backup_claim_key(self._cluster, date), _serialize_claim(claim)):
+                # Another writer has claimed the date in the meantime, so its upload counts.
                 self._bucket.abort_parts(path, claim.upload_id)
                 return self._read_claim(date) or claim
         return claim

@@ -62,6 +62,7 @@ def _verify(
         if content is None:
             continue
         try:
+            # Damage shows only when every event is parsed.
             for _ in decode_delta(delta, content, password):
                 pass
         except DamagedDeltaError as error:
@@ -75,6 +76,7 @@ def _verify(
 
 def _write_manifests(store: TimelineStore, deltas: Iterable[Span]) -> None:
     for consecutive in group_consecutive(deltas):
+        # A manifest's key says for all its deltas whether the master's clock was right (`timed`).
         for _, alike in groupby(consecutive, lambda delta: delta.timed):
             manifest = DeltaManifest(deltas=tuple(alike))
             # An immutable bucket refuses a repeated write.
@@ -94,11 +96,23 @@ def copy_deltas(first: TimelineStore, second: TimelineStore, since: datetime, se
         """Whether the span continues a snapshot in the second bucket and is not copied yet."""
         bases = (entry for entry in second.index.entries if entry.history == span.history)
         has_base = any(base.revision < span.last_revision for base in bases)
-        return has_base and not any(
+        is_copied = any(
             group[0].first_revision <= span.first_revision and span.last_revision <= group[-1].last_revision
             for group in copied
             if group[0].history == span.history
         )
+        return has_base and not is_copied
+
+    recorded = (span for span in first.load().spans if span.is_manifest or span.sha256)
+    with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
+        for span in sorted(filter(is_wanted, recorded), key=lambda span: span.end, reverse=True):
+            if span.end < since or time.monotonic() >= deadline:
+                return
+            _copy_span(first, second, span, pool)
+
+
+def _copy_span(first: TimelineStore, second: TimelineStore, span: Span, pool: ThreadPoolExecutor) -> None:
+    """Copy the span's intact deltas and write their manifests. Mark the damaged ones in the first bucket."""
 
     def copy(delta: Span) -> Span | DamagedDeltaError:
         try:
@@ -109,20 +123,15 @@ def copy_deltas(first: TimelineStore, second: TimelineStore, since: datetime, se
             second.bucket.put(delta.key, content)
         return delta
 
-    recorded = (span for span in first.load().spans if span.is_manifest or span.sha256)
-    with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
-        for span in sorted(filter(is_wanted, recorded), key=lambda span: span.end, reverse=True):
-            if span.end < since or time.monotonic() >= deadline:
-                return
-            try:
-                results = list(pool.map(copy, first.expand(span)))
-            except DamagedDeltaError as error:
-                results = [error]
-            _write_manifests(second, (result for result in results if isinstance(result, Span)))
-            for result in results:
-                if isinstance(result, DamagedDeltaError):
-                    _log.warning("%s is not copied: %s", result.delta.key, result)
-                    first.mark_damaged(result)
+    try:
+        results = list(pool.map(copy, first.expand(span)))
+    except DamagedDeltaError as error:
+        results = [error]
+    _write_manifests(second, (result for result in results if isinstance(result, Span)))
+    for result in results:
+        if isinstance(result, DamagedDeltaError):
+            _log.warning("%s is not copied: %s", result.delta.key, result)
+            first.mark_damaged(result)
 
 
 def delete_expired_deltas(store: TimelineStore, plan: DeltaRetention, *, only_old: bool = False) -> None:
@@ -135,12 +144,11 @@ def delete_expired_deltas(store: TimelineStore, plan: DeltaRetention, *, only_ol
     with suppress(ImmutableError):
         for folder in (store.folder, store.deltas_folder):
             _delete(store.bucket, _list_expired(store.bucket, folder, plan, only_old))
-        # A forged delta can name revisions that the cluster never reaches.
+        # A forged delta can name revisions that the cluster never reaches, so it would never expire above.
         for span in timeline.damaged:
-            reached = (other.last_revision for other in timeline.spans if other.history == span.history)
-            manifests = (other for other in store.list_manifests() if other.history == span.history)
-            last = max([0, *reached, *(manifest.last_revision for manifest in manifests)])
-            if span.end < plan.cutoff and span.last_revision > last:
+            known = (*timeline.spans, *store.list_manifests())
+            reached = [other.last_revision for other in known if other.history == span.history]
+            if span.end < plan.cutoff and span.last_revision > max([0, *reached]):
                 store.bucket.delete(span.key)
                 store.bucket.delete(store.mark_key(span.key))
 
@@ -159,12 +167,13 @@ def _list_expired(bucket: Bucket, folder: str, plan: DeltaRetention, only_old: b
         if name is None:
             continue
         history, first, last = name[1], int(name[2]), int(name[3])
-        limit = plan.expired.get(history)
-        is_too_new = (limit is None or only_old) and info.modified >= plan.cutoff
-        if is_too_new or (limit is not None and first > limit):
+        # A history that the plan does not name expires by upload time instead of by revision.
+        last_expired = plan.expired.get(history)
+        is_too_new = (last_expired is None or only_old) and info.modified >= plan.cutoff
+        if is_too_new or (last_expired is not None and first > last_expired):
             # Skip to the next history: `~` sorts after every revision.
             listing = bucket.list_after(folder, f"{folder}{history}/~")
-        elif limit is None or last <= limit:
+        elif last_expired is None or last <= last_expired:
             yield info.key
 
 

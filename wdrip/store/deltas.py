@@ -35,6 +35,7 @@ def list_deltas(bucket: Bucket, cluster: str, uid: str, history: str = "") -> li
     folder = deltas_folder(cluster, uid)
     listed = bucket.list(f"{folder}{history}/" if history else folder)
     parsed = (Delta.parse(found.key, found.size, found.modified) for found in listed)
+    # Ignore objects that are not directly in a history's folder.
     return [delta for delta in parsed if delta and delta.key.removeprefix(folder).count("/") == 1]
 
 

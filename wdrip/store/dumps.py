@@ -59,6 +59,7 @@ class DumpReader:
                 name, _, answer = rest.decode(errors="replace").partition(" ")
                 unreadable[name] = describe_answer(answer)
             else:
+                # The pages begin here, and `objects` reads them.
                 break
         self.resources, self.unreadable = tuple(resources), unreadable
 
@@ -76,6 +77,7 @@ class DumpReader:
             if name not in by_name:
                 raise self._damaged(f"it does not describe {name}")
             resource, page = by_name[name], json.loads(text)
+            # A list is complete only if its last page has no continue token.
             if page["metadata"].get("continue"):
                 unfinished.add(name)
             else:

@@ -61,14 +61,18 @@ def _read_cluster(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredClu
         objects = None if copy is None else read_stored(StoredObjects, copy, objects_key)
     except WdripError as error:
         return str(error)
+    # Ignore what an earlier cluster of the same name has left.
     objects = objects if objects and objects.cluster_uid == record.uid else None
     if (memory := _read_memory(bucket, record)) is None:
         return StoredCluster(record, objects, keys, has_paused_nodes=None, has_held_machines=None)
     held = any(action.reason == Reason.MACHINE_HELD for action in memory.actions_needed)
-    return StoredCluster(record, objects, keys, bool(memory.paused_machines), held)
+    return StoredCluster(
+        record, objects, keys, has_paused_nodes=bool(memory.paused_machines), has_held_machines=held
+    )
 
 
 def _read_memory(bucket: Bucket, record: ClusterRecord) -> Memory | None:
+    """Return the cluster's stored memory: an empty one if there is none, and None if it cannot be read."""
     key = names.memory_key(record.name)
     try:
         content = bucket.get(key)

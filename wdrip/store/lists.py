@@ -24,8 +24,9 @@ class StoredLists:
 
     def write(self, prefix: str, items: Iterable[BaseModel]) -> StoredList:
         parts = 0
-        for parts, lines in enumerate(_split(map(_serialize, items)), 1):
-            self._put(prefix, parts - 1, lines)
+        for lines in _split(map(_serialize, items)):
+            self._put(prefix, parts, lines)
+            parts += 1
         return StoredList(prefix=prefix, parts=parts)
 
     def write_part(self, prefix: str, number: int, items: Iterable[BaseModel]) -> None:

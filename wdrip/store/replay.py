@@ -47,6 +47,7 @@ def merge_events(events: Iterable[DeltaEvent]) -> Iterator[Change]:
         with closing(sqlite3.connect("")) as database:
             database.execute("PRAGMA journal_mode = OFF")
             database.execute("CREATE TABLE changes (key BLOB UNIQUE, revision, created, value BLOB)")
+            # REPLACE deletes the key's earlier row and appends the new one, so rowids follow the events.
             database.executemany("REPLACE INTO changes VALUES (?, ?, ?, ?)", changes)
             yield from map(Change._make, database.execute("SELECT * FROM changes ORDER BY rowid"))
     except sqlite3.OperationalError as error:
@@ -59,7 +60,7 @@ def write_replay_file(changes: Iterable[Change], path: Path, password: str) -> R
 
     def compress() -> Iterator[bytes]:
         nonlocal count, size
-        stream = zlib.compressobj(1, wbits=31)
+        stream = zlib.compressobj(1, wbits=31)  # The fastest level, in gzip format.
         for operations in _group_operations(changes):
             line = b'{"success":[%s]}\n' % b",".join(operations)
             count, size = count + 1, size + len(line)

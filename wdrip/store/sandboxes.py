@@ -35,6 +35,7 @@ class SandboxStore:
         )
 
     def remove_machine(self, purpose: Purpose) -> None:
+        # If the bucket's retention keeps the record, `machines` ignores it once its lifetime has ended.
         with suppress(ImmutableError):
             self._bucket.delete(names.sandbox_key(self._cluster, purpose))
 

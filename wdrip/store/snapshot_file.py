@@ -74,11 +74,14 @@ def append_changes(path: Path, changes: Iterable[Change]) -> None:
         if root:
             leaves = list(database.list_leaves(root))
         else:
+            # A small bucket is stored inline, so its items first need pages of their own.
             leaves = list(database.write_leaves(_parse_leaf(keys.value[_BUCKET.size :])))
         leaves += database.write_leaves(_encode_changes(changes))
         if leaves:
             buckets[keys.key] = keys._replace(value=_BUCKET.pack(database.write_branches(leaves), sequence))
-        database.commit(database.write_branches(list(database.write_leaves(buckets.values()))))
+        # The tree that lists the buckets is rewritten too, because it holds the root of the bucket `key`.
+        bucket_leaves = list(database.write_leaves(buckets.values()))
+        database.commit(database.write_branches(bucket_leaves))
 
 
 class _Database:
@@ -183,6 +186,7 @@ def _encode_changes(changes: Iterable[Change]) -> Iterator[_Item]:
         for number, change in enumerate(transaction):
             key = struct.pack(">QcQ", revision, b"_", number)
             if change.value is None:
+                # The suffix marks a tombstone.
                 yield _Item(key + b"t", _encode_message(change.key))
             else:
                 # Deltas lack a key's version, which counts its changes. Kubernetes' objects do not use it.
@@ -194,6 +198,7 @@ def _encode_changes(changes: Iterable[Change]) -> Iterator[_Item]:
 def _encode_message(*fields: bytes | int) -> bytes:
     """Encode a protobuf message whose fields are numbered from 1."""
     return b"".join(
+        # A tag's low three bits are the wire type: 0 for an integer, 2 for bytes with a length.
         _varint(number << 3) + _varint(field)
         if isinstance(field, int)
         else _varint(number << 3 | 2) + _varint(len(field)) + field

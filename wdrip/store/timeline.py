@@ -71,8 +71,10 @@ class TimelineStore:
         index: BackupIndex | None = None,
         password: Callable[[BackupEntry], str] | None = None,
     ) -> None:
-        """index: the snapshots that may be bases. password: returns a snapshot's `backup_key`.
+        """Open the timeline.
 
+        index: the snapshots that may be bases.
+        password: returns a snapshot's `backup_key`.
         By default both are read from the bucket, the password with the key file of the bucket's provider.
         """
         self.bucket = bucket
@@ -130,7 +132,8 @@ class TimelineStore:
         """Return the deltas of `events`, in order, each limited to the revisions that it contributes."""
         timeline, deltas = self.load(), []
         own = (span for span in timeline.spans if span.history == history and span.overlaps(after + 1, until))
-        for span in next(iter(group_consecutive(own)), []):
+        before_first_gap: list[Span] = next(iter(group_consecutive(own)), [])
+        for span in before_first_gap:
             if span.first_revision > after + 1:
                 break
             if since is None or span.end >= since:
@@ -143,6 +146,7 @@ class TimelineStore:
                     for delta in self.expand(span)
                     if delta.overlaps(after + 1, until) and (since is None or delta.end >= since)
                 ]
+            # Spans can overlap, so the next one contributes only what follows this one.
             after = span.last_revision
         if after < until:
             raise PermanentError(f"the recorded changes have a gap: {timeline.describe_gap(history, after)}")
@@ -156,6 +160,7 @@ class TimelineStore:
                     yield event
 
     def list_manifests(self) -> list[Span]:
+        """List the manifests. The folder also has the marks of damage, whose deltas this call excludes."""
         if self._manifests is None:
             manifests = []
             for info in self.bucket.list(self.folder):
@@ -170,14 +175,10 @@ class TimelineStore:
     def list_unrecorded(self) -> list[Unrecorded]:
         """List the deltas after the last manifest of each history that has a snapshot, and in its gaps."""
         if self._unrecorded is None:
-            recorded, unrecorded = group_consecutive(self.list_manifests()), []
+            recorded, unrecorded = group_consecutive(self.list_manifests()), list[Unrecorded]()
             for history in dict.fromkeys(entry.history for entry in self.index.entries if entry.history):
                 groups = [group for group in recorded if group[0].history == history]
-                oldest = min(entry.revision for entry in self.index.entries if entry.history == history)
-                gaps = list(zip([[], *groups], [*(group[0] for group in groups), None], strict=True))
-                for before, following in gaps[-_OPEN_GAPS - 1 :]:
-                    if following is None or following.first_revision > oldest + 1:
-                        unrecorded.append(self._list_between(history, before, following))
+                unrecorded += self._list_in_gaps(history, groups)
             self._unrecorded = unrecorded
         return [
             replace(batch, deltas=[delta for delta in batch.deltas if delta.key not in self._damaged])
@@ -199,28 +200,24 @@ class TimelineStore:
     def download(self, deltas: Iterable[_Object]) -> Iterator[tuple[_Object, bytes | None]]:
         """Yield each delta with its content, in order, while reading a few ahead."""
         with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
-            group: list[_Object] = []
-            for delta in deltas:
-                group.append(delta)
-                if len(group) == _READ_AHEAD_DELTAS or sum(item.size for item in group) >= _READ_AHEAD_BYTES:
-                    yield from zip(
-                        group, pool.map(self.bucket.get, [item.key for item in group]), strict=True
-                    )
-                    group = []
-            yield from zip(group, pool.map(self.bucket.get, [item.key for item in group]), strict=True)
+            for batch in _read_ahead_batches(deltas):
+                contents = pool.map(self.bucket.get, [delta.key for delta in batch])
+                yield from zip(batch, contents, strict=True)
 
     def password(self, history: str) -> str:
         """Return the key of a history's deltas. Raises PermanentError if none of its snapshots has it."""
+        if history in self._passwords:
+            return self._passwords[history]
         problem = PermanentError(f"no snapshot of history {history} is retained")
         for entry in self.index.entries:
-            if entry.history == history and history not in self._passwords:
+            if entry.history == history:
                 try:
                     self._passwords[history] = self._read_password(entry)
                 except PermanentError as error:
                     problem = error
-        if history not in self._passwords:
-            raise problem
-        return self._passwords[history]
+                else:
+                    return self._passwords[history]
+        raise problem
 
     def mark_damaged(self, error: DamagedDeltaError) -> None:
         """Record in the bucket that a delta is damaged, so that its time is no longer offered."""
@@ -240,6 +237,7 @@ class TimelineStore:
                 if point is not None:
                     self._verify(point)
             except DamagedDeltaError as error:
+                # Excluding this delta has not helped, so another attempt would fail in the same way.
                 if error.delta.key in self._damaged:
                     raise
                 self._exclude(error.delta)
@@ -254,7 +252,7 @@ class TimelineStore:
         deltas = self.list_deltas(point.history, base.revision, point.revision)
         for delta, content in self.download(delta for delta in deltas if delta.key not in self._verified):
             events = self._decode(delta, content)
-            # A recorded delta was parsed before its hash was recorded.
+            # Parse the events to find damage. A delta that has a hash was parsed when that was recorded.
             if not delta.sha256:
                 for _ in events:
                     pass
@@ -267,11 +265,13 @@ class TimelineStore:
         for span in chain.spans:
             if span.last_revision <= revision:
                 continue
+            # A manifest that ends by `at` counts as a whole, and need not be downloaded.
             for delta in [span] if span.end <= at else self.expand(span):
                 if delta.end <= at or delta.last_revision <= revision:
                     revision = max(revision, delta.last_revision)
                     known_until = max(known_until, min(delta.end, at))
                 elif delta.timed and delta.start <= at:
+                    # `at` lies within this delta, whose times can be trusted.
                     events = takewhile(lambda event: event.received_at <= at, self.read_events([delta]))
                     last_revision = max((event.revision for event in events), default=0)
                     return chain.point_at(max(revision, last_revision), at)
@@ -290,13 +290,25 @@ class TimelineStore:
             return chain.point_at(revision, chain.end)
         delta = next(delta for delta in self.expand(span) if delta.last_revision > revision)
         later = next((event for event in self.read_events([delta]) if event.revision > revision), None)
+        # Without `timed`, the master's clock was wrong, and only the time of the upload is known.
         time = later.received_at - timedelta(milliseconds=1) if later and delta.timed else delta.end
         return chain.point_at(revision, time)
 
     def _decode(self, span: Span, content: bytes | None) -> Iterator[DeltaEvent]:
         return decode_delta(_to_delta(span), require_unchanged(span, content), self.password(span.history))
 
+    def _list_in_gaps(self, history: str, groups: list[list[Span]]) -> Iterator[Unrecorded]:
+        """Yield the deltas in the newest gaps between groups of consecutive manifests, and after the last."""
+        oldest = min(entry.revision for entry in self.index.entries if entry.history == history)
+        # A gap is the group before it and the manifest after it. The first and last are open at one end.
+        gaps = list(zip([[], *groups], [*(group[0] for group in groups), None], strict=True))
+        for before, following in gaps[-_OPEN_GAPS - 1 :]:
+            # No recovery needs the revisions up to the oldest snapshot.
+            if following is None or following.first_revision > oldest + 1:
+                yield self._list_between(history, before, following)
+
     def _list_between(self, history: str, before: list[Span], following: Span | None) -> Unrecorded:
+        """List the unrecorded deltas between the manifests `before` and the manifest `following`."""
         next_revision = before[-1].last_revision + 1 if before else 0
         deltas = self._list_from(history, next_revision, following)
         first_revisions = {delta.first_revision for delta in deltas if delta.key not in self._damaged}
@@ -308,6 +320,7 @@ class TimelineStore:
         return Unrecorded(new, before[-1] if before else None, following)
 
     def _list_from(self, history: str, revision: int, following: Span | None) -> list[Delta]:
+        """List the deltas that begin at or after `revision`, and before the manifest `following`."""
         folder, deltas = f"{self.deltas_folder}{history}/", []
         for info in self.bucket.list_after(folder, f"{folder}{revision:019d}"):
             delta = Delta.parse(info.key, info.size, info.modified)
@@ -320,13 +333,7 @@ class TimelineStore:
 
     def _without_damage(self, manifest: Span) -> list[Span]:
         """Return the manifest, or only its intact deltas if it may list a damaged delta."""
-        revisions = manifest.first_revision, manifest.last_revision
-        if not any(
-            # A forged delta can overlap all later manifests, which must not all be read.
-            span.last_revision <= manifest.last_revision or manifest.start <= span.end + _MAX_OVERLAP
-            for span in self._damaged.values()
-            if span.history == manifest.history and span.overlaps(*revisions)
-        ):
+        if not any(_may_list(manifest, damaged) for damaged in self._damaged.values()):
             return [manifest]
         try:
             return [delta for delta in self.expand(manifest) if delta.key not in self._damaged]
@@ -364,6 +371,26 @@ def require_unchanged(delta: Span, content: bytes | None) -> bytes:
     if delta.sha256 and hashlib.sha256(content).hexdigest() != delta.sha256:
         raise DamagedDeltaError(_to_delta(delta), "it has changed since its hash was recorded")
     return content
+
+
+def _read_ahead_batches(deltas: Iterable[_Object]) -> Iterator[list[_Object]]:
+    """Split deltas into batches that are small enough to hold in memory. The last one may be empty."""
+    batch: list[_Object] = []
+    for delta in deltas:
+        batch.append(delta)
+        if len(batch) == _READ_AHEAD_DELTAS or sum(item.size for item in batch) >= _READ_AHEAD_BYTES:
+            yield batch
+            batch = []
+    yield batch
+
+
+def _may_list(manifest: Span, delta: Span) -> bool:
+    """True if the delta may be one of the manifest's, as far as their keys tell."""
+    revisions = manifest.first_revision, manifest.last_revision
+    if delta.history != manifest.history or not delta.overlaps(*revisions):
+        return False
+    # A forged delta can overlap all later manifests. Comparing the times avoids reading them all.
+    return delta.last_revision <= manifest.last_revision or manifest.start <= delta.end + _MAX_OVERLAP
 
 
 def _to_delta(span: Span) -> Delta:

@@ -23,7 +23,8 @@ def least_policy(
     policy: dict[str, Any] = json.loads(resources.files(__package__).joinpath("ram-policy.json").read_bytes())
     statements = []
     for statement in policy["Statement"]:
-        if not creates_vpc and {"vpc:CreateVpc", "ram:CreateServiceLinkedRole"} & set(statement["Action"]):
+        new_vpc_actions = {"vpc:CreateVpc", "ram:CreateServiceLinkedRole"} & set(statement["Action"])
+        if new_vpc_actions and not creates_vpc:
             continue
         named = (arn.replace(BUCKET_PLACEHOLDER, name) for name in buckets for arn in statement["Resource"])
         statements.append({**statement, "Resource": list(dict.fromkeys(named))})
@@ -44,6 +45,7 @@ def with_optional_actions(policy: dict[str, Any], iaas: Iaas) -> dict[str, Any]:
         # ROS changes the tags of its resources with the caller's permissions.
         actions += ["ros:TagResources", "ros:UntagResources", "tag:UntagResources", "vpc:UnTagResources"]
     statements = [
+        # Untagging is limited to the same roles as tagging.
         {**statement, "Action": [*statement["Action"], "ram:UntagResources"]}
         if iaas.tags and "ram:TagResources" in statement["Action"]
         else statement

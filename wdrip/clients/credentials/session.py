@@ -37,6 +37,7 @@ class Session:
         self._file_version = 0
 
     def get_provider_name(self) -> str:
+        """Name this source of credentials, as the SDKs require."""
         return "wdrip"
 
     def get_credentials(self) -> Keys:
@@ -44,6 +45,7 @@ class Session:
         # While one thread waits for the source, the others go on with the old credentials.
         if self._is_due() and self._lock.acquire(blocking=self._valid_keys() is None):
             try:
+                # Another thread may have renewed them while this one waited for the lock.
                 if self._is_due():
                     self._renew()
             finally:
@@ -75,10 +77,12 @@ class Session:
                 yield
         except KeyRejectedError as error:
             source = self._source
+            # A plain access key does not expire, so its rejection is a mistake in the configuration.
             if source.is_fixed and not source.access_key.token:
                 raise
             if not source.is_fixed:
                 self._renew_at = min(self._renew_at, self._asked_at + RETRY_SECONDS)
+            # If the last renewal failed, report that failure as the cause.
             if self._error is not None:
                 raise self._unusable_error("the token was rejected") from None
             # OSS also reports an expired token as an unknown key.

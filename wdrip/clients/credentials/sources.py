@@ -137,45 +137,12 @@ class Source:
 
     def _from_profile(self, name: str, via: tuple[str, ...] = ()) -> Keys:
         """Return the credentials of an Alibaba CLI profile. `via` lists the chain so far, to find cycles."""
-        path = self.credentials.profile_file
         try:
-            profile = read_profile(path, name)
+            profile = read_profile(self.credentials.profile_file, name)
         except InvalidInput as error:
             raise _profile_error(error.problem, error.remedy) from None
         mode = str(profile.get("mode"))
-        session = profile.get("ram_session_name") or "wdrip", profile.get("expired_seconds") or 3600
-
-        def assume(keys: Keys) -> Keys:
-            more = profile.get("external_id"), profile.get("policy")
-            return self._assume(keys, profile["ram_role_arn"], *session, *more)
-
-        def key(token: str = "") -> Keys:
-            return Keys(profile["access_key_id"], profile["access_key_secret"], token)
-
-        by_mode: Mapping[str, Callable[[], Keys]] = {
-            "AK": key,
-            "StsToken": lambda: key(profile["sts_token"]),
-            "RamRoleArn": lambda: assume(key()),
-            "ChainableRamRoleArn": lambda: assume(
-                self._from_profile(profile["source_profile"], (*via, name))
-            ),
-            "OIDC": lambda: self._assume_with_oidc(
-                profile["ram_role_arn"],
-                profile["oidc_provider_arn"],
-                profile["oidc_token_file"],
-                *session,
-                profile.get("policy"),
-            ),
-            "CredentialsURI": lambda: _fetch_keys(
-                _library().URLCredentialsProvider(uri=profile["credentials_uri"])
-            ),
-            **dict.fromkeys(
-                _SELF_CONTAINED_MODES,
-                lambda: _fetch_keys(
-                    _library().CLIProfileCredentialsProvider(profile_name=name, profile_file=path)
-                ),
-            ),
-        }
+        by_mode = self._fetchers_by_mode(name, profile, via)
         remedy = f"run `aliyun configure --profile {name}`"
         if name in via:
             raise _profile_error(f"profile {name} is its own source_profile", remedy)
@@ -188,6 +155,47 @@ class Source:
             )
         with _translate_errors("credentials.profile", f"profile {name} gives no credentials", remedy):
             return by_mode[mode]()
+
+    def _fetchers_by_mode(
+        self, name: str, profile: Mapping[str, Any], via: tuple[str, ...]
+    ) -> Mapping[str, Callable[[], Keys]]:
+        """Return, for each supported mode, a function that fetches the profile's credentials."""
+        path = self.credentials.profile_file
+        session_name = profile.get("ram_session_name") or "wdrip"
+        seconds = profile.get("expired_seconds") or 3600
+
+        def assume(keys: Keys) -> Keys:
+            external_id, policy = profile.get("external_id"), profile.get("policy")
+            return self._assume(keys, profile["ram_role_arn"], session_name, seconds, external_id, policy)
+
+        def key(token: str = "") -> Keys:
+            return Keys(profile["access_key_id"], profile["access_key_secret"], token)
+
+        return {
+            "AK": key,
+            "StsToken": lambda: key(profile["sts_token"]),
+            "RamRoleArn": lambda: assume(key()),
+            "ChainableRamRoleArn": lambda: assume(
+                self._from_profile(profile["source_profile"], (*via, name))
+            ),
+            "OIDC": lambda: self._assume_with_oidc(
+                profile["ram_role_arn"],
+                profile["oidc_provider_arn"],
+                profile["oidc_token_file"],
+                session_name,
+                seconds,
+                profile.get("policy"),
+            ),
+            "CredentialsURI": lambda: _fetch_keys(
+                _library().URLCredentialsProvider(uri=profile["credentials_uri"])
+            ),
+            **dict.fromkeys(
+                _SELF_CONTAINED_MODES,
+                lambda: _fetch_keys(
+                    _library().CLIProfileCredentialsProvider(profile_name=name, profile_file=path)
+                ),
+            ),
+        }
 
     def _assume(
         self,
@@ -270,9 +278,9 @@ def _describe(error: Exception) -> str:
         (r'"Code" *: *"(?!Success")([\w.]{1,80})"', "the answer is {}"),
         (r"(?i)http_?code[=:] ?(\d{3})", "the answer is HTTP {}"),
         (r"exit status (\d+)", "its command exited with {}"),
-        (r"No cached value was found()", "its token has expired"),
-        (r"is disabled()", "an environment variable disables it"),
+        (r"No cached value was found", "its token has expired"),
+        (r"is disabled", "an environment variable disables it"),
     ):
         if match := re.search(pattern, text):
-            return reason.format(match[1])
+            return reason.format(*match.groups())
     return describe_network_failure(error) or "the answer has no valid credentials"

@@ -37,14 +37,8 @@ class ObjectsApi(ApiTransport):
 
     def list_resources(self) -> list[ApiResource]:
         """Return the resources that are stored in etcd, each in its most preferred version."""
-        services = self._list(_API_SERVICES, "list the APIs")
-        aggregated = {api["spec"].get("group") for api in services if api["spec"].get("service")}
-        versions = [("", "v1")]
-        for group in self._call("GET", "/apis", "list the API groups")["groups"]:
-            if group["name"] not in aggregated:
-                versions += [(group["name"], version["version"]) for version in group["versions"]]
         resources: dict[str, ApiResource] = {}
-        for group, version in versions:
+        for group, version in self._list_group_versions():
             path = f"/apis/{group}/{version}" if group else f"/api/{version}"
             discovery = self._read(path, f"list the kinds of {path}") or {}
             for entry in discovery.get("resources") or ():
@@ -60,6 +54,16 @@ class ObjectsApi(ApiTransport):
                     )
                     resources.setdefault(resource.name, resource)
         return list(resources.values())
+
+    def _list_group_versions(self) -> list[tuple[str, str]]:
+        """Return (group, version) of every API that is not aggregated, with preferred versions first."""
+        services = self._list(_API_SERVICES, "list the APIs")
+        aggregated = {api["spec"].get("group") for api in services if api["spec"].get("service")}
+        versions = [("", "v1")]
+        for group in self._call("GET", "/apis", "list the API groups")["groups"]:
+            if group["name"] not in aggregated:
+                versions += [(group["name"], version["version"]) for version in group["versions"]]
+        return versions
 
     def iterate(self, path: str, resource: ApiResource) -> Iterator[Json]:
         """Yield a collection's objects, a page at a time. Raises NotFoundError if its kind is not served."""

@@ -154,10 +154,18 @@ class ClusterApi(ApiTransport):
         Fields that the same manager applied before and that the manifest lacks are removed.
         Raises NotFoundError when the API server does not serve its kind, or its namespace does not exist.
         """
+        action = f"apply {manifest['kind']} {manifest['metadata']['name']}"
+        path = self._discover_path(manifest, action)
+        query = f"fieldManager={manager}&force=true"
+        self._send(
+            "PATCH", f"{path}?{query}", action, json.dumps(_with_default_protocols(manifest)), kind=_APPLY
+        )
+
+    def _discover_path(self, manifest: Json, action: str) -> str:
+        """Return the object's API path. Raises NotFoundError if its kind is not served."""
         version, kind, metadata = manifest["apiVersion"], manifest["kind"], manifest["metadata"]
-        action = f"apply {kind} {metadata['name']}"
         root = f"/apis/{version}" if "/" in version else f"/api/{version}"
-        # A group without a version is served, too, and has no resources.
+        # If `apiVersion` lacks the version, the server describes the group, which has no `resources`.
         resources = self._call("GET", root, action).get("resources", ())
         # Names with a slash are parts of an object, such as its status.
         api_resource = next(
@@ -169,11 +177,7 @@ class ClusterApi(ApiTransport):
         namespace = (
             f"namespaces/{metadata.get('namespace') or 'default'}/" if api_resource["namespaced"] else ""
         )
-        path = f"{root}/{namespace}{api_resource['name']}/{quote(metadata['name'])}"
-        query = f"fieldManager={manager}&force=true"
-        self._send(
-            "PATCH", f"{path}?{query}", action, json.dumps(_with_default_protocols(manifest)), kind=_APPLY
-        )
+        return f"{root}/{namespace}{api_resource['name']}/{quote(metadata['name'])}"
 
     def list_nodes(self) -> list[Json]:
         return self._list(NODES, "list the cluster's nodes")
@@ -190,6 +194,7 @@ class ClusterApi(ApiTransport):
         try:
             full = {name: self._call("GET", f"{NODES}/{name}", f"read node {name}") for name in not_ready}
         except NotFoundError:
+            # A Node was deleted after the table was read.
             return self.list_nodes()
         ready = {"conditions": [{"type": "Ready", "status": "True"}]}
         return [full.get(row["Name"], {"metadata": row["metadata"], "status": ready}) for row in rows]

@@ -19,6 +19,7 @@ def describe_object(manifest: Json) -> str:
 def is_ours(live_object: Json) -> bool | None:
     """True if wdrip manages any field of the object. None for a ServiceAccount without managedFields."""
     managers = {entry.get("manager") for entry in live_object["metadata"].get("managedFields") or ()}
+    # A ServiceAccount with only a name has no field to manage, so its creator is unknown.
     if not managers and live_object["kind"] == "ServiceAccount":
         return None
     return FIELD_MANAGER in managers

@@ -155,6 +155,7 @@ class ClusterStream:
             with reject_malformed():
                 # Another service may be listening there, e.g. one that returns a login page.
                 if text != b"ok":
+                    # `reject_malformed` converts this to a StreamError.
                     raise ValueError(ETCD_CHECK)
 
     async def get(self, path: str) -> Json:
@@ -162,6 +163,7 @@ class ClusterStream:
         async with self._request(path, REACH_SECONDS) as response:
             text = await _read_body(response)
             with reject_malformed():
+                # `items` fails unless the JSON is an object; `dict` alone would accept a list of pairs.
                 return dict(json.loads(text).items())
 
     async def read(self, kind: Kind) -> tuple[list[WatchedObject], str]:

@@ -47,6 +47,7 @@ def _feishu(message: Message, secret: str, now: float) -> Request:
         timestamp = str(int(now))
         body |= {
             "timestamp": timestamp,
+            # Feishu uses the timestamp and the secret as the key, and signs an empty message.
             "sign": base64.b64encode(_sign(f"{timestamp}\n{secret}", b"")).decode(),
         }
     return Request(_encode(body))
@@ -58,6 +59,7 @@ def _wecom(message: Message, _secret: str, _now: float) -> Request:
     if (excess := len(text.encode()) - _MAX_WECOM_BYTES) > 0:
         longest = max(text.split("\n"), key=lambda line: len(line.encode()))
         text = text.replace(longest, truncate_bytes(longest, len(longest.encode()) - excess), 1)
+    # Cut off the end if that was not enough.
     text = text.encode()[:_MAX_WECOM_BYTES].decode(errors="ignore")
     return Request(_encode({"msgtype": "text", "text": {"content": text}}))
 

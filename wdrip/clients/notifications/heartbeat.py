@@ -32,7 +32,8 @@ async def send_heartbeats(
         try:
             # An unreadable configuration stops the heartbeats too, because the worker could not restart.
             if heartbeat := WdripConfig.load(environment).file.notifications.heartbeat:
-                seconds, problem = heartbeat.every_seconds, await _check_worker(client)
+                problem = await _check_worker(client)
+                seconds = heartbeat.every_seconds
                 if not problem:
                     await ping(heartbeat.url.get_secret_value())
         except WdripError as error:

@@ -31,6 +31,7 @@ DEADLINE_SECONDS = 10.0
 _MAX_ANSWER_BYTES = 16_384
 _MAX_QUOTE = 160
 _SMTP_PORTS = {"smtp": 587, "smtps": 465, "smtp+insecure": 25}
+_SMTP_AUTHENTICATED = 235
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
 """What the versions of OpenSSL report when a server answers in plain text."""
 _ASCII_REMEDY = "use the mailbox's authorization code or an app password"
@@ -120,11 +121,7 @@ async def _send_email(receiver: Receiver, url: str, secret: str, message: Messag
 
 def _submit(receiver: Receiver, url: str, secret: str, message: Message) -> None:
     address, sender = urlsplit(url), receiver.sender or ""
-    mail = EmailMessage()
-    mail["Subject"], mail["From"], mail["To"] = message.title, sender, ", ".join(receiver.to)
-    mail["Date"], mail["Message-ID"] = formatdate(), make_msgid(domain=sender.partition("@")[2])
-    mail["Auto-Submitted"] = "auto-generated"
-    mail.set_content(message.text, cte="quoted-printable")
+    mail = _compose_email(receiver, sender, message)
     host, port = address.hostname or "", address.port or _SMTP_PORTS[address.scheme]
     tls = ssl.create_default_context()
     server = (
@@ -146,6 +143,15 @@ def _submit(receiver: Receiver, url: str, secret: str, message: Message) -> None
             server.quit()
 
 
+def _compose_email(receiver: Receiver, sender: str, message: Message) -> EmailMessage:
+    mail = EmailMessage()
+    mail["Subject"], mail["From"], mail["To"] = message.title, sender, ", ".join(receiver.to)
+    mail["Date"], mail["Message-ID"] = formatdate(), make_msgid(domain=sender.partition("@")[2])
+    mail["Auto-Submitted"] = "auto-generated"
+    mail.set_content(message.text, cte="quoted-printable")
+    return mail
+
+
 def _log_in(server: smtplib.SMTP, user: str, secret: str) -> None:
     """Log in to the SMTP server. Send AUTH PLAIN directly for non-ASCII logins, which smtplib rejects."""
     if (user + secret).isascii():
@@ -161,7 +167,7 @@ def _log_in(server: smtplib.SMTP, user: str, secret: str) -> None:
         )
     credentials = base64.b64encode(f"\0{user}\0{secret}".encode()).decode()
     code, answer = server.docmd("AUTH", f"PLAIN {credentials}")
-    if code != 235:
+    if code != _SMTP_AUTHENTICATED:
         raise smtplib.SMTPAuthenticationError(code, answer)
 
 
@@ -200,9 +206,11 @@ def _quote(answer: bytes, url: str, secret: str) -> str:
     text, address = answer.decode(errors="replace"), urlsplit(url)
     words = re.split(r"[/?&=#:@]", f"{address.netloc}/{address.path}/{address.query}")
     sensitive = {secret, *(word for word in words if len(word) > 5)} - {""}
+    # Hide the longest first, because it may contain a shorter one.
     for hidden in sorted(sensitive, key=len, reverse=True):
         text = text.replace(hidden, HIDDEN)
-    return " ".join("".join(c if c.isprintable() else " " for c in text).split())[:_MAX_QUOTE]
+    printable = "".join(character if character.isprintable() else " " for character in text)
+    return " ".join(printable.split())[:_MAX_QUOTE]
 
 
 @dataclass(frozen=True)

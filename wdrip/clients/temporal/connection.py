@@ -92,7 +92,8 @@ def connect_settings(config: WdripConfig) -> dict[str, Any]:
     if any(environment.get(name) for name in _PROFILE_VARIABLES):
         settings = {**section, **profile}
     else:
-        settings = {**profile, **section, **_load_profile(environment, disable_file=True)}
+        variables_only = _load_profile(environment, disable_file=True)
+        settings = {**profile, **section, **variables_only}
     defaults = Temporal()
     return {"target_host": defaults.address, "namespace": defaults.namespace, **settings}
 
@@ -144,6 +145,7 @@ def is_this_installation(config: WdripConfig, owner: Owner) -> bool:
 
 
 def _load_profile(environment: Mapping[str, str], *, disable_file: bool = False) -> dict[str, Any]:
+    """Return the settings of `temporal.toml`, overridden by Temporal's environment variables."""
     try:
         settings = ClientConfig.load_client_connect_config(
             disable_file=disable_file, override_env_vars=dict(environment)
@@ -220,6 +222,8 @@ def _explain_connection_error(message: str, target: str, *, tls: bool) -> Invali
 
 
 class _Json(PydanticJSONPlainPayloadConverter):
+    """Decodes models while ignoring unknown fields, which a newer worker may send."""
+
     def from_payload(self, payload: Payload, type_hint: type | None = None) -> Any:
         if isinstance(type_hint, type) and issubclass(type_hint, BaseModel):
             return read_answer(type_hint, payload.data)
@@ -227,6 +231,8 @@ class _Json(PydanticJSONPlainPayloadConverter):
 
 
 class _Converter(CompositePayloadConverter):
+    """The SDK's default converters, with `_Json` in place of the one for JSON."""
+
     def __init__(self) -> None:
         json = _Json()
         others = DefaultPayloadConverter.default_encoding_payload_converters

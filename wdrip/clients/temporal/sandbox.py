@@ -40,6 +40,7 @@ async def request_dump(client: Client, request: DumpRequest, task_queue: str) ->
                 "dump", request, start_workflow_operation=start, result_type=ObjectDump
             )
         except WorkflowUpdateFailedError as error:
+            # If the sandbox was closing, try again, which opens the next one.
             if not isinstance(error.cause, ApplicationError) or error.cause.type != failures.SANDBOX_CLOSED:
                 raise _translate(error.cause) from error
         except WorkflowUpdateRPCTimeoutOrCancelledError:

@@ -244,8 +244,9 @@ async def _set_versioning_override(
 async def get_pinned_build(client: "Client", workflow_id: str) -> str:
     """Return the version that a workflow is pinned to; empty if it has ended. Raises RPCError."""
     workflow = await describe_workflow(client, workflow_id)
-    running = workflow and workflow.status == WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_RUNNING
-    return pinned_build(workflow) if workflow and running else ""
+    if workflow is None or workflow.status != WorkflowExecutionStatus.WORKFLOW_EXECUTION_STATUS_RUNNING:
+        return ""
+    return pinned_build(workflow)
 
 
 async def open_workflows(client: "Client") -> list[OpenWorkflow]:

@@ -35,6 +35,7 @@ class EncryptedObject:
 
     @property
     def cluster(self) -> str:
+        """The cluster's name, from a key of the form `PREFIX/NAME/...` or `PREFIX/NAME.sealed`."""
         inside = self.key.removeprefix(names.SECRETS_PREFIX).removeprefix(_BACKUPS)
         inside = inside.removeprefix(names.LOGS_PREFIX)
         return inside.partition("/")[0] if "/" in inside else inside.removesuffix(".sealed")
@@ -122,13 +123,14 @@ def verify_keys(keys: MasterKey, bucket: Bucket, open_bucket: OpenBucket) -> Key
                 encrypted for encrypted in secrets if encrypted.key == names.secrets_key(cluster)
             ]
             result.clusters += count_decrypted(current_secrets)
+            # The secrets of a recovery in progress are checked too, but are in no total.
             count_decrypted([encrypted for encrypted in secrets if encrypted not in current_secrets])
             result.backups += count_decrypted(backup_secrets(bucket, cluster))
             result.damaged += _find_missing_secrets(bucket, cluster, has_secrets=bool(current_secrets))
             for name, region in copy_locations(bucket, cluster):
                 try:
                     second = open_bucket(name, region)
-                    # A bucket that does not exist lists as empty.
+                    # This call fails if the bucket does not exist, whereas a listing would just be empty.
                     second.settings()
                     result.copies += count_decrypted(backup_secrets(second, cluster))
                 except WdripError as error:
@@ -175,4 +177,5 @@ def _find_missing_secrets(bucket: Bucket, cluster: str, *, has_secrets: bool) ->
     ]
     if not has_secrets and (record := find_record(bucket, cluster)) and record.phase is Phase.RUNNING:
         keys.append(names.secrets_key(cluster))
+    # A listing can be outdated or incomplete, so confirm each absence.
     return [f"oss://{bucket.name}/{key} is missing" for key in keys if bucket.head(key) is None]

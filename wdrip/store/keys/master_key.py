@@ -35,14 +35,14 @@ def resolve_key_index(bucket: Bucket) -> KeyIndex | None:
 def derive_index(bucket: Bucket) -> KeyIndex | None:
     """Derive the key index of a bucket that an earlier version wrote: from its clusters' secrets or, if it
     has only backups, from each cluster's newest backup."""
-    newest = (
-        cluster_secrets(bucket)
-        or {encrypted.cluster: encrypted for encrypted in backup_secrets(bucket)}.values()
-    )
+    objects = cluster_secrets(bucket)
+    if not objects:
+        # Backups are listed oldest first, so each cluster's newest one remains.
+        newest = {encrypted.cluster: encrypted for encrypted in backup_secrets(bucket)}
+        objects = list(newest.values())
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
-        key_ids = set(pool.map(lambda encrypted: read_key_id(bucket.get(encrypted.key) or b""), newest)) - {
-            ""
-        }
+        contents = pool.map(bucket.get, [encrypted.key for encrypted in objects])
+        key_ids = {read_key_id(content) for content in contents if content} - {""}
     return KeyIndex.of(key_ids) if key_ids else None
 
 
@@ -93,8 +93,8 @@ def load_active_key(provider: Provider, bucket: Bucket) -> MasterKey:
     """
     keys, path = load_key(provider), provider.encryption_key_file
     index = resolve_key_index(bucket) or KeyIndex.of([keys.id])
+    # Check twice: a wrong key file must not record the index, and another writer may record its key first.
     require_active_key(keys, index, path, bucket.name)
-    # Another writer may have recorded its own key since.
     return require_active_key(keys, record_index(bucket, index), path, bucket.name)
 
 
@@ -118,8 +118,8 @@ def require_bucket_without_key(path: Path, bucket: Bucket) -> None:
         raise InvalidInput(
             FIELD,
             f"{path} is missing, and bucket {bucket.name} has key {' and '.join(index.active)}",
-            "copy that key file here; if it is lost, `wdrip key create --replace` creates another, since "
-            "nothing is encrypted with it",
+            "copy the file with that key to this path; if it is lost, run `wdrip key create --replace`, "
+            "which is safe because the bucket holds no secrets of clusters or backups",
         )
 
 
@@ -154,9 +154,9 @@ def usable_fingerprints(provider: Provider, bucket: Bucket) -> frozenset[str]:
     retired keys, because a rotation re-encrypts a backup's secrets without updating its entry."""
     index = resolve_key_index(bucket) or KeyIndex()
     in_file = frozenset(load_key(provider).ids)
-    return (
-        in_file.union(index.fingerprints(KeyState.RETIRED)) if in_file.intersection(index.active) else in_file
-    )
+    if in_file.isdisjoint(index.active):
+        return in_file
+    return in_file.union(index.fingerprints(KeyState.RETIRED))
 
 
 def list_encrypted_objects(bucket: Bucket) -> list[str]:

@@ -80,6 +80,7 @@ class Rotation:
     @contextmanager
     def exclusive(self) -> Iterator[None]:
         """Exclude other rotations. Raises InvalidInput if one runs, or the key file is not this bucket's."""
+        # Report a missing or damaged file first, because locking needs its folder to exist.
         load_key(self.provider)
         with lock_key_file(self._path), ExitStack() as held:
             self._require_keys()
@@ -121,6 +122,7 @@ class Rotation:
         def find_workers_without_key() -> list[str]:
             workers = self.list_workers()
             running = [identity for identity, runs in workers.items() if runs]
+            # A worker that Temporal does not list yet counts as running, since it has reported.
             reports = [report for report in self._read_reports() if workers.get(report.identity, True)]
             return describe_workers_without_key(fingerprint, running, reports)
 
@@ -152,6 +154,7 @@ class Rotation:
         self._wait(
             "the secrets of clusters", reencrypt_remaining, "the key file can still decrypt everything"
         )
+        # Move the new key to the file's first line, which is the only one that wdrip 0.3.0 reads.
         if (in_file := load_key(self.provider)).id != fingerprint:
             replace_file(self._path, in_file.select(fingerprint))
         self._delete_reports()
@@ -200,8 +203,9 @@ class Rotation:
                 decrypt_object(content, keys, encrypted.purpose), keys, encrypted.purpose
             )
         except PermanentError:
-            known = read_key_id(content) in ("", *keys.ids)
-            result.left[encrypted.url] = "damaged" if known else "encrypted with a key that the file lacks"
+            is_damaged = read_key_id(content) in ("", *keys.ids)
+            why = "damaged" if is_damaged else "encrypted with a key that the file lacks"
+            result.left[encrypted.url] = why
             return
         if lock is not None:
             lock.require_fresh()
@@ -212,7 +216,7 @@ class Rotation:
             return
         folder = encrypted.key.rpartition("/")[0] + "/"
         if encrypted.date and [info.key for info in bucket.list(folder)] == [encrypted.key]:
-            # Retention removed the backup between the read and the write.
+            # Retention removed the backup after the read, and the write has brought this object back.
             bucket.delete(encrypted.key)
             return
         result.count += 1
@@ -308,6 +312,7 @@ def abort_rotation(bucket: Bucket, keys: Callable[[], MasterKey]) -> tuple[str, 
         """Drop an unused new key, or reactivate the previous key if the file lacks the new key."""
         if latest is None or not latest.rotating_to or latest.rotating_to != fingerprint:
             raise InvalidInput("--abort", f"bucket {bucket.name} has no unfinished rotation", "leave it out")
+        # `resealing` is set when the new key becomes active. Until then it is the last key, and unused.
         if not latest.resealing:
             return latest.model_copy(update={"keys": latest.keys[:-1]})
         in_file, previous = keys().ids, latest.fingerprints(KeyState.RETIRED)[-1]

@@ -70,6 +70,7 @@ class Lock:
         with suppress(NotFoundError):
             self._bucket.put(own_marker, b"")
         markers = {info.key: info.modified for info in self._bucket.list(self._prefix)}
+        # The marker that was just written tells the time by the bucket's clock.
         now = markers.pop(own_marker, None)
         for key, modified in markers.items():
             by_rotation = key.removeprefix(self._prefix).startswith(_ROTATION)

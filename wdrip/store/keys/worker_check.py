@@ -45,6 +45,7 @@ class KeyWatch:
         self._environment = environment
         self._identity = identity
         self._confirmed = set[str]()
+        """The providers whose key file has matched their bucket at least once."""
         # Avoid the loop's default executor: a stopping worker must not wait for an unreachable bucket.
         self._threads = ThreadPoolExecutor(thread_name_prefix="keys")
 
@@ -58,7 +59,7 @@ class KeyWatch:
         needed, others = self._providers(config)
         if not needed and not others:
             config.require_usable("providers")
-        cannot_generate = needed and not needed[0].generates_key
+        cannot_generate = bool(needed) and not needed[0].generates_key
         if cannot_generate and all(is_missing(provider.encryption_key_file) for provider in needed):
             raise _not_ready_error(needed[0].key, generation_disabled_error(needed[0].encryption_key_file))
         for key, error in (await self._check_all(needed)).items():
@@ -87,12 +88,7 @@ class KeyWatch:
                 self._is_fatal(provider.key, problems.get(provider.key)) for provider in needed
             ):
                 raise _not_ready_error(needed[0].key, problems[needed[0].key])
-            lines = {key: _describe(key, error) for key, error in problems.items()}
-            lines |= {warning: warning for warning in config.warnings()}
-            # Deduplicate by subject, because the text of a bucket's error differs with each request.
-            current = {
-                f"{subject}/{_is_key_error(problems.get(subject))}": line for subject, line in lines.items()
-            }
+            current = _warnings_by_subject(problems, config)
             for subject in current.keys() - logged:
                 _log.warning("%s", current[subject])
             logged = set(current)
@@ -115,6 +111,8 @@ class KeyWatch:
         return needed, others
 
     async def _check_all(self, providers: list[Provider]) -> dict[str, WdripError]:
+        """Check the providers in parallel, and return the errors by provider name."""
+
         async def find_problem(provider: Provider) -> WdripError | None:
             check = asyncio.get_running_loop().run_in_executor(self._threads, self._check, provider)
             try:
@@ -137,6 +135,7 @@ class KeyWatch:
             # A damaged file is rejected even if the bucket is unreachable.
             load_key(provider)
         stored = None
+        # If a newer version wrote the index, `resolve_key_index` derives one instead.
         with suppress(NotUnderstoodError):
             stored = read_index(bucket)
         index = stored or resolve_key_index(bucket)
@@ -145,6 +144,7 @@ class KeyWatch:
         # The file is read after the bucket, since every writer of both changes the file first.
         if is_missing(path):
             self._report(bucket, index, [])
+            # The bucket has a key, so this raises the error that explains the missing file.
             require_bucket_without_key(path, bucket)
         keys = load_key(provider)
         self._report(bucket, index, keys.ids)
@@ -154,6 +154,7 @@ class KeyWatch:
             record_index(bucket, index)
 
     def _report(self, bucket: Bucket, index: KeyIndex, fingerprints: list[str]) -> None:
+        """During a rotation, tell `wdrip key rotate` through the bucket which keys this worker has."""
         if index.rotating_to:
             report = WorkerKeys(identity=self._identity, fingerprints=tuple(fingerprints))
             bucket.put(names.key_report_key(self._identity), report.model_dump_json().encode())
@@ -165,6 +166,13 @@ class KeyWatch:
 
 def _is_key_error(error: WdripError | None) -> bool:
     return isinstance(error, InvalidInput) and error.field == FIELD
+
+
+def _warnings_by_subject(problems: Mapping[str, WdripError], config: WdripConfig) -> dict[str, str]:
+    """Return the lines to log, under subjects that stay the same for as long as a problem lasts."""
+    # The text of a bucket's error cannot be the subject, because it differs with each request.
+    lines = {f"{key}/{_is_key_error(error)}": _describe(key, error) for key, error in problems.items()}
+    return lines | {warning: warning for warning in config.warnings()}
 
 
 def _describe(provider: str, error: WdripError) -> str:

@@ -72,24 +72,9 @@ def pod_state(pod: Json) -> PodState:
         requests=_effective_requests(spec),
         node_selector=spec.get("nodeSelector") or {},
         node_affinity=node_terms(required),
-        tolerations=tuple(
-            Toleration(
-                key=toleration.get("key", ""),
-                operator=toleration.get("operator") or "Equal",
-                value=toleration.get("value", ""),
-                effect=toleration.get("effect", ""),
-            )
-            for toleration in spec.get("tolerations") or ()
-            # The other operators compare numbers. Ignoring them never adds a Node that the pod cannot use.
-            if (toleration.get("operator") or "Equal") in ("Exists", "Equal")
-        ),
+        tolerations=tuple(_tolerations(spec)),
         rules=(*_affinities(metadata, spec), *_spread_constraints(metadata, spec)),
-        host_ports=tuple(
-            f"{port['hostPort']}/{port.get('protocol') or 'TCP'}"
-            for container in get_list(spec, "containers")
-            for port in get_list(container, "ports")
-            if port.get("hostPort")
-        ),
+        host_ports=_host_ports(spec),
         claims=_claims(metadata, spec),
         local_data=_find_local_data(annotations, spec),
         nominated=bool(status.get("nominatedNodeName")),
@@ -98,11 +83,7 @@ def pod_state(pod: Json) -> PodState:
         unplaceable=_first_match(_UNPLACEABLE, unscheduled.get("message") or ""),
         workload=_find_workload(pod, owner),
         not_ready=_why_not_ready(pod),
-        # The scheduler's binding is not recorded in managedFields.
-        pinned=any(
-            "f:nodeName" in get_map(entry, "fieldsV1", "f:spec")
-            for entry in get_list(metadata, "managedFields")
-        ),
+        pinned=_is_pinned(metadata),
         host_path=_find_writable_host_path(spec),
     )
 
@@ -111,7 +92,7 @@ def budget_state(budget: Json) -> BudgetState:
     """Convert a PodDisruptionBudget of policy/v1 or policy/v1beta1."""
     selector = budget["spec"].get("selector")
     # In v1beta1 an empty selector matches nothing, in v1 everything.
-    if selector is not None and not selector and str(budget.get("apiVersion", "")).endswith("v1beta1"):
+    if selector == {} and str(budget.get("apiVersion", "")).endswith("v1beta1"):
         selector = None
     return BudgetState(
         namespace=budget["metadata"]["namespace"],
@@ -119,6 +100,34 @@ def budget_state(budget: Json) -> BudgetState:
         selector=None if selector is None else parse_selector(selector),
         disruptions_allowed=budget.get("status", {}).get("disruptionsAllowed") or 0,
     )
+
+
+def _tolerations(spec: Json) -> Iterable[Toleration]:
+    for toleration in get_list(spec, "tolerations"):
+        operator = toleration.get("operator") or "Equal"
+        # The other operators compare numbers. Ignoring them never adds a Node that the pod cannot use.
+        if operator in ("Exists", "Equal"):
+            yield Toleration(
+                key=toleration.get("key", ""),
+                operator=operator,
+                value=toleration.get("value", ""),
+                effect=toleration.get("effect", ""),
+            )
+
+
+def _host_ports(spec: Json) -> tuple[str, ...]:
+    return tuple(
+        f"{port['hostPort']}/{port.get('protocol') or 'TCP'}"
+        for container in get_list(spec, "containers")
+        for port in get_list(container, "ports")
+        if port.get("hostPort")
+    )
+
+
+def _is_pinned(metadata: Json) -> bool:
+    """True if the pod's creator set `spec.nodeName`. The scheduler's binding is not in managedFields."""
+    entries = get_list(metadata, "managedFields")
+    return any("f:nodeName" in get_map(entry, "fieldsV1", "f:spec") for entry in entries)
 
 
 def _find_workload(pod: Json, owner: Json) -> str:
@@ -130,6 +139,7 @@ def _find_workload(pod: Json, owner: Json) -> str:
     if kind == "ReplicaSet" and name.endswith(suffix):
         kind, name = "Deployment", name.removesuffix(suffix)
     elif (group := owner.get("apiVersion", "").rpartition("/")[0]) not in ("", "apps"):
+        # The group tells a custom resource from a built-in kind of the same name.
         kind = f"{kind}.{group}"
     return f"{pod['metadata']['namespace']}/{kind}/{name}"
 
@@ -169,6 +179,7 @@ def _effective_requests(spec: Json) -> dict[str, int]:
     total: Counter[str] = Counter()
     for container in get_list(spec, "initContainers"):
         with_sidecars = sidecars + _own_requests(container)
+        # The union of Counters keeps the larger amount of each resource.
         total |= with_sidecars
         if container.get("restartPolicy") == "Always":
             sidecars = with_sidecars
@@ -224,7 +235,7 @@ def _spread_constraints(metadata: Json, spec: Json) -> Iterable[PodRule]:
         yield PodRule(
             kind="spread",
             topology=constraint.get("topologyKey", ""),
-            pods=selector and Selector(requirements=(*selector.requirements, *same_labels)),
+            pods=Selector(requirements=(*selector.requirements, *same_labels)) if selector else None,
             namespaces=(metadata["namespace"],),
             max_skew=constraint.get("maxSkew") or 1,
             min_domains=constraint.get("minDomains") or 1,

@@ -57,7 +57,9 @@ def with_volumes(
     """
     existing = {volume["metadata"]["name"]: volume for volume in volumes}
     provisioners = {item["metadata"]["name"]: item.get("provisioner", "") for item in classes}
-    terms, drivers = dict[tuple[str, str], tuple[Selector, ...]](), dict[tuple[str, str], str]()
+    # These three are keyed by a claim's namespace and name.
+    terms: dict[tuple[str, str], tuple[Selector, ...]] = {}
+    drivers: dict[tuple[str, str], str] = {}
     ephemeral = set[tuple[str, str]]()
     for claim in claims:
         key = (claim["metadata"]["namespace"], claim["metadata"]["name"])

@@ -37,7 +37,7 @@ def command(name: str | None, adopt_all: bool, take_over: bool) -> int:
 
     The bucket has everything that wdrip needs for this. No machine and nothing in a cluster is changed.
     """
-    if adopt_all == bool(name):
+    if (adopt_all and name) or not (adopt_all or name):
         raise click.UsageError("name one cluster, or write --all")
     return asyncio.run(_adopt(name, take_over))
 
@@ -67,6 +67,7 @@ async def _adopt(name: str | None, take_over: bool) -> int:
     slots = asyncio.Semaphore(_MAX_PARALLEL)
 
     async def try_adopt(record: "ClusterRecord", management: "ManagementState") -> bool:
+        """Adopt the cluster and log the result. Return True if it is now managed and Running."""
         async with slots:
             try:
                 running = record.phase is Phase.RUNNING

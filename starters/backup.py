@@ -55,12 +55,13 @@ class _BackupGroup(click.Group):
         _, rest, _ = self.make_parser(ctx).parse_args(list(args))
         if rest and (rest[0] not in self.commands or self._is_log_a_cluster_name(ctx, rest)):
             name_follows = len(rest) > 1 and rest[1] not in self.commands and not rest[1].startswith("-")
+            # In `backup verfy prod`, the first word is a misspelled subcommand.
             if name_follows:
                 similar = find_similar(rest[0], self.commands)
                 raise unknown_word_error("command", f"backup {rest[0]}", similar and f"backup {similar}", ctx)
-            ctx.meta[_NAME_ARGUMENT], *rest = rest
-            name_position = len(args) - len(rest) - 1
-            args = [*args[:name_position], *rest]
+            ctx.meta[_NAME_ARGUMENT] = rest[0]
+            leading_options = args[: -len(rest)]
+            args = [*leading_options, *rest[1:]]
         return super().parse_args(ctx, args)
 
     def _is_log_a_cluster_name(self, ctx: click.Context, words: list[str]) -> bool:
@@ -112,7 +113,8 @@ def verify(name: str, date: str, full: bool, output: str) -> int:
     The result is stored with the backup. Exits with 1 if the backup or a delta is bad, or a full drill fails.
     --full launches a machine that is billed for a few minutes; `wdrip status` shows its result.
     """
-    return asyncio.run((_run_full_drill if full else _verify)(name, date, output))
+    run_drill = _run_full_drill if full else _verify
+    return asyncio.run(run_drill(name, date, output))
 
 
 @command.command(name="policy", short_help="show or change the backup schedule and retention")
@@ -185,9 +187,9 @@ def download_command(name: str, date: str, at: datetime | None, path: str, confi
     index = BackupStore(bucket, name).index()
     point = None
     if at and index.entries:
-        point = TimelineStore(bucket, name, index.entries[0].cluster_uid, index).resolve_time(
-            at, datetime.now(UTC)
-        )
+        # Clusters may have reused the name. Use the one that took the newest backup.
+        timeline = TimelineStore(bucket, name, index.entries[0].cluster_uid, index)
+        point = timeline.resolve_time(at, datetime.now(UTC))
         date = point.date
         log(f"replay the deltas up to {format_utc_and_local(point.time)}, revision {point.revision}")
         if point.warning:

@@ -114,6 +114,7 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
         remedy = f"run `wdrip delete -n {record.name} --wait` first, or choose another name"
         raise InvalidInput("clusterid", f"cluster {record.name} is {record.phase}", remedy)
     log(f"cluster {record.name} exists, and is {record.phase}")
+    # `nodeSetup` cannot be compared: the record has revisions where the file has content.
     stored = record.config.model_dump(by_alias=True, exclude={"node_setup"})
     wanted = file.config.without_token().model_dump(by_alias=True, exclude={"node_setup"})
     if changed := sorted(key for key in stored | wanted if stored.get(key) != wanted.get(key)):

@@ -67,6 +67,7 @@ class LazyCommands(click.Group):
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete a command's name without importing any command."""
+        # Skip `Group.shell_complete`, which loads the commands. Its base class completes the options.
         options = super(click.Group, self).shell_complete(ctx, incomplete)
         commands = [
             CompletionItem(name, help=COMMANDS[name])

@@ -7,7 +7,7 @@ import click
 
 from starters.local.stack import DEFAULT_STATE, LocalStack
 from starters.runtime.run import make_main
-from starters.runtime.terminal import require_terminal, wrap_for_terminal
+from starters.runtime.terminal import confirm, require_terminal
 from starters.up import local_stack
 from wdrip.errors import WdripError
 from wdrip.process_exit import exit_process
@@ -28,16 +28,16 @@ def command(state: Path, yes: bool) -> None:
     Lists the clusters and asks first. Also removes the stack's entry from the configuration file.
     """
     stack = local_stack(state)
-    if stack.exists and not yes and not _confirm(stack):
+    if stack.exists and not yes and not _confirm_deletion(stack):
         print("nothing was changed", file=sys.stderr)
         return
     stack.down(print)
 
 
-def _confirm(stack: LocalStack) -> bool:
+def _confirm_deletion(stack: LocalStack) -> bool:
     require_terminal(yes=False)
     question = f"This deletes the local stack in {stack.state_dir} with {_describe_loss(stack)}. Continue?"
-    return click.confirm(wrap_for_terminal(question, sys.stderr, len(" [y/N]: y")), err=True)
+    return confirm(question)
 
 
 def _describe_loss(stack: LocalStack) -> str:

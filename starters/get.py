@@ -25,8 +25,9 @@ from wdrip.security.access import KubeconfigUser
 if TYPE_CHECKING:
     from starters.client.management import ManagementState
     from wdrip.clients.oss import Bucket
+    from wdrip.models.backup.index import BackupIndex
 
-_PLURALS = {
+_ALIASES = {
     "clusters": "cluster",
     "backups": "backup",
     "certificate": "certificates",
@@ -40,7 +41,7 @@ class _Resource(click.Choice[str]):
     """A choice of resource that also accepts the plural or singular form."""
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        return super().convert(_PLURALS.get(value, value), param, ctx)
+        return super().convert(_ALIASES.get(value, value), param, ctx)
 
 
 class _GetCommand(click.Command):
@@ -49,7 +50,8 @@ class _GetCommand(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Treat a leading resource name as --resource. A cluster with such a name needs `-n`."""
         for index, word in enumerate(args):
-            if word in (*_RESOURCES, *_PLURALS) and self._positionals(ctx, args[: index + 1]) == [word]:
+            # The word must be the first positional argument, not an option's value.
+            if word in (*_RESOURCES, *_ALIASES) and self._positionals(ctx, args[: index + 1]) == [word]:
                 return super().parse_args(ctx, ["--resource", word, *args[:index], *args[index + 1 :]])
         positionals = self._positionals(ctx, args)
         if len(positionals) > 1:
@@ -123,6 +125,7 @@ def command(
     if since and resource != "operations":
         raise InvalidInput("--since", "applies only to operations", "add `-r operations`")
     if resource == "kubeconfig":
+        # A named user must not get the administrator's groups by default.
         default_groups = () if user else KubeconfigUser.groups
         holder = KubeconfigUser(
             user or KubeconfigUser.user, groups or default_groups, ttl or KubeconfigUser.lifetime
@@ -158,6 +161,7 @@ def _show_clusters(config: WdripConfig, provider: Provider, name: str | None, ou
     else:
         records, not_understood = [require_record(bucket, name)], {}
     with ThreadPoolExecutor() as pool:
+        # The threads read the bucket while this one asks Temporal.
         outages = pool.map(partial(_api_down_since, bucket), records)
         management = _read_management(config, bucket, records)
         down = {record.name: since for record, since in zip(records, outages, strict=True) if since}
@@ -175,6 +179,15 @@ def _show_clusters(config: WdripConfig, provider: Provider, name: str | None, ou
         ]
         items += [{"name": cluster, "notUnderstood": why} for cluster, why in not_understood.items()]
         print(format_list("Cluster", items, output))
+    _log_cluster_warnings(records, management, down)
+
+
+def _log_cluster_warnings(
+    records: Sequence[ClusterRecord],
+    management: "Mapping[str, ManagementState]",
+    down: Mapping[str, datetime],
+) -> None:
+    """Log the clusters that are unmanaged or paused, or whose API server is down."""
     for state in management.values():
         if state.detail:
             log(f"warning: {state.detail}")
@@ -234,43 +247,52 @@ def _show_backups(provider: Provider, name: str | None, date: str, output: str) 
     """Print the cluster's backups, or the details of the backup of `date`."""
     if name is None:
         raise InvalidInput("--name", "backups belong to one cluster", "add `-n NAME`")
-    from starters.client.backup_index import (
-        read_backup_details,
-        read_backups,
-        report_recording,
-        warn_of_bucket_settings,
-    )
-    from starters.view.backups import backup_table, describe_recording
-    from wdrip.store.second_copies import second_bucket
+    from starters.client.backup_index import read_backup_details, read_backups
 
     bucket = open_bucket(provider)
     index = read_backups(bucket, name)
+    _warn_of_backup_buckets(provider, bucket, index)
+    if date:
+        details = read_backup_details(bucket, index, name, date)
+        print(format_document("Backup", details, "yaml" if output in TABLES else output))
+    else:
+        _list_backups(bucket, index, name, output)
+
+
+def _warn_of_backup_buckets(provider: Provider, bucket: "Bucket", index: "BackupIndex") -> None:
+    """Check the settings of the bucket, and of the bucket that has the newest second copy."""
+    from starters.client.backup_index import warn_of_bucket_settings
+    from wdrip.store.second_copies import second_bucket
+
     warn_of_bucket_settings(bucket)
     copy = next((entry.second_copy for entry in index.entries if entry.second_copy), None)
     if copy is not None:
         warn_of_bucket_settings(second_bucket(provider, copy.bucket, copy.region))
-    if date:
-        details = read_backup_details(bucket, index, name, date)
-        form = "yaml" if output in TABLES else output
-        print(format_document("Backup", details, form))
-        return
+
+
+def _list_backups(bucket: "Bucket", index: "BackupIndex", name: str, output: str) -> None:
+    """Print the backups, and the state of the continuous backup."""
+    from starters.client.backup_index import report_recording
+    from starters.view.backups import backup_table, describe_recording
+
     recording = report_recording(bucket, index)
+    # Snapshots that are retained only for point-in-time recovery are listed separately.
     entries = [entry for entry in index.entries if not entry.base_only]
-    bases = [entry.date for entry in index.entries if entry.base_only]
+    base_dates = [entry.date for entry in index.entries if entry.base_only]
     if output in TABLES:
         print(backup_table(entries, name, index.not_understood, output))
         # These lines go to stderr, because scripts read the table's rows.
         for line in describe_recording(recording) if recording else ():
             log(line)
-        if bases:
-            log(f"also retained, as base snapshots: {', '.join(bases)}")
-    else:
-        items: list[Mapping[str, object]] = [
-            entry.model_dump(mode="json", by_alias=True) for entry in entries
-        ]
-        items += [{"name": name, "date": date, "notUnderstood": True} for date in index.not_understood]
-        state = recording and {**recording.model_dump(mode="json"), "base_snapshots": bases}
-        print(format_list("Backup", items, output, {"continuous_backup": state} if state else None))
+        if base_dates:
+            log(f"also retained, as base snapshots: {', '.join(base_dates)}")
+        return
+    items: list[Mapping[str, object]] = [entry.model_dump(mode="json", by_alias=True) for entry in entries]
+    items += [{"name": name, "date": date, "notUnderstood": True} for date in index.not_understood]
+    list_fields: dict[str, object] = {}
+    if recording:
+        list_fields["continuous_backup"] = {**recording.model_dump(mode="json"), "base_snapshots": base_dates}
+    print(format_list("Backup", items, output, list_fields))
 
 
 def _show_certificates(provider: Provider, name: str | None, output: str) -> None:

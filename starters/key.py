@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
     from wdrip.models.config.provider import Provider, WdripConfig
     from wdrip.models.keys import KeyIndex
+    from wdrip.security.key_file import MasterKey
     from wdrip.store.keys.rotation import ReencryptionResult
 
 _MAX_LINES = 10
@@ -52,7 +53,7 @@ def create(replace: bool) -> None:
     _, provider, bucket = _open_bucket()
     path = provider.encryption_key_file
     if not is_missing(path):
-        load_key(provider)
+        load_key(provider)  # Raises for a damaged file, before anything changes.
     elif not replace:
         master_key.require_bucket_without_key(path, bucket)
     if replace and (encrypted := master_key.list_encrypted_objects(bucket)):
@@ -94,6 +95,7 @@ def show(output: str) -> None:
     except InvalidInput as error:
         if index is None:
             raise _suggest_create(error, path) from None
+        # Show the bucket's keys first: they tell the user which file to look for.
         problem = error
     in_bucket = {key.fingerprint: key for key in (index or KeyIndex()).keys}
     rows = [
@@ -180,27 +182,13 @@ def verify(file: str) -> int:
     Second copies are included. Needs neither Temporal nor the configured key file. Success is recorded in the
     bucket, and `wdrip status` stops reminding you.
     """
-    from wdrip.models.config.provider import permission_warnings
     from wdrip.models.keys import KeyState
-    from wdrip.security.key_file import MAX_FILE_BYTES, parse_keys, read_keys
     from wdrip.store.keys.encrypted_objects import verify_keys
     from wdrip.store.keys.master_key import require_active_key, resolve_key_index
     from wdrip.store.second_copies import second_bucket
 
     _, provider, bucket = _open_bucket()
-    path, is_original = Path(file).expanduser(), False
-    if file == "-":
-        source = "standard input"
-        keys = parse_keys(sys.stdin.buffer.read(MAX_FILE_BYTES + 1), source, "FILE")
-        with suppress(OSError):
-            is_original = os.path.samestat(os.fstat(sys.stdin.fileno()), provider.encryption_key_file.stat())
-    else:
-        source, keys = str(path), read_keys(path, "FILE")
-        with suppress(OSError):
-            is_original = path.samefile(provider.encryption_key_file)
-        if path.is_file() and not is_original:
-            for warning in permission_warnings(path, path.stat().st_mode):
-                log(f"warning: {warning}")
+    keys, source, is_original = _read_saved_copy(file, provider)
     index = resolve_key_index(bucket)
     if index is None:
         raise InvalidInput(
@@ -217,7 +205,7 @@ def verify(file: str) -> int:
     for line in _truncate([*failures, *result.damaged]):
         print_error(line)
     if failures:
-        raise PermanentError(f"{source} was not verified for everything; it decrypts {summary}")
+        raise PermanentError(f"{source} is not verified as a complete copy; it decrypts {summary}")
     print(f"{source} decrypts {'what is intact' if result.damaged else 'everything'}: {summary}")
     for name in set(index.fingerprints(KeyState.RETIRED)) - set(keys.ids):
         log(f"warning: {source} lacks the retired key {name}, which copies of deleted backups may still need")
@@ -297,6 +285,28 @@ def _open_bucket() -> tuple["WdripConfig", "Provider", "Bucket"]:
     config = load_config()
     provider = config.provider()
     return config, provider, open_bucket(provider)
+
+
+def _read_saved_copy(file: str, provider: "Provider") -> tuple["MasterKey", str, bool]:
+    """Return the file's keys, its name for messages, and whether it is the configured key file itself."""
+    from wdrip.models.config.provider import permission_warnings
+    from wdrip.security.key_file import MAX_FILE_BYTES, parse_keys, read_keys
+
+    # The comparisons below raise OSError on a machine without the configured key file.
+    path, is_original = Path(file).expanduser(), False
+    if file == "-":
+        source = "standard input"
+        keys = parse_keys(sys.stdin.buffer.read(MAX_FILE_BYTES + 1), source, "FILE")
+        with suppress(OSError):
+            is_original = os.path.samestat(os.fstat(sys.stdin.fileno()), provider.encryption_key_file.stat())
+    else:
+        source, keys = str(path), read_keys(path, "FILE")
+        with suppress(OSError):
+            is_original = path.samefile(provider.encryption_key_file)
+        if path.is_file() and not is_original:
+            for warning in permission_warnings(path, path.stat().st_mode):
+                log(f"warning: {warning}")
+    return keys, source, is_original
 
 
 def _suggest_create(error: InvalidInput, path: Path) -> InvalidInput:

@@ -40,7 +40,7 @@ def command(first: str | None, operation: str | None, name: str | None, listed: 
     bucket = open_bucket(config.provider())
     logs = list_logs(bucket, name)
     if not logs:
-        require_record(bucket, name)
+        require_record(bucket, name)  # Raises if the reason is that there is no such cluster.
     if operation:
         logs = find_logs(config, bucket, name, logs, operation)
     if not listed:

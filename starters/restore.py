@@ -8,7 +8,7 @@ import click
 
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, make_main
-from starters.runtime.terminal import require_terminal, wrap_for_terminal
+from starters.runtime.terminal import confirm, require_terminal
 from starters.shared.options import (
     Seconds,
     at_option,
@@ -120,6 +120,7 @@ def _restore(session: "ObjectsSession", request: "RestoreRequest", output: str) 
     if request.dry_run:
         run.result()
         return DONE
+    # If the plan shares cloud resources without permission, the workflow rejects it and `result` raises.
     must_ask = (
         not request.consented
         and plan.changes
@@ -139,15 +140,20 @@ def _restore(session: "ObjectsSession", request: "RestoreRequest", output: str) 
             f"{plan.option}"
         )
     if not result.is_ready:
-        remedy = f"repeat the command with {plan.option} --wait"
-        if request.wait_seconds:
-            raise PermanentError(
-                f"the objects are restored, but {result.describe_workloads()}; to wait again, {remedy}"
-            )
-        log(f"{result.describe_workloads()}; to wait for them, {remedy}")
+        _report_unready(request, plan, result)
     if not plan.changes:
         log("nothing had to be restored; to look for objects in older backups, name them or add --backup")
     return DONE
+
+
+def _report_unready(request: "RestoreRequest", plan: "RestorePlan", result: "RestoreResult") -> None:
+    """Report workloads that are not Ready: as a PermanentError with --wait, otherwise as a hint."""
+    remedy = f"repeat the command with {plan.option} --wait"
+    if request.wait_seconds:
+        raise PermanentError(
+            f"the objects are restored, but {result.describe_workloads()}; to wait again, {remedy}"
+        )
+    log(f"{result.describe_workloads()}; to wait for them, {remedy}")
 
 
 def _show_plan(
@@ -176,8 +182,9 @@ def _ask(run: "ObjectsRun[RestoreResult]", request: "RestoreRequest", plan: "Res
     question = f"Restore these objects into {request.cluster} ({run.cluster.describe()})?"
     approved = False
     try:
-        approved = click.confirm(wrap_for_terminal(question, sys.stderr, len(" [y/N]: y")), err=True)
+        approved = confirm(question)
     finally:
+        # Withdraw after Ctrl-C too, so that the workflow does not wait for an approval.
         run.decide(UPDATE_APPROVE if approved else UPDATE_WITHDRAW, decision)
     return approved
 

@@ -46,27 +46,32 @@ def command(name: str | None, output: str, wait: bool, seconds: float) -> int:
 
     if wait and not name:
         raise InvalidInput("--wait", "applies to one cluster", "add the cluster's name")
-    return asyncio.run(_show_status(load_config(), name, output, seconds if wait else 0))
+    if name is None:
+        return asyncio.run(_show_all(load_config(), output))
+    return asyncio.run(_show_one(load_config(), name, output, seconds if wait else 0))
 
 
-async def _show_status(config: "WdripConfig", name: str | None, output: str, seconds: float) -> int:
-    """Print the status of one cluster or all, and return the exit code for the worst health."""
-    from starters.client.cluster_status import read_all_statuses
-    from starters.client.session import NO_CLUSTERS
+async def _show_one(config: "WdripConfig", name: str, output: str, seconds: float) -> int:
+    """Wait up to `seconds` for the cluster to be healthy, print its status, and return the exit code."""
     from starters.client.status_models import ClusterHealth
 
-    codes = {ClusterHealth.HEALTHY: DONE, ClusterHealth.PROGRESSING: NOT_YET, ClusterHealth.UNHEALTHY: FAILED}
-    if name is not None:
-        status = await _poll_status(config, name, seconds)
-        if output in TABLES:
-            from starters.view.status import print_tree
+    status = await _poll_status(config, name, seconds)
+    if output in TABLES:
+        from starters.view.status import print_tree
 
-            print_tree(status, output)
-        else:
-            print(format_document("ClusterStatus", status.model_dump(mode="json"), output))
-        if seconds and status.health is not ClusterHealth.HEALTHY and status.phase != "Failed":
-            print_error(_describe_timeout(status, seconds))
-        return codes[status.health]
+        print_tree(status, output)
+    else:
+        print(format_document("ClusterStatus", status.model_dump(mode="json"), output))
+    if seconds and status.health is not ClusterHealth.HEALTHY and status.phase != "Failed":
+        print_error(_describe_timeout(status, seconds))
+    return _exit_code([status])
+
+
+async def _show_all(config: "WdripConfig", output: str) -> int:
+    """Print the status of all clusters, and return the exit code."""
+    from starters.client.cluster_status import read_all_statuses
+    from starters.client.session import NO_CLUSTERS
+
     overview = await read_all_statuses(config)
     if output in TABLES:
         from starters.view.status_table import status_table
@@ -87,17 +92,26 @@ async def _show_status(config: "WdripConfig", name: str | None, output: str, sec
         return FAILED
     if not overview.statuses:
         log(NO_CLUSTERS)
-    health = {status.health for status in overview.statuses}
-    worst = [level for level in reversed(ClusterHealth) if level in health]
-    return codes[worst[0]] if worst else DONE
+    return _exit_code(overview.statuses)
+
+
+def _exit_code(statuses: "list[ClusterStatus]") -> int:
+    """Return the exit code for the worst health."""
+    from starters.client.status_models import ClusterHealth
+
+    health = {status.health for status in statuses}
+    if ClusterHealth.UNHEALTHY in health:
+        return FAILED
+    return NOT_YET if ClusterHealth.PROGRESSING in health else DONE
 
 
 def _describe_timeout(status: "ClusterStatus", seconds: float) -> str:
+    is_managed = status.kept
     work = {
         True: "wdrip continues to work on it",
         False: "nothing happens until it is managed again",
         None: "a running operation continues when Temporal and a worker answer",
-    }[status.kept]
+    }[is_managed]
     name = status.name
     return f"{name} is not healthy after {seconds:g} s; {work}; follow it with `wdrip watch {name}`"
 

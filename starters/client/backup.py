@@ -8,9 +8,7 @@ from temporalio.client import Client, WorkflowExecutionStatus, WorkflowFailureEr
 from temporalio.service import RPCError, RPCStatusCode
 
 from starters.client.runs import Job, Run
-from starters.client.temporal import (
-    translate_rpc_errors,
-)
+from starters.client.temporal import translate_rpc_errors
 from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.rehearsal import RehearsalReport, RehearsalRequest
@@ -145,6 +143,7 @@ async def _run(client: Client, job: Job[_Result], request: BackupRequest) -> _Re
     with job.translate_errors():
         run, uid_checked = await _start_or_join(client, job, request)
         result = await run.result()
+    # If the run has no memo, check the uid in the backup's entry. Only backups and drills return one.
     if not uid_checked and not isinstance(result, FullDrillResult | RehearsalReport):
         entry = result.entry if isinstance(result, VerifyResult) else result
         _require_uid(entry.cluster_uid, job.id, request)

@@ -39,6 +39,7 @@ def read_backups(bucket: "Bucket", cluster: str) -> BackupIndex:
     except NotUnderstoodError as error:
         # The backups can be listed without the cluster's entry.
         log(f"warning: {error}")
+    # Read each of these entries only to get the reason why it is not understood.
     for date in index.not_understood:
         try:
             store.entry(date)
@@ -69,6 +70,7 @@ def read_recording(
     from wdrip.store.timeline import TimelineStore
 
     name, uid = index.entries[0].name, index.entries[0].cluster_uid
+    # The record only supplies the policy. The recoverable ranges are known without it.
     with suppress(NotUnderstoodError):
         record = record or find_record(bucket, name)
     policy = record.config.backup if record and record.uid == uid and record.phase is Phase.RUNNING else None
@@ -111,7 +113,7 @@ def read_backup_details(
     """
     entry = index.find_entry(date)
     if entry is None:
-        require_backup(bucket, cluster, date)
+        require_backup(bucket, cluster, date)  # Raises if the backup does not exist at all.
         problem = f"backup {date} is not understood by this version"
         raise InvalidInput("--backup", problem, "use the version of wdrip that took it")
     drill = bucket.get(names.backup_drill_log_key(cluster, date)) or b""

@@ -56,6 +56,7 @@ def _open_timeline(bucket: Bucket, name: str) -> TimelineStore:
 
 
 def _log_unknown_periods(chains: Sequence[Chain], since: datetime) -> None:
+    """Log the gaps before, between and after the chains of deltas, and warn of unreliable times."""
     for previous, chain in zip([None, *chains], chains, strict=False):
         start = chain.bases[0].taken_at
         if start <= since:

@@ -206,7 +206,7 @@ def require_same_cluster(name: str, wanted: ClusterRef, actual: ClusterRef) -> N
 def _other_cluster_error(name: str, wanted: ClusterContext, actual: ClusterRef) -> InvalidInput:
     return InvalidInput(
         "--name",
-        f"the workflow {name} manages another cluster ({actual.describe()}) than this context's "
+        f"the workflow {name} manages another cluster ({actual.describe()}), not the one of this context "
         f"({wanted.describe()})",
         f"use the intended context; {NAMESPACE_HINT}",
     )

@@ -67,23 +67,10 @@ async def read_all_statuses(config: WdripConfig) -> Overview:
     Raises InvalidInput if there is no such context.
     """
     if config.context:
-        config.provider()
+        config.provider()  # Raises if --context names no usable context.
     client = await connect_or_explain(config)
-    providers: dict[tuple[str, str, str], tuple[str, Provider]] = {}
-    overview = Overview([], {}, {})
-    for entry in config.file.contexts:
-        if config.context not in (None, entry.name):
-            continue
-        try:
-            provider = config.provider(entry.context.provider_key)
-        except WdripError as error:
-            overview.unread[entry.name] = str(error)
-            continue
-        # Contexts that share a bucket share its index.
-        providers.setdefault(
-            (provider.oss_endpoint, provider.bucket, provider.region), (entry.name, provider)
-        )
-    distinct = list(providers.values())
+    distinct, unread = _list_distinct_contexts(config)
+    overview = Overview(statuses=[], not_understood={}, unread=unread)
     answers = await asyncio.gather(
         *(_read_context(config, client, context, provider) for context, provider in distinct),
         return_exceptions=True,
@@ -98,6 +85,24 @@ async def read_all_statuses(config: WdripConfig) -> Overview:
             overview.statuses.extend(statuses)
             overview.not_understood.update({(name, context): why for name, why in not_understood.items()})
     return overview
+
+
+def _list_distinct_contexts(config: WdripConfig) -> tuple[list[tuple[str, Provider]], dict[str, str]]:
+    """Return one context's name and provider for each bucket, and the error of each unusable context."""
+    by_bucket: dict[tuple[str, str, str], tuple[str, Provider]] = {}
+    errors: dict[str, str] = {}
+    for entry in config.file.contexts:
+        if config.context not in (None, entry.name):
+            continue
+        try:
+            provider = config.provider(entry.context.provider_key)
+        except WdripError as error:
+            errors[entry.name] = str(error)
+            continue
+        # Contexts that share a bucket share its index.
+        bucket = (provider.oss_endpoint, provider.bucket, provider.region)
+        by_bucket.setdefault(bucket, (entry.name, provider))
+    return list(by_bucket.values()), errors
 
 
 async def _read_context(
@@ -142,6 +147,7 @@ def _add_recording(bucket: "Bucket", status: ClusterStatus, facts: Facts) -> Non
 
 
 async def _read_facts(client: Service | str, bucket: "Bucket", record: ClusterRecord) -> Facts:
+    """Read the bucket and the workflow in parallel. What cannot be read is noted in the result."""
     from wdrip.store.sandboxes import SandboxStore
 
     facts, store = Facts(record=record), SandboxStore(bucket, record.name, record.uid)
@@ -170,6 +176,7 @@ async def _read_facts(client: Service | str, bucket: "Bucket", record: ClusterRe
 async def _add_workflow_state(client: Service | str, facts: Facts) -> None:
     """Add the workflow's progress and recovery offer to `facts`, if it answers."""
     if isinstance(client, str):
+        # There is no connection, and `observe_management` reports why.
         return
     record = facts.record
     workflow_id = names.cluster_workflow_id(record.name)

@@ -59,6 +59,7 @@ def _check_key(provider: Provider, bucket: Bucket) -> None:
 def announce_key(provider: Provider) -> None:
     """Tell the user if the worker is about to generate the encryption key, since few users read its log."""
     path = provider.encryption_key_file
+    # The note is optional, so an unreadable bucket must not stop the create here.
     with suppress(WdripError):
         if is_missing(path) and resolve_key_index(open_bucket(provider)) is None:
             log(

@@ -11,7 +11,7 @@ from pydantic_core import to_jsonable_python
 
 from activities.machine.lookup import list_instances
 from starters.client.last_seen import read_memory
-from starters.client.logs import choose_machines, list_logs, read_machine_logs
+from starters.client.logs import MachineLogs, choose_machines, list_logs, read_machine_logs
 from starters.runtime.logging import log_verbose
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
@@ -105,6 +105,7 @@ def _find_named(machines: Sequence[Instance], wanted: Sequence[str], cluster: st
     if unknown := [name for name in wanted if name not in by_name]:
         problem = f"cluster {cluster} has no machine `{unknown[0]}`"
         raise InvalidInput("--machine", problem, f"see `wdrip get {cluster} -o yaml` for its instance ids")
+    # A machine may be named twice: by its instance ID and by its Node.
     return list({by_name[name].instance_id: by_name[name] for name in wanted}.values())
 
 
@@ -120,6 +121,7 @@ def _read_events(bucket: Bucket, record: ClusterRecord) -> Sequence[object]:
 
 
 def _add_stored_logs(diagnosis: Diagnosis, bucket: Bucket, cluster: str) -> None:
+    # The logs of `nodeSetup` are encrypted, because they may contain secrets.
     public = [info for info in list_logs(bucket, cluster) if not is_setup_log(info.key)]
     for info in public[-MAX_STORED_LOGS:]:
         if (content := bucket.get(info.key)) is not None:
@@ -146,8 +148,13 @@ def _add_machine_logs(diagnosis: Diagnosis, ecs: EcsClient, machines: Sequence[I
         ):
             for name, text in result.logs.items():
                 diagnosis.add_text(f"machines/{machine.instance_id}/{name}.log", text)
-            for why in dict.fromkeys(result.problems.values()):
-                logs = sorted(name for name, problem in result.problems.items() if problem == why)
-                affects_all_logs = not result.logs and len(logs) == len(result.problems)
-                log_names = "" if affects_all_logs else f" ({', '.join(logs)})"
-                diagnosis.add_missing(f"the logs of {machine.instance_id}{log_names}", why)
+            _add_missing_logs(diagnosis, machine.instance_id, result)
+
+
+def _add_missing_logs(diagnosis: Diagnosis, instance_id: str, result: MachineLogs) -> None:
+    """Note which of a machine's logs are missing, with one line for each cause."""
+    for why in dict.fromkeys(result.problems.values()):
+        logs = sorted(name for name, problem in result.problems.items() if problem == why)
+        affects_all_logs = not result.logs and len(logs) == len(result.problems)
+        log_names = "" if affects_all_logs else f" ({', '.join(logs)})"
+        diagnosis.add_missing(f"the logs of {instance_id}{log_names}", why)

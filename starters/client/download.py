@@ -59,7 +59,8 @@ def download(
     except WdripError as error:
         if entry.encrypted or config_target is not None:
             raise
-        _write_snapshot(source, entry, target, "", changes)
+        # An unencrypted snapshot can be written without the cluster's secrets.
+        _write_snapshot(source, entry, target, password="", changes=changes)
         log(f"warning: it is unknown whether the backup's Secrets are encrypted at rest: {error}")
         return
     if config_target is not None and secrets.secretbox_key:
@@ -108,10 +109,11 @@ def _write_snapshot(
             fetched, decrypted = Path(folder, "object"), Path(folder, "snapshot")
             log_verbose(f"oss get object from [oss://{bucket.name}/{entry.path}]")
             bucket.download(entry.path, fetched)
-            _require_checksum(fetched, entry.stored, entry)
+            _require_checksum(fetched, entry, expected=entry.stored)
             if entry.encrypted:
                 decrypt(fetched, decrypted, password)
-                _require_checksum(decrypted, entry, entry)
+                # The entry's own checksum is that of the plain snapshot.
+                _require_checksum(decrypted, entry, expected=entry)
                 fetched = decrypted
             if changes is not None:
                 append_changes(fetched, changes)
@@ -135,10 +137,10 @@ def _read_secrets(provider: Provider, bucket: Bucket, entry: BackupEntry) -> Sec
     return SecretsBundle.from_bytes(content)
 
 
-def _require_checksum(path: Path, facts: ObjectFacts, entry: BackupEntry) -> None:
+def _require_checksum(path: Path, entry: BackupEntry, *, expected: ObjectFacts) -> None:
     with path.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
-    if digest != facts.sha256:
+    if digest != expected.sha256:
         raise PermanentError(
             f"backup {entry.date} of {entry.name} is damaged: its sha256 differs from the index"
         )

@@ -25,6 +25,7 @@ STANDARD_OUTPUT = "-"
 _AMBIGUOUS = re.compile(r"[yYnN]|[-+]?[0-9._][-+0-9a-fA-FoOxX._]*")
 """Texts that PyYAML leaves unquoted, but that kubectl's parser may read as a boolean or a number."""
 
+# A dumper that writes no YAML anchors. Its base class is the fast C dumper, if PyYAML has it.
 _Dumper: Any = type(
     "_Dumper", (getattr(yaml, "CSafeDumper", yaml.SafeDumper),), {"ignore_aliases": lambda *_: True}
 )
@@ -78,7 +79,8 @@ def write_objects(
     written, omitted, warned = Counter[str](), Counter[str](), []
     for resource, draft in plan_export(selection, dump.resources, dump.objects):
         if draft.omission:
-            omitted[draft.omission[1]] += 1
+            _, reason = draft.omission
+            omitted[reason] += 1
             continue
         yaml.dump(draft.content, file, _Dumper, explicit_start=True, allow_unicode=True, width=2**30)
         written[resource.name] += 1

@@ -125,7 +125,7 @@ def _find_problems(
 ) -> list[str]:
     """Return the reasons why the cluster is Unhealthy, other than outages."""
     record, progress, memory = facts.record, facts.progress, facts.memory
-    members, problems = memory.last_members, list[str]()
+    problems = list[str]()
     if management is not None and not management.managed:
         problems.append(management.detail)
     if phase is Phase.FAILED or (progress and progress.failure):
@@ -136,14 +136,7 @@ def _find_problems(
         problems.append(progress.wait_message)
     if phase is Phase.RUNNING:
         problems += [describe_wait(action.message, of_step=False) for action in memory.actions_needed]
-    if alarm := describe_corrupt_alarm(members):
-        problems.append(alarm)
-    unhealthy = [member for member in members if member.health is Health.UNHEALTHY]
-    problems += [f"etcd member {member.name or member.id} is not healthy" for member in unhealthy]
-    if any(map(is_nearly_full, members)):
-        problems.append(f"etcd's database is nearly full: {describe_database_size(members)}")
-    if difference := describe_data_difference(members, memory.different_members):
-        problems.append(difference)
+    problems += _find_etcd_problems(memory)
     if any(report.ends <= now for report in memory.certificates.values()):
         problems.append(f"certificates have expired: {describe_expiry(memory.certificates, now)}")
     if phase is Phase.RUNNING and facts.backups is not None:
@@ -152,6 +145,19 @@ def _find_problems(
             problems.append(f"{health.reason}: {health.message}")
     if facts.full_drills and (drill := facts.full_drills.result) and not drill.ok:
         problems.append(f"the latest full drill failed; repeat it: wdrip backup verify {record.name} --full")
+    return problems
+
+
+def _find_etcd_problems(memory: Memory) -> list[str]:
+    members, problems = memory.last_members, list[str]()
+    if alarm := describe_corrupt_alarm(members):
+        problems.append(alarm)
+    unhealthy = [member for member in members if member.health is Health.UNHEALTHY]
+    problems += [f"etcd member {member.name or member.id} is not healthy" for member in unhealthy]
+    if any(map(is_nearly_full, members)):
+        problems.append(f"etcd's database is nearly full: {describe_database_size(members)}")
+    if difference := describe_data_difference(members, memory.different_members):
+        problems.append(difference)
     return problems
 
 
@@ -191,18 +197,25 @@ def _describe_activity(facts: Facts, phase: Phase) -> list[str]:
         activity.append(operation)
     elif progress and progress.condition == Reason.NOT_SEEN_YET:
         activity.append("the result of the latest change has not been observed yet")
+    if phase is Phase.RUNNING:
+        activity += _describe_scaling(facts)
+    return activity
+
+
+def _describe_scaling(facts: Facts) -> list[str]:
+    """Return a line for the masters, and for each node pool, if the size is not the desired one."""
+    activity = list[str]()
     desired = _desired_masters(facts)
     count = sum(machine.role == names.ROLE_MASTER for machine in facts.record.machines)
     is_replacing = facts.record.stage_kind is StageKind.ROLL_MASTERS
-    if phase is Phase.RUNNING and desired is not None and desired != count and not is_replacing:
+    if desired is not None and desired != count and not is_replacing:
         direction = "up" if count < desired else "down"
         activity.append(f"scaling {direction}: {count} master{'' if count == 1 else 's'}, {desired} desired")
-    if phase is Phase.RUNNING:
-        activity += [
-            f"node pool {pool.name} has size {pool.machines}, {pool.desired} desired"
-            for pool in _build_pools(facts)
-            if None not in (pool.desired, pool.machines) and pool.desired != pool.machines
-        ]
+    activity += [
+        f"node pool {pool.name} has size {pool.machines}, {pool.desired} desired"
+        for pool in _build_pools(facts)
+        if None not in (pool.desired, pool.machines) and pool.desired != pool.machines
+    ]
     return activity
 
 
@@ -213,9 +226,10 @@ def _describe_operation(progress: Progress | None) -> str:
 
 
 def _build_change(facts: Facts) -> ChangeProgress | None:
-    stored = facts.record.change
     # The workflow may be ahead of the bucket.
-    change = (facts.progress.change if facts.progress else None) or (stored and ChangeProgress.of(stored))
+    change = facts.progress.change if facts.progress else None
+    if change is None and facts.record.change:
+        change = ChangeProgress.of(facts.record.change)
     return change if change and change.phase is not ChangePhase.DONE else None
 
 
@@ -253,6 +267,7 @@ def _build_masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
 
 def _find_version(record: ClusterRecord, outdated_spec: str | None) -> str:
     """Return a master's Kubernetes version. `outdated_spec` is its spec digest, or None if up to date."""
+    # During an upgrade or its rollback, an outdated master runs one of the two releases.
     rollback = record.way_back
     if rollback and outdated_spec is not None:
         for release in (rollback.old, rollback.new):
@@ -282,6 +297,7 @@ def _build_pools(facts: Facts) -> list[PoolStatus]:
         )
     pool_names = {pool.name for pool in pools}
     without_pool = sum(pool_of.get(worker) not in pool_names for worker in workers)
+    # Without an observation, no worker's pool is known: the workers may belong to the pools above.
     if without_pool and (facts.observed_at or not pools):
         pools.append(PoolStatus(name="", machines=without_pool))
     return pools

@@ -62,7 +62,8 @@ def assess_freshness(
 
 def _read_symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
     """Return when the API server went down (None if it is up), and the stopped or missing machines."""
-    if not memory.first_seen:
+    has_symptoms = bool(memory.first_seen)
+    if not has_symptoms:
         return None, {}
     # The planners are slow to import, and a healthy cluster does not need them.
     from wdrip.planning.facts import symptoms
@@ -79,6 +80,7 @@ def _read_symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
 def _are_members_unread(memory: Memory, at: datetime, *, api_down: bool) -> bool:
     """True if the pass at `at` had to ask the masters for etcd's members and got no answer."""
     if memory.members_read is None:
+        # No time is stored, so judge by symptoms. `split` means that the masters form two etcd clusters.
         return api_down or memory.split
     has_symptoms = bool(memory.first_seen)
     was_read_recently = at - memory.members_read < timedelta(hours=1)

@@ -65,6 +65,7 @@ def _find_operation_logs(
     """Return the logs of the most recent operation of this kind (e.g. `create`) that stored any."""
     record = find_record(bucket, cluster)
     if record is None or record.phase in (Phase.CREATING, Phase.FAILED):
+        # Without a cluster that was created successfully, all logs count as those of the create.
         return list(logs) if operation == "create" else []
     from starters.client.operations import read_operations
 
@@ -97,6 +98,7 @@ class MachineLogs:
 
 def choose_machines(machines: Sequence[Instance], memory: Memory) -> list[Instance]:
     """Return all masters and MAX_WORKERS workers: first those with a symptom, then the newest."""
+    # A machine's symptom is stored as `KIND/INSTANCE_ID`.
     suspects = {symptom.partition("/")[2] for symptom in memory.first_seen}
 
     def rank(machine: Instance) -> tuple[bool, bool, float]:
@@ -133,6 +135,7 @@ def read_machine_logs(ecs: EcsClient, machine: Instance) -> MachineLogs:
 def _await_results(ecs: EcsClient, instance_id: str, pending: dict[str, str], report: MachineLogs) -> None:
     """Poll the commands and add their output to `report`. `pending` maps log names to invocation IDs."""
     sent_at = time.monotonic()
+    # Give up early unless a command starts. `problem` is reported for the logs that never arrive.
     timeout, problem = _START_SECONDS, "Cloud Assistant on the machine does not respond"
     while pending and time.monotonic() < sent_at + timeout:
         time.sleep(_POLL_SECONDS)
@@ -140,6 +143,7 @@ def _await_results(ecs: EcsClient, instance_id: str, pending: dict[str, str], re
             for name, invocation in list(pending.items()):
                 result = ecs.command_result(invocation, instance_id)
                 if result is not None and result.started:
+                    # Cloud Assistant responds, so give the commands their full time.
                     timeout, problem = _END_SECONDS, "the command did not end in time"
                 if result is not None and result.finished:
                     del pending[name]
@@ -160,4 +164,5 @@ def _add_result(report: MachineLogs, name: str, result: CommandResult) -> None:
 
 
 def _role(machine: Instance) -> str:
+    """Return the machine's role. For a machine that a recovery has retired, return the role that it had."""
     return machine.tags.get(names.TAG_FORMER_ROLE) or machine.tags.get(names.TAG_ROLE, "")

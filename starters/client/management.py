@@ -161,12 +161,14 @@ async def observe_management(
     owners = await asyncio.gather(*(asyncio.to_thread(other_owner, record) for record in orphans))
     for record, owner in zip(orphans, owners, strict=True):
         if owner:
-            message = f"{record.name} is managed by another installation of wdrip: {owner}"
-            remedy = (
-                f"if that installation no longer runs, take over with `wdrip adopt {record.name} --take-over`"
-            )
-            states[record.name] = ManagementState(None, detail=f"{message}; {remedy}", orphaned=True)
+            states[record.name] = _managed_elsewhere(record, owner)
     return states
+
+
+def _managed_elsewhere(record: ClusterRecord, owner: str) -> ManagementState:
+    message = f"{record.name} is managed by another installation of wdrip: {owner}"
+    remedy = f"if that installation no longer runs, take over with `wdrip adopt {record.name} --take-over`"
+    return ManagementState(None, detail=f"{message}; {remedy}", orphaned=True)
 
 
 def _management_state(

@@ -48,6 +48,7 @@ async def await_legacy_workers_stopped(client: Client) -> None:
     log(f"waiting until {max(seen.values()):%H:%M:%S} UTC to be sure that {', '.join(seen)} {stopped}")
     while running := await list_legacy_workers(client):
         for identity, until in running.items():
+            # `until` moves forward only when the worker polls again.
             if until > seen.get(identity, until):
                 raise InvalidInput(
                     "worker", f"{identity} of wdrip 0.2.0 still polls for tasks", "stop it, then try again"
@@ -136,6 +137,7 @@ def read_legacy_state(events: Iterable[HistoryEvent], now: datetime) -> ClusterS
     first, *rest = events
     started = first.workflow_execution_started_event_attributes
     workflow_input: dict[str, Any] = _read_json(started.input)
+    # Only versions after 0.2.0 write this field.
     if "format" in workflow_input:
         return None
     history = _History(
@@ -169,7 +171,9 @@ class _History:
         self._retiring = initial.retiring
         self._recovered_at = initial.recovered_by_itself
         self._activities: dict[int, str] = {}
+        """The name of each activity, by the ID of the event that scheduled it."""
         self._recoveries: dict[int, str] = {}
+        """The attempt ID of each recovery, by the ID of the event that started it."""
 
     def read(self, event: HistoryEvent) -> None:
         """Update the reconstructed state with the next event of the workflow's history."""

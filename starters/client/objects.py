@@ -60,7 +60,14 @@ class ObjectsSession:
         request = request.model_copy(update=dict(owned))
         workflow_id = f"{request.cluster}/{verb}/{_id_suffix(request)}"
         summary = f"Objects of a backup: {verb} for {request.cluster}"
-        job = Job(workflow, workflow_id, summary, result, workflow_id, "it is safe to repeat this command")
+        job = Job(
+            workflow,
+            workflow_id,
+            summary,
+            result,
+            subject=workflow_id,
+            advice="it is safe to repeat this command",
+        )
         with job.translate_errors():
             return ObjectsRun(self._runner, self._runner.run(job.start_or_join(client, request)), owned)
 
@@ -82,6 +89,7 @@ class ObjectsRun(Generic[Result]):
     """The wait that was logged last."""
 
     def result(self) -> Result:
+        """Wait for the workflow's result. The polls only log what it waits for."""
         return self._wait(self.started.wait(lambda: self._poll(lambda _: None)))
 
     def await_plan(self: "ObjectsRun[RestoreResult]") -> RestorePlan:
@@ -119,10 +127,12 @@ class ObjectsRun(Generic[Result]):
         try:
             await self.started.handle.execute_update(update, decision)
         except WorkflowUpdateRPCTimeoutOrCancelledError:
+            # `Run.retry` retries only an RPCError.
             raise RPCError("the call timed out", RPCStatusCode.DEADLINE_EXCEEDED, b"") from None
 
     async def _poll(self, find: Callable[[ObjectsState], Found | None]) -> Found | None:
         """Query the workflow's state and apply `find` to it. If that returns None, log the current wait."""
+        # A failed query must not end the wait: the workflow may still succeed.
         with suppress(WorkflowQueryFailedError):
             state = await self._query()
             if (found := find(state)) is not None:

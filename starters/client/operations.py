@@ -49,6 +49,7 @@ def read_operations(
     history = read_history(bucket, name, uid, since)
     if history.unreadable:
         log(f"warning: {history.unreadable} lines below {names.history_folder(name, uid)} cannot be read")
+    # An operation may be in both sources; the bucket's copy wins.
     events = {event.id: event for event in (*map(Event.of_operation, latest), *history.events)}
     operations = [event.as_operation() for event in events.values() if event.kind.is_operation]
     has_create = any(operation.what == "create" for operation in operations)

@@ -61,6 +61,7 @@ def estimate_cluster(
 def _estimate(
     clients: Clients, provider: str, config: ClusterConfig, read_fleet: Callable[[Executor], Fleet]
 ) -> HourlyPrice:
+    """Add up the prices of the machines and the network, which are requested in parallel. Never raises."""
     import_sdks()
     threads, deadline = ThreadPoolExecutor(_THREADS), monotonic() + DEADLINE_SECONDS
     try:
@@ -119,6 +120,7 @@ def _read_disks(
     """Return the disks by instance id. To save calls, one machine stands for all with its pool and spec."""
 
     def read(instance_id: str) -> tuple[BilledDisk, ...]:
+        # The system disk, whose `use` is empty, comes first.
         found = sorted(
             (bool(disk.use), BilledDisk.of(disk.category, disk.gigabytes, disk.performance_level))
             for disk in ecs.own_disks(instance_id)
@@ -127,6 +129,7 @@ def _read_disks(
             raise TemporaryError(f"ECS lists no system disk of {instance_id}")
         return tuple(disk for _, disk in found)
 
+    # The last machine of each group becomes its sample, so a running one is preferred.
     running_last = sorted(machines, key=lambda machine: machine.status == "Running")
     samples = {(machine.node_pool, machine.spec): machine.instance_id for machine in running_last}
     disks = dict(zip(samples, threads.map(read, samples.values()), strict=True))

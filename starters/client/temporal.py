@@ -86,6 +86,7 @@ def translate_application_error(cause: BaseException | None) -> WdripError:
     if not isinstance(cause, ApplicationError):
         return PermanentError(str(cause))
     if cause.type == failures.INVALID_INPUT and len(cause.details) == 3:
+        # The details are the field, the problem and the remedy.
         return InvalidInput(*map(str, cause.details))
     return PermanentError(cause.message)
 

@@ -67,6 +67,7 @@ class Update(Generic[_Answer]):
                 if finished:
                     break
                 expects_answer = await self._can_expect_answer()
+                # The answer may have arrived during that check.
                 if sending.done():
                     break
                 if not expects_answer:
@@ -128,6 +129,7 @@ class Update(Generic[_Answer]):
 
     async def _can_expect_answer(self) -> bool:
         """True if a worker is alive or has accepted the request, or if the server has recently failed."""
+        # An RPCError means that no worker has answered; the other two cases follow below.
         with suppress(RPCError):
             # Even a failed query proves that a worker is alive.
             with suppress(WorkflowQueryFailedError):

@@ -91,6 +91,7 @@ async def ramp(client: Client, percentage: float, build_id: str, *, force: bool 
     Raises InvalidInput if there is no suitable version.
     """
     state, build = await _await_target_version(client, build_id, force)
+    # Clusters that drop out of the present ramp return to the current version, which needs their features.
     leaving_ramp = find_clusters_leaving_ramp(state.versions, state.deployment, build, percentage)
     await _require_features(client, leaving_ramp, state.deployment.current, force)
     await _change_deployment(client, lambda latest: set_ramping_version(client, latest, build, percentage))
@@ -131,6 +132,7 @@ async def undo(client: Client, build_id: str, *, force: bool = False) -> str:
     state = await read_worker_versions(client)
     previous = find_rollback_version(state.versions, state.deployment, build_id)
     if previous is None:
+        # Only the ramp is undone, and the current version stays.
         leaving_ramp = find_clusters_leaving_ramp(state.versions, state.deployment)
         await _require_features(client, leaving_ramp, state.deployment.current, force)
         await _end_ramp(client)
@@ -206,6 +208,7 @@ async def _try_move(client: Client, workflow: OpenWorkflow, build: str) -> bool:
     timeout = _PROPAGATION_SECONDS * (4 if workflow.failing else 1)
     deadline = asyncio.get_running_loop().time() + timeout
     read_pinned_build = partial(get_pinned_build, client, workflow.id)
+    # The pinned build is empty if the workflow has ended, which does not count as a move.
     while (pinned_build := await retry_read(read_pinned_build)) not in (build, ""):
         if asyncio.get_running_loop().time() > deadline:
             await cancel_workflow_move(client, workflow.id)

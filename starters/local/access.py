@@ -61,6 +61,7 @@ def make_current(config: Path, name: str) -> None:
 
 
 def temporal_address(config: Path) -> str | None:
+    """Return the Temporal address that the file sets, if any."""
     address = (_load(config).get("temporal") or {}).get("address") if config.exists() else None
     return str(address) if address else None
 

@@ -57,7 +57,7 @@ class BackgroundProcess:
             )
         record = {"pid": process.pid, "startTime": _start_time(process.pid)}
         self._record.write_text(json.dumps(record), encoding="utf-8")
-        # The child outlives this process, which will never wait for it.
+        # The child outlives this process, which will never wait for it. Prevent Popen's ResourceWarning.
         process.returncode = 0
 
     def ensure(

@@ -288,6 +288,7 @@ async def _deploy_version(address: str, pid: int | None) -> list[str]:
 
 
 def _has_worker(use: VersionUse, pid: int | None) -> bool:
+    """True if this process is a worker of the version. A worker's identity starts with `PID@`."""
     return any(worker.startswith(f"{pid}@") for worker in use.workers)
 
 

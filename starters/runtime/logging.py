@@ -45,7 +45,7 @@ def log_verbose(message: str) -> None:
 
 def _write(message: str) -> None:
     """Write one line, e.g. `I1002 15:31:37.593094   96000 create.py:41] reading config.yaml` (local time)."""
-    frame = sys._getframe(2)
+    frame = sys._getframe(2)  # The caller of `log` or `log_verbose`.
     file = os.path.basename(frame.f_code.co_filename)  # noqa: PTH119 - pathlib costs time at every start
     now = datetime.now()
     line = f"I{now:%m%d %H:%M:%S.%f} {os.getpid():7d} {file}:{frame.f_lineno}] {message}"

@@ -56,11 +56,7 @@ def run(command: click.Command, argv: Sequence[str] | None, name: str) -> int:
     try:
         answer = _invoke(command, arguments, name)
     except click.ClickException as error:
-        message = error.format_message().rstrip(".")
-        # Several suggestions come in brackets.
-        message = message.replace("(Did you mean", "Did you mean").replace("?)", "?")
-        see = " See" if message.endswith("?") else "; see"
-        print_error(f"{message}{see} `{_command_path(error, name)} -h`")
+        _print_usage_error(error, name)
         return BAD_INPUT
     except (click.Abort, KeyboardInterrupt):
         print_error("stopped")
@@ -100,6 +96,15 @@ def _invoke(command: click.Command, arguments: list[str] | None, name: str) -> o
         # `wdrip` or `wdrip token` without arguments prints the help and succeeds.
         print(error.format_message())
         return DONE
+
+
+def _print_usage_error(error: click.ClickException, name: str) -> None:
+    """Print click's message, followed by the command that shows the help."""
+    message = error.format_message().rstrip(".")
+    # Several suggestions come in brackets.
+    message = message.replace("(Did you mean", "Did you mean").replace("?)", "?")
+    see = " See" if message.endswith("?") else "; see"
+    print_error(f"{message}{see} `{_command_path(error, name)} -h`")
 
 
 def _command_path(error: click.ClickException, name: str) -> str:

@@ -7,6 +7,8 @@ from textwrap import wrap
 from typing import Any, TextIO
 from unicodedata import east_asian_width
 
+import click
+
 from wdrip.errors import InvalidInput
 from wdrip.models.base.escaping import escape_controls as escape_controls  # noqa: PLC0414 - for the views
 
@@ -27,7 +29,7 @@ def count_columns(text: str) -> int:
 def wrap_columns(text: str, width: int, **options: Any) -> list[str]:
     """Like `textwrap.wrap`, but `width` counts terminal columns. Escape control characters first."""
     padded = _pad_wide_characters(text)
-    # A long word may be broken between a character and its filler.
+    # Leave one column free, because a long word may be broken between a wide character and its filler.
     must_wrap = len(padded) + len(options.get("initial_indent", "")) > width
     if must_wrap and padded != text and width > 1:
         width -= 1
@@ -45,6 +47,11 @@ def require_terminal(yes: bool) -> None:
     """Raise InvalidInput if a confirmation is needed and standard input is not a terminal."""
     if not yes and not sys.stdin.isatty():
         raise InvalidInput("--yes", "there is no terminal to ask for a confirmation", "add --yes")
+
+
+def confirm(question: str) -> bool:
+    """Ask a yes/no question on stderr, wrapped so that the answer fits on its last line."""
+    return click.confirm(wrap_for_terminal(question, sys.stderr, len(" [y/N]: y")), err=True)
 
 
 def wrap_for_terminal(text: str, terminal: TextIO, answer: int = 0) -> str:

@@ -8,7 +8,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Self
 
-import click
 from temporalio.client import Client
 
 from starters.client.backup import read_rehearsals, request_rehearsal
@@ -19,7 +18,7 @@ from starters.client.session import cluster_ref, find_record, load_config, open_
 from starters.client.temporal import connect_with_worker
 from starters.runtime.logging import log
 from starters.runtime.run import DONE, FAILED
-from starters.runtime.terminal import require_terminal, wrap_for_terminal
+from starters.runtime.terminal import confirm, require_terminal
 from starters.shared.options import ChangeOptions
 from starters.shared.recovery import run_recovery
 from starters.view.change import format_plan, format_report
@@ -79,27 +78,27 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
         raise SeveralInvalid(plan.blocking)
     if options.plan:
         return DONE
-    if plan.restores or not plan.is_empty:
+    # A control plane is rolled back from this backup, by a recovery that follows the plan's stages.
+    rollback_backup = plan.restores
+    if rollback_backup or not plan.is_empty:
         require_terminal(options.yes)
     if not plan.is_empty:
         question = f"Change {name} ({target.ref.describe()})?"
-        if not (
-            options.yes or click.confirm(wrap_for_terminal(question, sys.stderr, len(" [y/N]: y")), err=True)
-        ):
+        if not (options.yes or confirm(question)):
             log("nothing was changed")
             return DONE
         await _begin(target, request, plan, setups)
     if plan.stages:
         log(f"watch the change with command:  [ wdrip watch --name {name} ]")
         if not options.wait:
-            if plan.restores:
+            if rollback_backup:
                 log(f"then run `wdrip upgrade {name} --back` to roll the control plane back from a backup")
             return DONE
         if (code := await _follow(target, plan, options.output)) != DONE:
             return code
-    if plan.restores:
+    if rollback_backup:
         return await _offer_control_plane_rollback(
-            name, plan.restores, ask=not options.yes, wait=options.wait, output=options.output
+            name, rollback_backup, ask=not options.yes, wait=options.wait, output=options.output
         )
     return DONE
 
@@ -160,15 +159,18 @@ def _separate_setups(target: _Target, request: ChangeRequest) -> tuple[ChangeReq
 
 
 async def _begin(target: _Target, request: ChangeRequest, plan: ChangePlan, setups: EncryptedUpload) -> None:
+    """Upload the new node set-ups, and request the change that the user has approved."""
     if plan.config and plan.config.backup.copy_to != target.record.config.backup.copy_to:
         await asyncio.to_thread(require_second_bucket, target.provider, plan.config.backup)
+    # `premises` is the plan's digest. The workflow rejects the request if the plan has changed since.
     approved = request.model_copy(update={"premises": plan.premises})
     try:
         if setups.reference:
             await asyncio.to_thread(setups.upload)
         accepted = await request_apply(target.client, approved, target.record)
     finally:
-        # A worker that has not read the upload yet rejects the request, and nothing changes.
+        # Deleting is safe even after a timeout: a worker that misses the upload rejects the request.
+        # A failed cleanup must not hide the request's result.
         with suppress(WdripError):
             await asyncio.to_thread(setups.delete)
     for note in accepted.notes:

@@ -2,6 +2,8 @@
 
 import asyncio
 
+from temporalio.client import Client
+
 from starters.client.cluster import request_approve, request_recover, request_withdraw
 from starters.client.session import cluster_ref, load_config, open_bucket, require_record
 from starters.client.settings import warn_of_pause
@@ -12,7 +14,8 @@ from starters.view.documents import TABLES
 from starters.view.follow import follow
 from starters.view.offers import ask_approval, print_plan
 from wdrip.errors import InvalidInput
-from wdrip.models.recovery.plan import ApproveRequest, RecoverRequest, WithdrawRequest
+from wdrip.models.cluster.reference import ClusterRef
+from wdrip.models.recovery.plan import ApproveRequest, Offer, RecoverRequest, WithdrawRequest
 
 
 async def run_recovery(
@@ -39,24 +42,35 @@ async def run_recovery(
     if not request.consented and not ask:
         log(f"the recovery waits for approval:  [ wdrip approve {name} ]")
         return DONE
-    if not request.consented:
-        refusal = offer.plan.check_sharing(allowed=request.allow_shared_resources)
-        if refusal or not ask_approval(offer, ref):
-            await request_withdraw(client, name, WithdrawRequest(offered=offer.at, **dict(ref)))
-            if refusal:
-                raise refusal
-            log("nothing was changed")
-            return DONE
-        approval = ApproveRequest(
-            offered=offer.at,
-            restores=offer.plan.backup.date,
-            allow_shared_resources=request.allow_shared_resources,
-            approved_by=request.requested_by,
-            **dict(ref),
-        )
-        for note in (await request_approve(client, name, approval)).notes:
-            log(f"note: {note}")
+    if not request.consented and not await _ask_and_decide(client, name, ref, request, offer):
+        log("nothing was changed")
+        return DONE
     log(f"watch the recovery with command:  [ wdrip watch --name {name} ]")
     if not wait:
         return DONE
     return await follow(client, name, ref, provider, on_stderr=output not in TABLES)
+
+
+async def _ask_and_decide(
+    client: Client, name: str, ref: ClusterRef, request: RecoverRequest, offer: Offer
+) -> bool:
+    """Ask the user, then approve or withdraw the offer. Return True if it is approved.
+
+    Withdraws it and raises InvalidInput if two clusters would share cloud resources without permission.
+    """
+    refusal = offer.plan.check_sharing(allowed=request.allow_shared_resources)
+    if refusal or not ask_approval(offer, ref):
+        await request_withdraw(client, name, WithdrawRequest(offered=offer.at, **dict(ref)))
+        if refusal:
+            raise refusal
+        return False
+    approval = ApproveRequest(
+        offered=offer.at,
+        restores=offer.plan.backup.date,
+        allow_shared_resources=request.allow_shared_resources,
+        approved_by=request.requested_by,
+        **dict(ref),
+    )
+    for note in (await request_approve(client, name, approval)).notes:
+        log(f"note: {note}")
+    return True

@@ -19,6 +19,7 @@ _COUNTED = {
 def format_report(report: Report, output: str) -> str:
     if output not in TABLES:
         return format_list("Check", [_to_item(*entry) for entry in report.findings.items()], output)
+    # Omit a finding's field if it only repeats the check's name.
     rows = [
         (name, str(finding.status), str(replace(finding, field="") if finding.field == name else finding))
         for name, finding in report.findings.items()

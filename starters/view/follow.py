@@ -83,6 +83,7 @@ async def follow(
             workflow_ended = not is_open(status)
             require_same_cluster(cluster, wanted, progress)
             if not wanted.uid:
+                # Stay with this cluster, even if another one later takes its name.
                 wanted = wanted.model_copy(update={"uid": progress.uid})
             if progress.phase is not Phase.RUNNING:
                 # Once the cluster is Running, the workflow soon reports reconciling as its operation.
@@ -94,6 +95,7 @@ async def follow(
             rows = [*stack_rows, *step_rows(progress)]
             if hidden_rows is None:
                 hidden_rows = find_earlier_rows(progress, rows, change=follows_change, scale=scale)
+            # Forget rows that have changed or gone, so that they are shown if they appear again.
             hidden_rows &= set(rows)
             display.show(progress, [row for row in rows if row not in hidden_rows])
             if is_final:
@@ -126,6 +128,7 @@ def is_over(progress: Progress) -> bool:
     is_blocked = progress.needs_user or progress.condition == Reason.PAUSED
     if progress.change is not None and progress.change.is_active:
         return is_blocked
+    # `settled` is the time at which a reconcile pass found nothing to do.
     return progress.operation != RECONCILE or progress.settled is not None or is_blocked
 
 

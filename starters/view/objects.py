@@ -27,7 +27,7 @@ from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.objects.changes import ObjectChange
 
 _MAX_ROUTINE_ROWS = 20
-"""If more objects than this exist or are left to controllers, only `-o wide` lists them."""
+"""If more objects than this already exist or are left to controllers, only `-o wide` lists them."""
 
 _NONE = "-"
 

@@ -2,9 +2,7 @@
 
 import sys
 
-import click
-
-from starters.runtime.terminal import wrap_for_terminal
+from starters.runtime.terminal import confirm, wrap_for_terminal
 from starters.runtime.times import format_utc_and_local
 from starters.view.documents import TABLES, format_document
 from wdrip.models.cluster.reference import ClusterRef
@@ -44,6 +42,7 @@ def describe_plan(plan: RecoveryPlan) -> str:
         *_describe_point(plan),
         f"what is lost: {plan.loss}",
         *(f"local data that is deleted: {volume}" for volume in plan.local_volumes),
+        # Why newer backups are not used.
         *plan.refused,
     ]
     if not plan.in_place:
@@ -162,4 +161,4 @@ def _format_size(size: int | None) -> str:
 
 def ask_approval(offer: Offer, ref: ClusterRef) -> bool:
     question = f"Recover {offer.plan.target} ({ref.describe()})?"
-    return click.confirm(wrap_for_terminal(question, sys.stderr, len(" [y/N]: y")), err=True)
+    return confirm(question)

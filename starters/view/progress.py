@@ -83,7 +83,7 @@ def find_earlier_rows(
     """
     ended = {row for row in rows if row.has_ended}
     if progress.phase in (Phase.RECOVERING, Phase.DELETING, Phase.DELETED):
-        # These operations start with a new list of steps.
+        # These operations start with a new list of steps, so only stages and stack resources are left over.
         return {row for row in ended if row.kind != STEP and not row.status.startswith("DELETE_")}
     if change and progress.change and progress.change.stages:
         began = progress.change.stages[0].started
@@ -144,6 +144,7 @@ def _grid(shown: Sequence[Row], rows: Sequence[Row], now: datetime, width: int) 
             Text(mark, style), *cells, Text(escape_controls(row.status), style), *times, elapsed(row, now)
         )
         if row.state == "failed" and row.detail:
+            # Put the reason in the NAME column of an extra row.
             grid.add_row("", *[""] * (len(name) - 1), Text(escape_controls(row.detail), "red"))
     return grid
 
@@ -183,9 +184,12 @@ def changed_lines(before: Sequence[Row], after: Sequence[Row], now: datetime) ->
     # The same step may run several times.
     known = {(row.kind, row.name, row.started, row.status) for row in before}
     stages = {row.name for row in after if row.kind == STAGE}
-    for row in sorted(
-        after, key=lambda row: (row.kind in (STEP, STAGE), row.finished or now, row.kind == STAGE)
-    ):
+
+    def print_order(row: Row) -> tuple[bool, datetime, bool]:
+        # A stage follows the step that ended at the same time.
+        return row.kind in (STEP, STAGE), row.finished or now, row.kind == STAGE
+
+    for row in sorted(after, key=print_order):
         repeats_stage = row.kind == STEP and row.state == "done" and row.name in stages
         if row.has_ended and not repeats_stage and (row.kind, row.name, row.started, row.status) not in known:
             yield line(row, after, now)

@@ -84,33 +84,14 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
         headline.append(", paused", "yellow")
         pause = f"{status.pause.describe()}; end it with: wdrip resume {status.name}"
         root.add(Text(pause, "yellow"))
-    wait_message = describe_wait(status.waiting_for, of_step=bool(status.operation))
-    shown_below = (status.operation, wait_message, status.change.description if status.change else "")
-    for reason in status.reasons:
-        if reason not in shown_below:
-            root.add(Text(reason, style))
-    _add_change(root, status.change)
-    if status.operation:
-        root.add(f"now: {status.operation}")
-    if status.waiting_for:
-        root.add(_describe_wait(status, wait_message))
-    if status.offer:
-        root.add(Text(f"offer: {status.offer}; approve with: wdrip approve -n {status.name}", "yellow"))
+    _add_activity(root, status, style)
     for warning in status.warnings:
         root.add(Text(f"warning: {warning}", "yellow"))
     for reminder in status.reminders:
         root.add(Text(f"reminder: {reminder}", "yellow"))
     _add_masters(root, status, now, wide=wide)
-    pools = root.add(
-        f"node pools{_describe_pools_age(status, now)}" if status.pools else "node pools: none known"
-    )
-    for pool in status.pools:
-        pools.add(_describe_pool(pool))
-    backups = root.add("backups")
-    backups.add(f"last good: {_describe_backup(status.last_backup, now)}")
-    backups.add(f"last restored as a drill: {_describe_backup(status.last_verified_backup, now)}")
-    _add_recording(backups, status)
-    add_sandboxes(backups, status, now)
+    _add_pools(root, status, now)
+    _add_backups(root, status, now)
     is_size_stale = status.database and status.members_remembered
     age = f" ({describe_age(status.members_seen, now)})" if is_size_stale else ""
     root.add(f"etcd's database: {status.database or 'not known'}{age}")
@@ -126,6 +107,22 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
     for note in status.notes if wide else ():
         root.add(f"note: {note}")
     return _escape_labels(root)
+
+
+def _add_activity(root: Tree, status: ClusterStatus, style: str) -> None:
+    """Add the reasons for the health, then what runs or waits. No message is shown twice."""
+    wait_message = describe_wait(status.waiting_for, of_step=bool(status.operation))
+    shown_below = (status.operation, wait_message, status.change.description if status.change else "")
+    for reason in status.reasons:
+        if reason not in shown_below:
+            root.add(Text(reason, style))
+    _add_change(root, status.change)
+    if status.operation:
+        root.add(f"now: {status.operation}")
+    if status.waiting_for:
+        root.add(_describe_wait(status, wait_message))
+    if status.offer:
+        root.add(Text(f"offer: {status.offer}; approve with: wdrip approve -n {status.name}", "yellow"))
 
 
 def _add_change(root: Tree, change: ChangeProgress | None) -> None:
@@ -154,7 +151,7 @@ def _add_masters(root: Tree, status: ClusterStatus, now: datetime, *, wide: bool
         members_note = "; etcd's members are not known"
     elif status.members_remembered:
         members_note = f"; etcd's members were {describe_age(status.members_seen, now)}"
-    elif status.members_seen and (wide or (now - status.members_seen).total_seconds() > 900):
+    elif status.members_seen and (wide or now - status.members_seen > timedelta(minutes=15)):
         members_note = f"; members as of {format_duration(now - status.members_seen)} ago"
     count = sum(master.machine != GONE for master in status.masters)
     branch = root.add(f"masters: {count}{desired}{members_note}")
@@ -180,6 +177,14 @@ def _describe_master(master: MasterStatus, *, known: bool, current: bool) -> Tex
     return Text.assemble((f"{mark} ", style), ", ".join(parts))
 
 
+def _add_pools(root: Tree, status: ClusterStatus, now: datetime) -> None:
+    pools = root.add(
+        f"node pools{_describe_pools_age(status, now)}" if status.pools else "node pools: none known"
+    )
+    for pool in status.pools:
+        pools.add(_describe_pool(pool))
+
+
 def _describe_pools_age(status: ClusterStatus, now: datetime) -> str:
     if status.stale:
         return f": {describe_age(status.observed_at, now)}"
@@ -198,10 +203,14 @@ def _describe_pool(pool: PoolStatus) -> str:
     return f"{text}, autoscaling {pool.autoscaling}" if pool.autoscaling else text
 
 
-def _add_recording(branch: Tree, status: ClusterStatus) -> None:
+def _add_backups(root: Tree, status: ClusterStatus, now: datetime) -> None:
+    backups = root.add("backups")
+    backups.add(f"last good: {_describe_backup(status.last_backup, now)}")
+    backups.add(f"last restored as a drill: {_describe_backup(status.last_verified_backup, now)}")
     if status.continuous_backup is not None:
         for line in describe_recording(status.continuous_backup):
-            branch.add(line)
+            backups.add(line)
+    add_sandboxes(backups, status, now)
 
 
 def _describe_backup(backup: BackupStatus | None, now: datetime) -> str:

@@ -50,12 +50,14 @@ def _total_width(widths: Sequence[int]) -> int:
 def _fit_widths(lines: Sequence[_Row], width: int) -> list[int]:
     """Return column widths that fit without cutting a word. The first column is never narrowed."""
     widths = _column_widths(lines)
-    words = _column_widths([[max(cell.split() or [""], key=count_columns) for cell in row] for row in lines])
+    longest_words = [[max(cell.split() or [""], key=count_columns) for cell in row] for row in lines]
+    minimums = _column_widths(longest_words)
     while _total_width(widths) > width:
-        shrinkable = [number for number in range(1, len(widths)) if widths[number] > words[number]]
+        shrinkable = [number for number in range(1, len(widths)) if widths[number] > minimums[number]]
         if not shrinkable:
             break
-        widths[max(shrinkable, key=widths.__getitem__)] -= 1
+        widest = max(shrinkable, key=widths.__getitem__)
+        widths[widest] -= 1
     return widths
 
 

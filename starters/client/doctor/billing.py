@@ -57,9 +57,9 @@ def find_spot_clusters(provider: Provider, clients: Clients) -> list[SpotCluster
         for name in list_cluster_names(bucket):
             with suppress(NotUnderstoodError):
                 if (record := find_record(bucket, name)) and record.region == provider.region:
-                    objects = read_stored_objects(
-                        clients, record.model_copy(update={"provider": provider.key})
-                    )
+                    # The record has the worker's name for the provider, which may differ from the user's.
+                    own_record = record.model_copy(update={"provider": provider.key})
+                    objects = read_stored_objects(clients, own_record)
                     if pools := {pool: spec for pool, spec in list_pools(objects) if spec.infra.spot}:
                         clusters.append(SpotCluster(record, pools))
     return clusters

@@ -94,22 +94,22 @@ def run_checks(
     context = f"context {config.current_context}, region {provider.region}"
     report.run("config", lambda: Finding.passed(context, [*config.warnings(), *file_warnings]))
     report.run("credentials", partial(cloud.check_credentials, provider, clients))
-    report.run("permissions", partial(cloud.check_permissions, provider, clients), "credentials")
-    report.run("policy", partial(cloud.check_policy, provider, clients, cluster), "credentials")
-    report.run("bucket", partial(cloud.check_bucket, bucket), "credentials")
-    report.run("key", partial(cloud.check_key, provider, bucket), "bucket")
+    report.run("permissions", partial(cloud.check_permissions, provider, clients), needs="credentials")
+    report.run("policy", partial(cloud.check_policy, provider, clients, cluster), needs="credentials")
+    report.run("bucket", partial(cloud.check_bucket, bucket), needs="credentials")
+    report.run("key", partial(cloud.check_key, provider, bucket), needs="bucket")
     if cluster is None:
         limits = clients.account(provider.key).limits
-        report.run("package", partial(cloud.check_any_package, bucket), "bucket")
-        report.run("quota", lambda: check_limits(limits(), MIN_MASTER_VCPUS), "credentials")
+        report.run("package", partial(cloud.check_any_package, bucket), needs="bucket")
+        report.run("quota", lambda: check_limits(limits(), MIN_MASTER_VCPUS), needs="credentials")
     else:
         _run_cluster_checks(report, Candidate(cluster, provider, clients))
     can_read = report.findings["bucket"].status is Status.PASSED
     if can_read and (spot_clusters := billing.find_spot_clusters(provider, clients)):
         report.run("spot-quota", partial(billing.check_spot_quota, provider, clients, spot_clusters))
-    report.run("commands", partial(cloud.check_commands, provider, clients, cluster), "credentials")
+    report.run("commands", partial(cloud.check_commands, provider, clients, cluster), needs="credentials")
     report.run("temporal", lambda: asyncio.run(check_server(config)))
-    report.run("worker", lambda: asyncio.run(check_worker(config)), "temporal")
+    report.run("worker", lambda: asyncio.run(check_worker(config)), needs="temporal")
     return report
 
 
@@ -122,13 +122,16 @@ def _run_cluster_checks(report: Report, candidate: Candidate) -> None:
             report.run("zone", partial(_check_zone, candidate), check.needs)
         else:
             report.run(check.name, partial(check.run, candidate), check.needs)
-    report.run("dry-run", partial(cloud.check_dry_run, candidate), "machine")
+    report.run("dry-run", partial(cloud.check_dry_run, candidate), needs="machine")
     if target := config.backup.copy_to:
-        report.run("copies", partial(cloud.check_second_bucket, candidate.provider, target), "credentials")
+        report.run(
+            "copies", partial(cloud.check_second_bucket, candidate.provider, target), needs="credentials"
+        )
     report.run("api-access", partial(_check_api_access, config))
     report.run("metadata", partial(_check_metadata, config))
+    # `_check_name` warns if the cluster exists.
     exists = report.findings["name"].status is Status.WARNING
-    report.run("price", partial(billing.check_price, candidate, exists=exists), "machine")
+    report.run("price", partial(billing.check_price, candidate, exists=exists), needs="machine")
 
 
 def _check_name(report: Report, candidate: Candidate) -> Finding:
@@ -138,6 +141,7 @@ def _check_name(report: Report, candidate: Candidate) -> Finding:
     except InvalidInput as error:
         if error.field != "clusterid":
             raise
+    # An existing cluster has a stack, which the `stack` check would report as a conflict.
     report.omitted = {*report.omitted, "stack"}
     return Finding.passed(
         f"cluster {candidate.config.clusterid} exists", ["a new one needs another `clusterid`"]
@@ -168,8 +172,8 @@ def _check_api_access(config: ClusterConfig) -> Finding:
 def _check_metadata(config: ClusterConfig) -> Finding:
     if config.iaas.metadata_tokens == "required":
         return Finding.passed("the metadata service needs a token")
-    warning = "set `iaas.metadataTokens: required`, if the image's agents use tokens"
-    return Finding.passed("the metadata service answers pods without a token", [warning])
+    warning = "set `iaas.metadataTokens: required`, unless the OS image is too old to use tokens"
+    return Finding.passed("the metadata service answers requests from pods even without a token", [warning])
 
 
 async def check_server(config: WdripConfig) -> Finding:

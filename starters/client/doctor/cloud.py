@@ -51,7 +51,7 @@ def check_credentials(provider: Provider, clients: Clients) -> Finding:
     except InvalidInput:
         raise
     except WdripError as error:
-        # An access key works without STS, which a company's firewall may block.
+        # An access key works without STS, which a company's firewall may block. Test it with ECS instead.
         clients.ecs(provider.key).zones()
         raise NotCheckedError(f"ECS accepts the credentials, but their owner is unknown: {error}") from error
     if identity.kind != "Account":
@@ -83,6 +83,7 @@ def check_permissions(provider: Provider, clients: Clients) -> Finding:
         try:
             call()
         except ForbiddenError as error:
+            # Prefer the action that the error names.
             denied.append(match[1] if (match := _ACTION.search(str(error))) else action)
         except InvalidInput:
             raise
@@ -120,6 +121,7 @@ def check_policy(provider: Provider, clients: Clients, cluster: ClusterConfig | 
         raise NotCheckedError(str(error)) from error
     if not needed:
         raise NotCheckedError("ROS does not report the actions that it needs")
+    # Add the update actions, except those for resource types that wdrip never updates.
     needed |= {action for action, types in for_updates.items() if not types or types & UPDATED_TYPES}
     subject = "the cluster's stack" if cluster else "a security group (--config checks a whole stack)"
     uses_existing_vpc = cluster and cluster.iaas.vpc
@@ -176,7 +178,9 @@ def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | No
         f"ECS reports {quota} Cloud Assistant commands a day; if enforced, this quota is enough for "
         f"{availability.count_clusters_in_quota(quota, per_cluster)} clusters that need {per_cluster} each"
     )
-    if not needed or availability.count_clusters_in_quota(quota, needed):
+    # Count all clusters as one that needs the sum of their commands.
+    all_fit = not needed or availability.count_clusters_in_quota(quota, needed) > 0
+    if all_fit:
         return Finding.passed(message)
     problem = f"this bucket's clusters need {needed} of Cloud Assistant's {quota} commands a day when idle"
     remedy = "request more quota in the Quota Center, or back up less often"

@@ -167,7 +167,7 @@ def _require_minor(kubernetes_version: str) -> int:
     try:
         version = minor(kubernetes_version)
     except ValueError:
-        version = (0, 0)
+        version = (0, 0)  # Rejected below, like a version that is too old.
     if not (1, _OLDEST_MINOR) <= version < (2, 0):
         raise InvalidInput(
             "kubernetes.version",

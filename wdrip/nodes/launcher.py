@@ -110,6 +110,7 @@ def launch(operation: NodeOperation, wait_seconds: int) -> str:
     launcher = re.sub(r"(?m)^ +", "", _without_comments(_read_script("launcher")))
     body = (
         f"{render_exit_codes(launcher)}{launcher}\n"
+        # `:` keeps the function valid if there are no private files.
         f"write_private() {{\n    :\n{private}}}\n\n"
         f"write_script() {{\n    cat <<'{_END_OF_SCRIPT}'\n{operation.script}{_END_OF_SCRIPT}\n}}\n\n"
         "main\n"

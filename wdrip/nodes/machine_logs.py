@@ -43,6 +43,7 @@ def unpack_log(output: str) -> str | None:
         return None
     try:
         packed = base64.b64decode(match[1], validate=True)
+        # `wbits=31` reads gzip. Unlike `gzip.decompress`, this can limit the size of the result.
         return zlib.decompressobj(wbits=31).decompress(packed, _MAX_LOG_BYTES).decode(errors="replace")
     except (ValueError, zlib.error):
         return None

@@ -45,6 +45,16 @@ def setup_id(setups: Mapping[str, Setup]) -> str:
 
 def setup_files(folder: str, setups: Mapping[str, Setup], output_key: str) -> dict[str, str]:
     """Return the content by path of what `run_before_join` needs. setups: with their content, by field."""
+    before, after = _scripts_by_field(setups)
+    files = {"output.key": f"{output_key}\n"}
+    for phase, scripts in (("pre", before), ("post", after)):
+        files[f"{phase}/index"] = "".join(f"{number} {field}\n" for number, field in enumerate(scripts))
+        files |= {f"{phase}/{number}.sh": script for number, script in enumerate(scripts.values())}
+    return {f"{_FOLDER}/{folder}/{name}": content for name, content in files.items()}
+
+
+def _scripts_by_field(setups: Mapping[str, Setup]) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the scripts that run before and after the join, in order. All files are written first."""
     before = {
         f"{field}.files[{index}]": _render_file(file)
         for field, setup in setups.items()
@@ -58,11 +68,7 @@ def setup_files(folder: str, setups: Mapping[str, Setup], output_key: str) -> di
         ):
             for index, command in enumerate(commands):
                 scripts[f"{field}.{key}[{index}]"] = command.get_secret_value()
-    files = {"output.key": f"{output_key}\n"}
-    for phase, scripts in (("pre", before), ("post", after)):
-        files[f"{phase}/index"] = "".join(f"{number} {field}\n" for number, field in enumerate(scripts))
-        files |= {f"{phase}/{number}.sh": script for number, script in enumerate(scripts.values())}
-    return {f"{_FOLDER}/{folder}/{name}": content for name, content in files.items()}
+    return before, after
 
 
 def _render_file(file: SetupFile) -> str:

@@ -59,7 +59,7 @@ def with_credential(snapshot: NodeOperation, credential: str) -> NodeOperation:
     """Return a `take_snapshot` that also delivers the credential, if one command has room for both."""
     both = replace(snapshot, private={**snapshot.private, "credential": credential})
     try:
-        launch(both, 3600)
+        launch(both, 3600)  # Only renders the command, and raises ValueError if it is too large.
     except ValueError:
         return snapshot
     return both
@@ -75,6 +75,7 @@ def base64_prefix_pattern(prefixes: Iterable[bytes]) -> str:
     """Return a regular expression that matches the base64 of the keys that have one of these prefixes."""
     patterns = []
     for prefix in prefixes:
+        # A base64 character has 6 bits, so the prefix alone determines the first `whole` characters.
         whole, shared_bits = divmod(len(prefix) * 8, 6)
         pattern = base64.b64encode(prefix).decode()[:whole].replace("+", "[+]")
         if shared_bits:

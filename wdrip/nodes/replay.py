@@ -63,6 +63,7 @@ def replay_changes(changes: ReplayFile, ip: str) -> NodeOperation:
 def render_key_ranges() -> str:
     """Return the ranges of keys between the UNREPLAYED_PREFIXES, as `key-digest.sh` reads them."""
     prefixes = sorted(prefix.decode() for prefix in UNREPLAYED_PREFIXES)
+    # Incrementing the last character of a prefix gives the first key after all keys with that prefix.
     starts = [r"\x01", *(prefix[:-1] + chr(ord(prefix[-1]) + 1) for prefix in prefixes)]
     return "\n".join(f"{start} {end}" for start, end in zip(starts, [*prefixes, r"\xff"], strict=True))
 

@@ -113,6 +113,7 @@ def _evaluate_health(answer: _Json | None, learner: bool, status: _Json) -> Heal
     if answer is None:
         return Health.UNKNOWN
     errors = [error for error in status.get("errors", ()) if _FULL not in error]
+    # A learner serves no quorum reads, so it always fails the health check.
     healthy = bool(status) and (learner or answer["health"]) and not errors
     return Health.HEALTHY if healthy else Health.UNHEALTHY
 
@@ -122,7 +123,7 @@ def parse_earliest_expiry(output: str, now: datetime) -> CertificateEnd | None:
     certificates = [
         (int(end), int(written), file) for end, written, file in _CERTIFICATE_LINE.findall(output)
     ]
-    renewed = [certificate for certificate in certificates if _RENEWED.fullmatch(certificate[2])]
+    renewed = [(end, written, file) for end, written, file in certificates if _RENEWED.fullmatch(file)]
     if not renewed:
         return None
     ends, written, file = min(renewed)

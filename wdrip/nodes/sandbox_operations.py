@@ -127,7 +127,7 @@ def dump_objects(
     return render(
         "dump-objects",
         {
-            "DATE": "dump",
+            "DATE": "dump",  # The upload scripts name their folder after it.
             "PACKAGE": package,
             "KUBECONFIG": _SANDBOX_KUBECONFIG if package else _MASTER_KUBECONFIG,
             "NAMESPACE": namespace,

@@ -120,19 +120,14 @@ class StoredObjects(_Frozen):
             and (name := pool["metadata"]["name"]) not in ended
         ]
         pools = [StoredObject.of(pool) for pool in manifests if pool["metadata"]["name"] not in deleted]
-        stored, room = list[StoredObject](), MAX_BYTES
-        for pool in sorted(pools, key=lambda pool: (pool.bytes, pool.name)):
-            room -= pool.bytes
-            if room < 0:
-                break
-            stored.append(pool)
-        names = {pool.name for pool in stored}
+        stored = _fit_into_limit(pools)
+        stored_names = {pool.name for pool in stored}
         return cls(
             cluster_uid=cluster_uid,
             seen=seen,
             master_set=StoredObject.of(master_set),
             node_pools=tuple(sorted(stored, key=lambda pool: pool.name)),
-            left_out={pool.name: pool.desired for pool in pools if pool.name not in names},
+            left_out={pool.name: pool.desired for pool in pools if pool.name not in stored_names},
             definitions=dict(crd_uids),
             deleted=tuple(sorted(deleted)),
         )
@@ -185,3 +180,14 @@ class StoredObjects(_Frozen):
     def pool(self, name: str) -> StoredObject | None:
         """Return the NodePool with this name; None if there was none, or it was too large to store."""
         return next((pool for pool in self.node_pools if pool.name == name), None)
+
+
+def _fit_into_limit(pools: Iterable[StoredObject]) -> list[StoredObject]:
+    """Return as many pools as fit into MAX_BYTES, smallest first."""
+    fitting, room = list[StoredObject](), MAX_BYTES
+    for pool in sorted(pools, key=lambda pool: (pool.bytes, pool.name)):
+        room -= pool.bytes
+        if room < 0:
+            break
+        fitting.append(pool)
+    return fitting

@@ -139,7 +139,8 @@ class ChangePlan(BaseModel):
         """Return why `apply` must reject the request, given this new plan; None if it may proceed."""
         if self.blocking:
             return self.blocking[0]
-        if request.premises not in ("", self.premises):
+        approved_digest = request.premises
+        if approved_digest and approved_digest != self.premises:
             problem = f"{self.cluster} has changed since the plan was made"
             return InvalidInput("premises", problem, "repeat the command, and read the new plan")
         return None

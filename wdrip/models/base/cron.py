@@ -54,6 +54,7 @@ class Cron:
         for index, (text, (name, limits)) in enumerate(zip(fields, _FIELDS, strict=True)):
             if not _FIELD.fullmatch(text):
                 raise ValueError(f"has a {name} with invalid syntax: {text}")
+            # Check each field on its own, so that the error can name it.
             alone = [text if index == position else "*" for position in range(len(fields))]
             has_weekday_seven = name == "day of week" and _SUNDAY_AS_SEVEN.search(text)
             if has_weekday_seven or not _is_valid(" ".join(alone)):
@@ -110,9 +111,11 @@ def _normalize_weekdays(part: str) -> str:
     """Rewrite one item of a weekday list as numbers from 0 to 6, e.g. `FRI-SUN` as `0,5,6`."""
     numeric = _replace_names(part, _WEEKDAYS, 0)
     if "-SUN" in part.upper():
+        # At the end of a range, Sunday must be 7 for the range to ascend.
         numeric = re.sub(r"(?<=[1-7])-0", "-7", numeric)
     if match := _UP_TO_SEVEN.fullmatch(numeric):
-        days = {day % 7 for day in range(int(match[1] or 7), 8, int(match[2] or 1))}
+        first, step = int(match[1] or 7), int(match[2] or 1)
+        days = {day % 7 for day in range(first, 8, step)}
         return ",".join(map(str, sorted(days)))
     return numeric
 

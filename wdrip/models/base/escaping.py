@@ -34,6 +34,7 @@ def escape_markdown(text: str, *, keep_code: bool = False) -> str:
     line = escape_controls(" ".join(text.split()))
 
     def escape(match: re.Match[str]) -> str:
+        # `1.` and `1)` are markup only at the start of the line, where they begin a list.
         is_punctuation = match[0] in ".)" and not _LIST_NUMBER.fullmatch(line, 0, match.start())
         return match[0] if match.lastgroup == "code" or is_punctuation else f"\\{match[0]}"
 

@@ -178,20 +178,30 @@ def read_with_warnings(
     warnings = {warning.location: warning for warning in reader.warnings}
     if result is not None and not reader.problems:
         return result, tuple(_to_warning(warning, source) for warning in warnings.values())
-    # If both the reader and the model object to a value, report the reader's problem, which is the cause.
-    causes = {problem.location: problem for problem in reader.problems[:_MAX_PROBLEMS]}
-    for problem in (*causes.values(), *problems):
-        is_about_value = problem.line is None and problem.problem != "is unknown"
-        if is_about_value and (warning := warnings.get(problem.location)):
-            causes[problem.location] = replace(warning, remedy=warning.remedy.removesuffix(OR_QUOTE))
+    causes = _find_reader_causes(reader.problems[:_MAX_PROBLEMS], problems, warnings)
     others = [_add_cause(problem, root, model) for problem in problems if problem.location not in causes]
     lines = Lines.of(source, is_public)
-    raise _to_invalid_input(
-        [
-            _hide_stray_text(_locate(problem, root, lines), root, source)
-            for problem in (*causes.values(), *others)
-        ]
-    ) from None
+    located = [_locate(problem, root, lines) for problem in (*causes.values(), *others)]
+    raise _to_invalid_input([_hide_stray_text(problem, root, source) for problem in located]) from None
+
+
+def _find_reader_causes(
+    reader_problems: Sequence[FieldProblem],
+    model_problems: Sequence[FieldProblem],
+    warnings: Mapping[Location, FieldProblem],
+) -> dict[Location, FieldProblem]:
+    """Return the reader's problems, and its warnings about rejected values.
+
+    They are reported instead of the model's problem with the same value, because they name the cause.
+    """
+    causes = {problem.location: problem for problem in reader_problems}
+    for problem in (*causes.values(), *model_problems):
+        # Only a duplicate key has a line at this point.
+        is_about_value = problem.line is None and problem.problem != "is unknown"
+        if is_about_value and (warning := warnings.get(problem.location)):
+            # Quotes would silence the warning, but the value would still be rejected.
+            causes[problem.location] = replace(warning, remedy=warning.remedy.removesuffix(OR_QUOTE))
+    return causes
 
 
 def read_document(model: type[Model], document: Mapping[str, Any]) -> Model:
@@ -259,6 +269,7 @@ def _find_similar_key(written: str, known: Sequence[str]) -> str:
 def _describe_error(error: ErrorDetails, model: type[BaseModel]) -> FieldProblem:
     kind, location, context = error["type"], error["loc"], error.get("ctx", {})
     if kind == _FIELD_ERROR:
+        # Split a path such as `files[0].path` into keys and indexes.
         parts = re.findall(r"\[(\d+)\]|([^.\[]+)", context["field"])
         below = (int(index) if index else key for index, key in parts)
         return FieldProblem((*location, *below), context["problem"], context["remedy"])
@@ -289,10 +300,11 @@ def _add_cause(problem: FieldProblem, root: Node, model: type[BaseModel]) -> Fie
     # Do not blame the punctuation in a Chinese name: the name would still be invalid without it.
     is_name = is_other_script(text) and not is_key and not lacks_keys
     cause = (None if is_name else find_lookalike(text)) or find_variable(text)
-    key = re.match(r"([\w-]+):(?!//)\S", text)
-    is_expected_key = key and lacks_keys and (not shape.keys or key[1] in shape.keys)
-    if cause is None and key and (is_key or is_expected_key):
-        cause = "lacks the space after a colon", "write `key: value`"
+    # YAML reads `key:value` as one string, which is then an unknown key or stands in place of a section.
+    if cause is None and (entry := re.match(r"([\w-]+):(?!//)\S", text)):
+        is_expected_key = lacks_keys and (not shape.keys or entry[1] in shape.keys)
+        if is_key or is_expected_key:
+            cause = "lacks the space after a colon", "write `key: value`"
     if cause is None and shape.is_list and node.plain and re.match(r"-\S", text or _first_key(node)):
         cause = DASH_WITHOUT_SPACE
     if cause is None:
@@ -308,6 +320,7 @@ def _first_key(node: Node) -> str:
 
 
 def _locate(problem: FieldProblem, root: Node, lines: Lines) -> FieldProblem:
+    """Append the file and the quoted line to the remedy."""
     line = find_node(root, problem.location)[1] if problem.line is None else problem.line
     is_missing_at_top = problem.problem == _MESSAGES["missing"][0] and len(problem.location) == 1
     place = lines.name if is_missing_at_top else lines.locate(line)
@@ -319,6 +332,7 @@ def _hide_stray_text(problem: FieldProblem, root: Node, source: Source) -> Field
     node, _ = find_node(root, problem.location)
     if problem.problem != "is unknown" or node is None or node.start != node.end:
         return problem
+    # The value is empty. With a colon before it, the user did mean a key.
     if source.text[: node.start].rstrip().endswith(":"):
         return problem
     remedy = f"write `key: value`, and put a value that has a comma in quotes; {problem.remedy}"

@@ -115,6 +115,7 @@ def find_refusal(text: str) -> Refusal | None:
     # Take the first in the text: a webhook's message may quote another refusal.
     found, kind = min(matches, key=lambda match: match[0].start())
     name, unreachable = found["name"], bool(found.groupdict().get("down"))
+    # Remove the remedy that `Refusal.describe` may have appended.
     message = found["message"].partition(f"; {_REMEDIES[kind].format(name=name)}")[0]
     if unreachable:
         message = _CALL.sub(lambda call: f"{call['host']}: " if call["host"] else "", message, count=1)

@@ -27,6 +27,7 @@ def parse_duration(text: str) -> timedelta:
     if match is None or not match[0]:
         raise ValueError("is not a duration")
     parts = zip(match.groups("0"), _UNIT_SECONDS.values(), strict=True)
+    # Add whole milliseconds, to avoid rounding errors.
     seconds, fraction = divmod(sum(round(float(count) * 1000) * unit for count, unit in parts), 1000)
     if fraction:
         raise ValueError("is not a whole number of seconds")
@@ -60,7 +61,9 @@ def parse_time(text: str) -> datetime:
     text = " ".join(text.translate(_LOOKALIKES).upper().split())
     if unix := _UNIX_TIME.fullmatch(text):
         return datetime.fromtimestamp(float(f"{unix[1]}.{unix[2] or unix[3] or 0}"), UTC)
+    # Remove the space or the empty fraction that YAML allows before the zone.
     text = re.sub(r"\.? ?(?=[-+Z])", "", re.sub(r"UTC$", "Z", text))
+    # Pad single digits, except in a week date such as 2026-W05-6.
     if "W" not in text:
         text = _SINGLE_DIGIT.sub(r"0\g<0>", text)
     if date := _DATE_WITH_ZONE.fullmatch(text):
@@ -69,7 +72,7 @@ def parse_time(text: str) -> datetime:
     try:
         time = datetime.fromisoformat(text)
         if time.tzinfo is not None:
-            time.astimezone(UTC)
+            time.astimezone(UTC)  # Raises OverflowError if the year in UTC is out of range.
     except (ValueError, OverflowError):
         raise ValueError("is not a valid date and time") from None
     return time

@@ -45,12 +45,13 @@ def read_workflow_state(
             return validate(document)
         except ValidationError as error:
             if round_ == 0:
+                # Leave the caller's document unchanged. A valid one, the usual case, needs no copy.
                 document = copy.deepcopy(document)
             problems = error.errors(include_url=False, include_input=False, include_context=False)
-            # Remove the last items of a list first, so that the indexes of the others stay the same.
             paths = {
                 _find_part_to_drop(problem["loc"], problem["type"], memory, notes) for problem in problems
             }
+            # Remove the last items of a list first, so that the indexes of the others stay the same.
             to_drop = sorted(paths - {(), *needed}, key=_sort_key, reverse=True)
             removed = [_remove(document, loc) for loc in to_drop]
             if not any(removed):
@@ -59,6 +60,7 @@ def read_workflow_state(
 
 
 def _sort_key(loc: _Loc) -> list[tuple[int, str]]:
+    """Make paths comparable, although they mix list indexes and keys."""
     return [(part, "") if isinstance(part, int) else (-1, part) for part in loc]
 
 

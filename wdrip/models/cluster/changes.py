@@ -14,6 +14,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 def begin_change(record: ClusterRecord, change: Change, template: Template | None = None) -> ClusterRecord:
     """Return the record with `change` started, replacing the last change. `template` is applied first."""
     change = change.model_copy(update={"origin": record.template})
+    # `first_zones` and `untagged` are derived from the original configuration, so store them while it lasts.
     first_zones = record.first_zones or list(record.config.iaas.all_zones)
     record = record.model_copy(
         update={"change": change, "first_zones": first_zones, "untagged": untagged_specs(record)}
@@ -29,6 +30,7 @@ def finish_stage(record: ClusterRecord, now: datetime) -> ClusterRecord:
     if change.phase is ChangePhase.STOPPING:
         return _update_change(record, phase=ChangePhase.STOPPED, ended=now)
     if stage.kind.replaces_machines:
+        # No outdated machine is left, so a stop no longer rolls back to their template.
         record = _update_change(record, previous=None)
     elif stage.kind is StageKind.WRITE_CONFIG:
         record = _apply_for_rollout(record, stage.template)
@@ -96,11 +98,13 @@ def list_former_records(record: ClusterRecord) -> list[ClusterRecord]:
 
 
 def _begin_stage(record: ClusterRecord) -> ClusterRecord:
+    """Apply the template of a stage that replaces machines. Other stages apply theirs when they end."""
     stage = record.change.stage if record.change else None
     return _apply_for_rollout(record, stage.template) if stage and stage.kind.replaces_machines else record
 
 
 def _apply_for_rollout(record: ClusterRecord, template: Template | None) -> ClusterRecord:
+    """Apply the template, and remember the existing machines' template for a stop to roll back to."""
     if template is None or record.change is None:
         return record
     return _apply_template(

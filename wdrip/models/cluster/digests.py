@@ -59,7 +59,8 @@ class DesiredSpecs:
     def is_behind_cluster(self, tag: str, pool: NodePoolSpec) -> bool:
         """True if a worker node is outdated in what it inherits from the cluster, such as the package."""
         current = tag.partition(".")[0] or self.untagged.workers
-        if tag and not current.endswith(self.setups.get(pool.setup or "", "")):
+        setup_digest = self.setups.get(pool.setup or "", "")
+        if tag and not current.endswith(setup_digest):
             return True
         # The parts are software, image, disk and machine. A pool may have its own image and disk.
         inherited = (True, not pool.infra.image_id, pool.infra.disk is None, True)
@@ -91,6 +92,7 @@ def worker_digest(record: ClusterRecord) -> str:
     """Return the cluster-wide part of the spec digest with which a new worker node is tagged."""
     versions = _versions(record, record.worker_software or record.software)
     kubelet = record.config.kubernetes.model_dump(mode="json")["kubelet"]
+    # Without a set-up, the digest must stay what it was before `nodeSetup` existed.
     software = [kubelet, setup.revision] if (setup := record.config.node_setup.all) else kubelet
     return _digest([versions.kubernetes, versions.runtime]) + _join_parts(record, software, "")
 
@@ -150,6 +152,7 @@ def made_from(record: ClusterRecord, tag: str) -> ClusterRecord:
     software = (tag or untagged_specs(record).masters).partition("-")[0]
     change = record.change
     templates = [change.origin, *(stage.template for stage in change.stages)] if change else []
+    # Try the present record, then the one before the change, then the one after each stage.
     states = accumulate(templates, ClusterRecord.with_template, initial=record)
     return next((state for state in states if master_digest(state).startswith(software)), record)
 

@@ -196,6 +196,7 @@ class ClusterRecord(Stored):
         if template.transition is not None:
             update["transition"] = None if template.transition == Transition() else template.transition
         workers = template.worker_software or self.worker_software
+        # The worker nodes' package is stored only while it differs from the masters'.
         update["worker_software"] = None if workers == (software or self.software) else workers
         return self.model_copy(update=update)
 
@@ -241,6 +242,7 @@ class ClusterRecord(Stored):
     def with_workers_of(self, index: "ClusterRecord") -> "ClusterRecord":
         """Return this record plus the worker nodes of `index`, the stored record, which alone lists them."""
         own = {machine.instance_id: machine for machine in self.machines}
+        # Keep the stored order. This record's entries win, and masters that it lacks are dropped.
         merged = [
             own.pop(machine.instance_id, machine)
             for machine in index.machines

@@ -583,6 +583,7 @@ class ClusterConfig(StoredDocument):
         needed = MASTERS_EXPECTED + max(self.iaas.worker_count, 1)
         room = cidrs.node_capacity(network.podcidr, network.net_mask)
         if room < needed:
+            # The shortest prefix that divides the pod range into enough node ranges.
             mask = network.podcidr.prefixlen + (needed - 1).bit_length()
             smaller = f"{mask} or more, or " if mask in _NODE_MASKS else ""
             raise field_error(

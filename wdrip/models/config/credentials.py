@@ -138,7 +138,7 @@ class Credentials(Document):
             "token_file": environment.get(ENV_OIDC_TOKEN_FILE),
         }
         for variables, key, value in (
-            (f"{ENV_ROLE_ARN}, {ENV_OIDC_PROVIDER_ARN}", "oidc", all(oidc.values()) and oidc),
+            (f"{ENV_ROLE_ARN}, {ENV_OIDC_PROVIDER_ARN}", "oidc", oidc if all(oidc.values()) else None),
             (ENV_PROFILE, "profile", environment.get(ENV_PROFILE)),
             (ENV_URI, "uri", environment.get(ENV_URI)),
         ):

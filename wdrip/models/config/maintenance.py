@@ -74,7 +74,7 @@ class MaintenanceWindow(StoredDocument):
         try:
             return text if _STORED_DURATION.fullmatch(text) else format_duration(parse_duration(text))
         except ValueError:
-            return text
+            return text  # `_validate` reports it.
 
     @field_validator("time_zone")
     @classmethod
@@ -103,6 +103,7 @@ class MaintenanceWindow(StoredDocument):
 
     def opens(self, now: datetime) -> datetime:
         """Return the start of the open window, or of the next window if none is open, in UTC."""
+        # A window is still open if it started less than its length ago.
         earliest = (now.astimezone(UTC) - self.length).astimezone(ZoneInfo(self.time_zone))
         return Cron(self.schedule).first_after(earliest).astimezone(UTC)
 
@@ -112,6 +113,7 @@ def _check_schedule(schedule: str) -> str:
     """Return the schedule's problem, or an empty string. Cached, because every reconcile pass checks it."""
     try:
         cron = Cron(schedule)
+        # From the last second of a year, the next occurrence must fall into the year that follows.
         eves = [datetime(year - 1, 12, 31, 23, 59, 59, tzinfo=UTC) for year in _COMMON_YEARS]
         yearly = all(cron.first_after(eve).year == eve.year + 1 for eve in eves)
     except ValueError as error:

@@ -85,13 +85,8 @@ def parse_manifests(field: str, source: Source) -> Iterator[Manifest]:
             is_empty = is_empty and not document
             for item in _objects(document):
                 if missing := _find_missing_field(item):
-                    lines = _lines(source, node.line)
-                    line, cause = _find_lookalike_node(node) or (node.line, None)
                     problem = f"document {number} of {name} has no {missing}"
-                    remedy = f"fix it; `kubectl apply --dry-run=client -f {name}` shows more"
-                    if cause is not None:
-                        problem, remedy = f"{problem}: it {cause[0]}", cause[1]
-                    raise InvalidInput(field, problem, f"{remedy} ({lines.locate(line)})")
+                    raise _incomplete_object_error(field, problem, node, source)
                 yield Manifest(file=PurePath(name).name, content=item)
     except yaml.MarkedYAMLError as error:
         invalid = syntax_error(error, _lines(source, error.problem_mark.line if error.problem_mark else 0))
@@ -101,6 +96,15 @@ def parse_manifests(field: str, source: Source) -> Iterator[Manifest]:
         raise InvalidInput(field, f"{name} {invalid.problem}", invalid.remedy) from None
     if is_empty:
         raise InvalidInput(field, f"{name} has no object", "leave it out")
+
+
+def _incomplete_object_error(field: str, problem: str, node: Node, source: Source) -> InvalidInput:
+    """Return the error for an object that lacks a field, naming a lookalike character if it has one."""
+    line, remedy = node.line, f"fix it; `kubectl apply --dry-run=client -f {source.name}` shows more"
+    if lookalike := _find_lookalike_node(node):
+        line, (cause, remedy) = lookalike
+        problem = f"{problem}: it {cause}"
+    return InvalidInput(field, problem, f"{remedy} ({_lines(source, node.line).locate(line)})")
 
 
 def pack_manifests(manifests: Iterable[Manifest]) -> bytes:
@@ -127,6 +131,7 @@ def _objects(document: Any) -> Iterator[Any]:
     """Yield the document's Kubernetes objects: the items if it is a list, and otherwise the document."""
     kind = document.get("kind") if isinstance(document, dict) else None
     is_list = isinstance(kind, str) and kind.endswith("List")
+    # False stands for a missing key, because `items: null` is an empty list.
     items = document.get("items", False) if isinstance(document, dict) else False
     if not isinstance(items, list) and not (is_list and items is None):
         if document is not None:
@@ -152,6 +157,7 @@ def _lines(source: Source, line: int) -> Lines:
 
 
 def _is_public(key: str, parent: str) -> bool:
+    """True unless the value may be an environment variable's, or the data of a Secret or ConfigMap."""
     is_stray_value = key == ITEM and parent in ("env", "name")
     return key != "value" and parent not in ("data", "stringData", "value") and not is_stray_value
 

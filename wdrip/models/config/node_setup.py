@@ -115,9 +115,10 @@ class Setup(StoredDocument):
 
     @property
     def command_count(self) -> int:
-        """The number of commands, with all files as one. A revision ends with it, for the deadlines."""
+        """The number of commands, counting all files as one."""
         if self.has_content:
             return bool(self.files) + len(self.pre_kubeadm_commands) + len(self.post_kubeadm_commands)
+        # A revision ends with the count, so that deadlines can be computed without decrypting the set-up.
         found = re.search(r"-([0-9]+)$", self.revision)
         return int(found[1]) if found else 1
 

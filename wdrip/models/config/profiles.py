@@ -49,6 +49,7 @@ def read_profile(path: str, name: str) -> dict[str, Any]:
 def profile_warnings(path: str, name: str) -> list[str]:
     """Warn if the profile or one of its source profiles is defined twice. Raises InvalidInput."""
     profiles, warnings = _read_profiles(path, name), []
+    # Follow `source_profile`. Removing each visited profile ends a cycle.
     while entries := profiles.pop(name, None):
         if entries[0] != entries[-1]:
             warnings.append(
@@ -89,7 +90,7 @@ def _read_profiles(path: str, wanted: str) -> dict[str, list[dict[str, Any]]]:
 def _explain(text: str, position: int) -> tuple[int, Cause]:
     """Return the position and the cause of the mistake at which the JSON parser has stopped."""
     # Python 3.13 and later stop at a trailing comma, and earlier versions at the bracket after it.
-    split = position + text.startswith(",", position)
+    split = position + 1 if text.startswith(",", position) else position
     before, rest = text[:split].rstrip(), text[split:].lstrip(" \t\r\n")
     if before.endswith(",") and rest.startswith(("}", "]")):
         return len(before), ("has a comma after the last entry", "remove it")

@@ -314,6 +314,7 @@ class WdripConfig:
 
     def warnings(self) -> list[str]:
         """Return a line for each probable mistake, and for each file with secrets that others can read."""
+        # An invalid context or provider is not a warning: the command that needs it raises the error.
         current = None
         with suppress(InvalidInput):
             current = self.current_provider_key
@@ -346,6 +347,7 @@ class WdripConfig:
         try:
             return self.resolve_path(key, text)
         except InvalidInput:
+            # Unlike an unset variable, a NUL would make every use of the path raise ValueError.
             if "\0" in text:
                 raise
             return expand_home(text, self.environment).absolute()
@@ -421,10 +423,39 @@ class WdripConfig:
     def _resolve(self, entry: ProviderEntry, where: str) -> Provider:
         """Combine a provider's entry with the environment variables, which override its access key."""
         value = entry.provider.value
+        key_id, secret, token, credentials = self._resolve_credentials(value, where)
+        return Provider(
+            key=entry.name,
+            access_key_id=key_id,
+            access_key_secret=secret,
+            bucket=value.bucket_name,
+            region=value.region,
+            endpoints=value.endpoints,
+            encryption_key_file=self._resolve_key_file(
+                f"{where}.encryptionKeyFile", value.encryption_key_file
+            ),
+            version_policy=value.version_policy,
+            generates_key=self.environment.get(ENV_GENERATE_KEY, "").lower() not in ("0", "false"),
+            require_signed_packages=value.require_signed_packages,
+            security_token=token,
+            credentials=credentials.with_paths(
+                lambda path: str(self.resolve_path(f"{where}.credentials", path))
+            ),
+        )
+
+    def _resolve_credentials(
+        self, value: ProviderValue, where: str
+    ) -> tuple[str, SecretStr, SecretStr | None, Credentials]:
+        """Return the access key's id, secret and token, and the credentials. Raises InvalidInput.
+
+        The order of precedence is: a source in the file, an access key in the environment, an access key in
+        the file, a source in the environment. With a source, the access key is empty.
+        """
         key_id = self.environment.get(ENV_KEY_ID) or value.access_key_id
         secret = self.environment.get(ENV_KEY_SECRET) or value.access_key_secret
         token = value.security_token
         if self.environment.get(ENV_KEY_ID):
+            # The file's token is valid only with the file's key.
             token = SecretStr(self.environment.get(ENV_TOKEN, ""))
         credentials = value.credentials
         if credentials.source and (value.access_key_id or value.access_key_secret or value.security_token):
@@ -447,24 +478,8 @@ class WdripConfig:
         # A token of the file has been checked already.
         if token and (cause := find_non_ascii(token.get_secret_value().strip(" "))):
             raise InvalidInput(ENV_TOKEN, *hide_secret(cause))
-        return Provider(
-            key=entry.name,
-            access_key_id=str(key_id),
-            access_key_secret=secret if isinstance(secret, SecretStr) else SecretStr(str(secret)),
-            bucket=value.bucket_name,
-            region=value.region,
-            endpoints=value.endpoints,
-            encryption_key_file=self._resolve_key_file(
-                f"{where}.encryptionKeyFile", value.encryption_key_file
-            ),
-            version_policy=value.version_policy,
-            generates_key=self.environment.get(ENV_GENERATE_KEY, "").lower() not in ("0", "false"),
-            require_signed_packages=value.require_signed_packages,
-            security_token=token or None,
-            credentials=credentials.with_paths(
-                lambda path: str(self.resolve_path(f"{where}.credentials", path))
-            ),
-        )
+        key_secret = secret if isinstance(secret, SecretStr) else SecretStr(str(secret))
+        return str(key_id), key_secret, token or None, credentials
 
 
 def permission_warnings(path: Path, mode: int) -> list[str]:

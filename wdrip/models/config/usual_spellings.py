@@ -14,6 +14,7 @@ def with_usual_spellings(config: ClusterConfig) -> ClusterConfig:
     kubernetes, runtime = document["kubernetes"], document["runtime"]
     for section, prefix in ((kubernetes, ""), (document["etcd"], "v"), (runtime, "")):
         section["version"] = prefix + section["version"].removeprefix("v")
+    # Listing `zoneid` or a duplicate in `zones` makes no difference.
     document["iaas"]["zones"] = list(config.iaas.all_zones[1:])
     _sort(document, "sans")
     _sort(document["iaas"], "securityGroupIds")
@@ -47,6 +48,7 @@ def _sort_audit_policy(policy: dict[str, Any]) -> None:
 
 
 def _format_cron(expression: str) -> str:
+    """Remove extra spaces and leading zeros."""
     return re.sub(r"\b0(?=[0-9])", "", " ".join(expression.split()))
 
 

@@ -116,6 +116,7 @@ class Alerts(BaseModel):
                 alert.update_severity(rate_severity(problem.reason), now)
                 remaining.append(alert)
             elif alert.announced and alert.problem.kind in unknown:
+                # The problem is not known to be resolved, but it no longer counts as getting worse.
                 alert.update_severity(0, now)
                 remaining.append(alert)
             elif alert.announced:
@@ -130,7 +131,7 @@ class Alerts(BaseModel):
             ),
         )
         self.open = ordered[:MAX_ALERTS]
-        return [*events, *self._announce(now, timedelta())]
+        return [*events, *self._announce(now, grace=timedelta())]
 
     def close_approval(self, by: str, now: datetime) -> list[Event]:
         """Resolve the alert that requests approval, and return its event.
@@ -177,4 +178,4 @@ class Alerts(BaseModel):
             return alert.since + PATIENCE + grace
         if problem.kind is EventKind.APPROVAL_NEEDED:
             return alert.announced + REMIND_EVERY
-        return alert.worse_since and alert.worse_since + PATIENCE + grace
+        return alert.worse_since + PATIENCE + grace if alert.worse_since else None

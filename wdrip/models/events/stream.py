@@ -102,6 +102,7 @@ class EventStream(BaseModel):
         if notify or (notify is None and not event.detail.startswith(PREEMPTED)):
             self.unsent.append(Notice(number=self.count, event=event))
         dropped_notices = _trim(self.unsent, MAX_UNSENT_BYTES, self._rank_notice)
+        # The events of users' requests are dropped last.
         dropped_events = _trim(self.unstored, MAX_UNSTORED_BYTES, lambda event: bool(event.by))
         return [*(notice.event for notice in dropped_notices if not notice.event.is_good), *dropped_events]
 
@@ -123,6 +124,7 @@ class EventStream(BaseModel):
         if result.stored:
             self.unstored = [event for event in self.unstored if event not in task.unstored]
         self.deliveries = result.deliveries
+        # A notice stays until the slowest receiver has it. Without receivers, all in the task are done.
         offered = task.unsent[-1].number if task.unsent else 0
         sent = min((delivery.sent for delivery in result.deliveries.values()), default=offered)
         self.unsent = [notice for notice in self.unsent if notice.number > sent]

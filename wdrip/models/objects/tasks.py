@@ -38,6 +38,7 @@ class BackupSearch(_Model):
     """What the user should know if `point` is used; without a point, why there is none."""
 
     def with_notes(self, *notes: str) -> "BackupSearch":
+        """Return a copy with these notes. Unlike `model_copy`, validation truncates them."""
         return BackupSearch.model_validate(dict(self) | {"notes": tuple(filter(None, notes))})
 
     def list_dumps(self) -> list[DumpRequest]:

@@ -46,6 +46,7 @@ class Cause(WorkflowState):
                 truncate_bytes(text, _MAX_QUOTE_BYTES) for text in (refusal.name, refusal.message)
             )
             refusal = replace(refusal, name=name, message=message)
+        # Mask every word with a digit: ids, addresses and times differ between repeats of one error.
         pattern = re.sub(r"\S*\d\S*", "#", truncate(error)).encode(errors="replace")
         return cls(refusal=refusal, fingerprint=hashlib.sha256(pattern).hexdigest()[:8])
 

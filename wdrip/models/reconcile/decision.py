@@ -165,4 +165,5 @@ def first_of(decisions: Iterable[Act | Wait | Settled | QuorumLost]) -> Act | Wa
     if not waits:
         return Settled()
     until = min((wait.until for wait in waits if wait.until is not None), default=None)
-    return min(waits, key=lambda wait: wait.is_notice).model_copy(update={"until": until})
+    shown = next((wait for wait in waits if not wait.is_notice), waits[0])
+    return shown.model_copy(update={"until": until})

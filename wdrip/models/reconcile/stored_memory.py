@@ -35,14 +35,17 @@ class StoredMemory(Stored):
         """True if the stored memory must be overwritten with `memory`, which was observed at `at`."""
         members_current = memory.members_read == at
         members_were_current = self.memory.members_read == self.at
-        # `wdrip status` uses this to tell current members from last known ones.
-        if members_current != members_were_current and (members_current or memory.first_seen):
+        has_symptoms = bool(memory.first_seen)
+        # `wdrip status` tells current members from last known ones by comparing the stored times. That they
+        # are no longer current is worth a write only while something is wrong.
+        if members_current != members_were_current and (members_current or has_symptoms):
             return True
         return at - self.at >= REWRITE_AFTER or _stable_part(memory) != _stable_part(self.memory)
 
 
 def _stable_part(memory: Memory) -> Memory:
     """Return the memory without the fields that change with every observation: times and etcd's growth."""
+    # `seen` and `read` cannot be None, so they get a time that does not change.
     return memory.model_copy(
         update={
             "machines": {

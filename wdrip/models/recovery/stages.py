@@ -31,7 +31,7 @@ TRAITS: Mapping[Stage, StageTraits] = {
     Stage.BUILD_MASTER: StageTraits(needs=frozenset({Stage.STAGE_IDENTITY})),
     Stage.PROVE_BACKUP: StageTraits(needs=frozenset({Stage.BUILD_MASTER})),
     Stage.RESTORE_ETCD: StageTraits(needs=frozenset({Stage.PROVE_BACKUP})),
-    Stage.LOOK_AGAIN: StageTraits(),
+    Stage.LOOK_AGAIN: StageTraits(),  # Confirms that the quorum is still lost.
     Stage.SET_OLD_ASIDE: StageTraits(needs=_RESTORED, disruptive=True),
     Stage.START_CONTROL_PLANE: StageTraits(needs=_RESTORED),
     Stage.CLEAN_STALE: StageTraits(needs=frozenset({Stage.START_CONTROL_PLANE})),
@@ -45,7 +45,7 @@ TRAITS: Mapping[Stage, StageTraits] = {
     Stage.WRITE_SIZES: StageTraits(needs=_SWITCHED),
     Stage.RENEW_WATCHERS: StageTraits(),
     Stage.AWAIT_WORKERS: StageTraits(),
-    Stage.SEE_ADDONS: StageTraits(),
+    Stage.SEE_ADDONS: StageTraits(),  # Checks that the add-ons are healthy.
     Stage.RESUME_AUTOMATION: StageTraits(),
     Stage.GROW_MASTERS: StageTraits(needs=_SWITCHED, later=True),
     Stage.BACK_UP_RESULT: StageTraits(later=True),
@@ -69,11 +69,11 @@ def list_stages(
     stages: list[tuple[Stage, bool]] = [
         (Stage.PAUSE_AUTOMATION, True),
         (Stage.BACK_UP_TARGET, not in_place),
-        (Stage.STAGE_IDENTITY, True),
+        (Stage.STAGE_IDENTITY, True),  # Prepare the recovered cluster's secrets.
         (Stage.BUILD_MASTER, True),
-        (Stage.PROVE_BACKUP, True),
+        (Stage.PROVE_BACKUP, True),  # Test-restore the backup.
         (Stage.RESTORE_ETCD, True),
-        (Stage.SET_OLD_ASIDE, in_place),
+        (Stage.SET_OLD_ASIDE, in_place),  # Stop the machines that are replaced.
         (Stage.START_CONTROL_PLANE, True),
         (Stage.CLEAN_STALE, True),
         (Stage.CHECK_API, True),
@@ -83,9 +83,9 @@ def list_stages(
         (Stage.BIND_ADDONS, True),
         (Stage.BIND_TO_TARGET, not in_place),
         (Stage.WRITE_SIZES, sizes is SizesChoice.NOW),
-        (Stage.RENEW_WATCHERS, in_place),
+        (Stage.RENEW_WATCHERS, in_place),  # Restart the components that have seen newer revisions.
         (Stage.AWAIT_WORKERS, in_place),
-        (Stage.SEE_ADDONS, True),
+        (Stage.SEE_ADDONS, True),  # Check that the add-ons are healthy.
         (Stage.RESUME_AUTOMATION, True),
         (Stage.GROW_MASTERS, True),
         (Stage.BACK_UP_RESULT, True),
@@ -94,7 +94,7 @@ def list_stages(
     chosen = [stage for stage, wanted in stages if wanted]
     if only_while_lost:
         first = next(position for position, stage in enumerate(chosen) if TRAITS[stage].disruptive)
-        chosen.insert(first, Stage.LOOK_AGAIN)
+        chosen.insert(first, Stage.LOOK_AGAIN)  # Confirm that the quorum is still lost.
     return tuple(chosen)
 
 

@@ -48,6 +48,7 @@ def hide_secret(cause: Cause) -> Cause:
     """Remove the characters and variable names that a message quotes from a secret value."""
     problem, count = re.subn(r" \(\w, U\+\w+\)", "", cause[0])
     problem = re.sub(r"the (unexpanded variable) \S+", r"an \1", problem)
+    # The original remedy would reveal the character too.
     return problem, "type it again in ASCII characters" if count else cause[1]
 
 
@@ -57,6 +58,7 @@ def is_other_script(text: str) -> bool:
 
 
 def find_variable(text: str) -> Cause | None:
+    """Find an unexpanded `${VAR}`."""
     match = _VARIABLE.search(text)
     if match is None:
         return None
@@ -82,6 +84,7 @@ def find_typing_error(text: str) -> Cause | None:
         return None
     match = _AROUND_TEXT.search(text)
     if match is None and (comment := _COMMENT_IN_VALUE.search(text)):
+        # YAML has not recognized a comment, and has made it part of the value.
         problem = "has a `#` without a space before it" if comment[2] == "#" else describe_character("＃")[0]
         return problem, f"begin a comment with a space and `#`{OR_QUOTE}"
     if match is None and not is_other_script(text):

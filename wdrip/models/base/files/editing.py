@@ -28,6 +28,7 @@ _LINES = re.compile(r"([!-~][ -~]*\n)+")
 
 class _Dumper(yaml.SafeDumper):
     def ignore_aliases(self, data: Any) -> bool:
+        """Write a repeated value in full, instead of as an anchor and an alias."""
         del data
         return True
 
@@ -75,6 +76,7 @@ def rewrite(source: Source, wanted: Mapping[str, Any], read: Callable[[Node], An
         else:
             editor.update(root, read(root), dict(wanted))
             text = editor.result()
+        # Read the result back: an edit of an anchored value also changes its aliases.
         result = parse_document(replace(source, text=text))
         if result is not None and read(result) == wanted:
             return source.encode(text)
@@ -100,10 +102,13 @@ def replace_private_file(path: Path, content: bytes) -> None:
 
 @dataclass
 class _Editor:
+    """Collects edits, each a start and an end in the original text and a replacement."""
+
     text: str
     edits: list[tuple[int, int, str]] = field(default_factory=list)
 
     def result(self) -> str:
+        """Return the text with all edits applied. They may overlap."""
         pieces, position = [], 0
         for start, end, new in sorted(self.edits, key=lambda edit: edit[:2]):
             pieces += [self.text[position:start], new]
@@ -123,13 +128,16 @@ class _Editor:
         return True
 
     def _update_mapping(self, node: Node, current: dict[str, Any], wanted: dict[str, Any]) -> None:
+        """Edit a mapping from `current` to `wanted`. Both include the keys that `<<` merges in."""
         pairs = list(node.pairs())
         written = {key.text for key, _ in pairs}
+        # A written key that is not in `current` is `<<`, which must stay.
         kept = [key.text in wanted or key.text not in current for key, _ in pairs]
         for key, value in pairs:
             differs = key.text in wanted and wanted[key.text] != current.get(key.text)
             if differs and not self.update(value, current.get(key.text), wanted[key.text]):
                 self._replace_value(node, key, value, wanted[key.text])
+        # A merged key is written out only to override its value.
         added = {
             key: value
             for key, value in wanted.items()
@@ -148,6 +156,7 @@ class _Editor:
             kept.append(keep)
             if keep:
                 del remaining[0]
+            # In block style, the entry includes its dash, which is not part of the node.
             dash = _DASH.search(self.text, previous, item.start + 1) if node.plain else None
             spans.append((dash.end() - 1 if dash else item.start, item.end))
             previous = item.end
@@ -155,13 +164,17 @@ class _Editor:
 
     def _change_entries(self, node: Node, spans: list[tuple[int, int]], kept: list[bool], added: Any) -> None:
         """Remove the entries that `kept` marks false, and append `added`."""
-        if node.plain:
-            for span, keep in zip(spans, kept, strict=True):
-                if not keep:
-                    self._remove_lines(*span)
-            if added:
-                self._insert_lines(node.end, added, self._column(spans[0][0]))
+        if not node.plain:
+            self._change_flow_entries(spans, kept, added)
             return
+        for span, keep in zip(spans, kept, strict=True):
+            if not keep:
+                self._remove_lines(*span)
+        if added:
+            self._insert_lines(node.end, added, self._column(spans[0][0]))
+
+    def _change_flow_entries(self, spans: list[tuple[int, int]], kept: list[bool], added: Any) -> None:
+        """Remove and append entries between brackets, with their commas."""
         last_kept = max((index for index, keep in enumerate(kept) if keep), default=-1)
         for index, (start, end) in enumerate(spans):
             if not kept[index]:
@@ -179,13 +192,15 @@ class _Editor:
         is_block = bool(wanted) and isinstance(wanted, dict | list) and parent.plain
         inline = _format_inline(wanted) if parent.plain else to_json(wanted)
         after_colon = self.text.find(":", key.end) + 1
-        if value.kind is not SCALAR and value.plain and not value.is_alias:
+        was_block = value.kind is not SCALAR and value.plain and not value.is_alias
+        if was_block:
             self._remove_lines(value.start, value.end)
             self.edits.append((after_colon, after_colon, "" if is_block else f" {inline}"))
         elif is_block:
             self._replace_span(len(self.text[: value.start].rstrip(" ")), value.end, "")
         else:
             space = " " if value.start == after_colon else ""
+            # The span of a `|` scalar includes its last line end.
             newline = "\n" if self.text.endswith("\n", 0, value.end) else ""
             self._replace_span(value.start, value.end, space + inline + newline)
         if is_block:
@@ -193,6 +208,7 @@ class _Editor:
             self._insert_lines(value.end, wanted, self._column(key.start) + nesting)
 
     def _replace_span(self, start: int, end: int, new: str) -> None:
+        """Replace a part of the text, but keep the comment lines in it."""
         comments = "".join(_COMMENT_LINE.findall(self.text, start, end))
         self.edits.append((start, end, f"{new}\n{comments}" if comments else new))
 
@@ -228,5 +244,7 @@ def _same_name(one: Any, other: Any) -> bool:
 
 
 def _format_inline(value: Any) -> str:
+    """Format a value on one line: as YAML if that takes one line, and otherwise as JSON."""
+    # Dump it as a list item, because PyYAML ends a lone scalar with a line `...`.
     item = to_yaml([value]).removeprefix("- ").removesuffix("\n")
     return to_json(value) if "\n" in item else item

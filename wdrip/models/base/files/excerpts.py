@@ -64,7 +64,7 @@ class Lines:
         return f"{self.name}, line {number + 1}" + (f": `{shown}`" if shown else "")
 
     def _is_in_secret_section(self, number: int) -> bool:
-        """True if no known top-level key lies between the start of that section and the line."""
+        """True if no known top-level key lies between `nodeSetup` and the line."""
         for line in reversed(self.lines[: number + 1]):
             if _SECRET_SECTION.search(line) and not line.lstrip().startswith("#"):
                 return True
@@ -88,16 +88,23 @@ class Lines:
             return line[:start] + _HIDDEN
         if line[start:].strip("{}[], ") and not begins_with_key and not is_public_item:
             return line[:start] + _HIDDEN
-        for key in keys:
+        line = self._hide_from_first_secret(line, parent, begins_with_key=begins_with_key)
+        return _URL_PATH.sub(rf"\1{_HIDDEN}", _URL_SECRET.sub(_HIDDEN, _hide_keyless_entry(line)))
+
+    def _hide_from_first_secret(self, line: str, parent: str, *, begins_with_key: bool) -> str:
+        """Hide everything after the line's first key whose value may be a secret."""
+        for index, key in enumerate(_KEY.finditer(line)):
             # In `a=b`, `08:00` and `system:masters`, what looks like a key is part of a value.
-            is_key = key is keys[0] and begins_with_key
-            is_key = is_key or "{" in line[: key.start()] or line[key.end() - 1 :].startswith((": ", "："))
+            is_key = (
+                (index == 0 and begins_with_key)
+                or "{" in line[: key.start()]
+                or line[key.end() - 1 :].startswith((": ", "："))
+            )
             if _SECRET_WORD.search(key[1]) or (is_key and not self.is_public(key[1], parent)):
                 rest = line[key.end() :]
                 space = " " if rest.startswith(" ") else ""
-                line = line[: key.end()] + (space + _HIDDEN if rest else "")
-                break
-        return _URL_PATH.sub(rf"\1{_HIDDEN}", _URL_SECRET.sub(_HIDDEN, _hide_keyless_entry(line)))
+                return line[: key.end()] + (space + _HIDDEN if rest else "")
+        return line
 
     def _find_parents(self, number: int) -> tuple[str, str]:
         """Return the keys of a line's parent and grandparent, judging by indentation."""

@@ -42,10 +42,12 @@ def read_as_kubectl(node: Node) -> Any:
 def _read_key(node: Node) -> str:
     key = _read_scalar(node) if node.kind is SCALAR else None
     if isinstance(key, str):
+        # Large manifests repeat the same few keys, so sharing them saves memory.
         return sys.intern(key)
     if key is None:
         problem = "has a key that is not text, as in an unrendered template's `{{ … }}`"
         raise NodeError(node.line, problem, "render the template, or put the text in quotes")
+    # A boolean or a number becomes text, as in JSON: the key `on` is read as `true`.
     return str(key).lower()
 
 
@@ -62,6 +64,7 @@ def _read_scalar(node: Node) -> Any:
     digits = text if text[0] == "." else text.replace("_", "")
     if match := _INTEGER.fullmatch(digits):
         number = int(digits, 8 if match["octal"] else 0)
+        # Go reads an integer that does not fit into 64 bits as a float or as text.
         if -(2**63) <= number < 2**64:
             return number
     if _FLOAT.fullmatch(digits) and math.isfinite(real := float(digits)):

@@ -32,6 +32,7 @@ def expand_path(field: str, text: str, folder: Path, environment: Mapping[str, s
             )
         return environment[name]
 
+    # No path can have a NUL. The other mistakes only get a warning, because such a file may exist.
     if "\0" in text and (cause := find_path_mistake(text)):
         raise InvalidInput(field, *cause)
     return folder / expand_home(_VARIABLE.sub(expand, text), environment)

@@ -69,6 +69,7 @@ class Shape:
 
     @classmethod
     def of(cls, *annotations: Any, markers: Iterable[object] = ()) -> "Shape":
+        """Return the shape of a value that may have any of these annotations."""
         all_markers = list(markers)
         types = tuple(member for annotation in annotations for member in _flatten(annotation, all_markers))
         return cls(types, tuple(all_markers))
@@ -108,10 +109,12 @@ class Shape:
         )
 
     def below(self, key: str | int) -> "Shape":
+        """Return the shape of the value at a key or a list index."""
         return self._children.get(key, self.item) if isinstance(key, str) else self.item
 
     @cached_property
     def _children(self) -> dict[str, "Shape"]:
+        """The shape of each field, by name and by alias. The models of a union may share a key."""
         fields: dict[str, list[FieldInfo]] = {}
         for name, field in self._fields():
             for key in {name, field.alias or name}:
@@ -156,6 +159,7 @@ def find_public_keys(model: type[BaseModel]) -> IsPublic:
     seen = set[type]()
 
     def visit(shape: Shape) -> None:
+        """Add the keys of this shape, and of all shapes below it, to the sets above."""
         models = {candidate for candidate, _ in shape.types if issubclass(candidate, BaseModel)}
         if models and models <= seen:
             return

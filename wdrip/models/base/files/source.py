@@ -76,17 +76,10 @@ class Source:
 
     @classmethod
     def read_stream(cls, stream: BinaryIO, name: str, limits: Limits = SETTINGS) -> Self:
-        pieces, size = [], 0
-        # Read in chunks, because `read(n)` allocates n bytes even for a small file.
-        while size <= limits.size and (piece := stream.read(2**16)):
-            pieces.append(piece)
-            size += len(piece)
-        if size > limits.size:
-            raise size_error(name, limits)
-        content = b"".join(pieces)
-        pieces.clear()
+        content = _read_within_limit(stream, name, limits)
         bom, encoding = next((found for found in _BOMS if content.startswith(found[0])), (b"", ""))
         text, encoding = _decode(content[len(bom) :], encoding, name)
+        # With mixed line ends, the majority decides.
         newline = "\r\n" if 2 * text.count("\r\n") > text.count("\n") else "\n"
         return cls(name, _normalize(text, name), limits, encoding, bom, newline)
 
@@ -101,11 +94,22 @@ class Source:
         return self.bom + text.replace("\n", self.newline).encode(self.encoding)
 
 
+def _read_within_limit(stream: BinaryIO, name: str, limits: Limits) -> bytes:
+    pieces, size = [], 0
+    # Read in chunks, because `read(n)` allocates n bytes even for a small file.
+    while size <= limits.size and (piece := stream.read(2**16)):
+        pieces.append(piece)
+        size += len(piece)
+    if size > limits.size:
+        raise size_error(name, limits)
+    return b"".join(pieces)
+
+
 def _decode(content: bytes, encoding: str, name: str) -> tuple[str, str]:
     """Return the text and its encoding. If `encoding` is empty, detect UTF-8, UTF-16 or GBK."""
     declared = bool(encoding)
     if not declared:
-        # Like YAML itself, expect a first character that is ASCII.
+        # Like YAML itself, expect a first character that is ASCII. In UTF-16, one of its bytes is zero.
         encoding = {0: "utf-16-be", 1: "utf-16-le"}.get(content.find(b"\0", 0, 2), "utf-8")
     try:
         return content.decode(encoding), encoding
@@ -125,9 +129,11 @@ def _decode(content: bytes, encoding: str, name: str) -> tuple[str, str]:
 def _looks_like_gbk(sample: bytes) -> bool:
     """True if the bytes decode to common GBK characters. Other encodings tend to decode to rare ones."""
     as_utf8 = sample.decode(errors="replace")
+    # More Chinese characters than errors: this is UTF-8 with a few damaged bytes.
     if len(re.findall("[\u4e00-\u9fff]", as_utf8)) > as_utf8.count("\ufffd"):
         return False
     non_ascii = re.sub("[\x00-\x7f]", "", sample.decode(_CHINESE, errors="ignore"))
+    # GB2312 has only the common characters, in two bytes each.
     common = len(non_ascii.encode("gb2312", errors="ignore")) // 2
     return 3 * common >= 2 * len(non_ascii)
 
@@ -159,6 +165,7 @@ def _json_as_yaml(text: str) -> str:
         return "}\0" if depth == 0 and _NEXT_OBJECT.match(text, token.end()) else token[0]
 
     marked = _JSON_TOKEN.sub(rewrite, text)
+    # Begin a YAML document at each boundary. Keep its line ends, so that errors have the right line.
     return re.sub(r"\x00\s*", lambda gap: "\n" * max(gap[0].count("\n"), 1) + "--- ", marked)
 
 

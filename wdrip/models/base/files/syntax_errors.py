@@ -31,10 +31,12 @@ def _explain(error: yaml.MarkedYAMLError, lines: Lines) -> tuple[str, str, int]:
     error_line = error.problem_mark.line if error.problem_mark else 0
     context = error.context_mark.line if error.context_mark else error_line
     if "quoted scalar" in (error.context or ""):
+        # `hexdecimal` is libyaml's spelling.
         if "escape" in (error.problem or "") or "hexdecimal" in (error.problem or ""):
             return "has a backslash in double quotes", "use single quotes, or write `\\\\`", error_line
         unclosed = ("has a quote that is not closed", "close it")
         return *(find_lookalike(lines.content(context)) or unclosed), context
+    # The context is the line where the enclosing construct began. For a block, that may be far above.
     is_in_block = "block" in (error.context or "")
     for number in _find_suspects(lines, error_line, error_line if is_in_block else context):
         if cause := _find_cause(lines.content(number)):
@@ -75,11 +77,13 @@ def _find_suspects(lines: Lines, error_line: int, context: int) -> Iterator[int]
 
 
 def _lacks_quote(line: str) -> bool:
+    """True if a value opens a quote that the line does not close."""
     return re.search(r"""[:-] +["']""", _QUOTED.sub("x", line)) is not None
 
 
 def _find_cause(written: str) -> Cause | None:
     """Return the problem and remedy for a common YAML mistake in this line; None if none is recognized."""
+    # Quoted text may contain anything, so replace it with a harmless letter.
     line = _QUOTED.sub("x", written)
     for start, cause in _LINE_STARTS:
         if start.match(line):
@@ -98,6 +102,7 @@ def _find_cause(written: str) -> Cause | None:
 
 
 def _find_need_for_quotes(value: str, *, is_flow: bool) -> Cause | None:
+    """Find a character that YAML reads as syntax in an unquoted value. is_flow: it is in brackets."""
     if re.search(r"[\[{,:] *\*(?![\w-])" if is_flow else r"^(?:\*(?![\w-]+$)|[@%`,])", value):
         return f"has a value that begins with `{'*' if is_flow else value[0]}` and lacks quotes", _QUOTES
     if not is_flow and re.search(r":(?: |$)", value):

@@ -101,15 +101,7 @@ def parse_documents(source: Source) -> Iterator[Node]:
 def _check_suspects_first(source: Source) -> None:
     """Parse the documents that are likely to exceed a limit first, so that a large file fails quickly."""
     text = source.text
-    starts = [0, *(match.end() - len("---") for match in _NEXT_DOCUMENT.finditer(text)), len(text)]
-    suspects = set[int]()
-    for sign in _SIGNS_OF_EXCESS:
-        position = 0
-        while match := sign.search(text, position):
-            number = bisect_right(starts, match.start())
-            suspects.add(number)
-            position = starts[number]
-    spans = [(starts[number - 1], starts[number]) for number in sorted(suspects)]
+    spans = _find_suspect_documents(text)
     # Parsing more than half of the file twice would cost more time than it can save.
     if 2 * sum(end - start for start, end in spans) > len(text):
         return
@@ -118,9 +110,23 @@ def _check_suspects_first(source: Source) -> None:
     for start, end in spans:
         pieces += ["\n" * text.count("\n", position, start), text[start:end]]
         position = end
+    # Only an exceeded limit (InvalidInput) matters here. Parsing the whole file reports the other errors.
     with suppress(yaml.YAMLError, NodeError):
         for _ in _compose(yaml.CSafeLoader("".join(pieces)), source):
             pass
+
+
+def _find_suspect_documents(text: str) -> list[tuple[int, int]]:
+    """Return the start and end of each document that seems to have aliases or deep nesting."""
+    starts = [0, *(match.end() - len("---") for match in _NEXT_DOCUMENT.finditer(text)), len(text)]
+    suspects = set[int]()
+    for sign in _SIGNS_OF_EXCESS:
+        position = 0
+        while match := sign.search(text, position):
+            number = bisect_right(starts, match.start())
+            suspects.add(number)
+            position = starts[number]
+    return [(starts[number - 1], starts[number]) for number in sorted(suspects)]
 
 
 def parse_document(source: Source, is_public: IsPublic = nothing_is_public) -> Node | None:
@@ -148,6 +154,7 @@ def _parse_leniently(source: Source) -> list[Node]:
         if error.problem != "found unexpected ':'":
             raise
         try:
+            # PyYAML's slower parser in Python accepts the colon.
             return list(_compose(yaml.SafeLoader(text), source))
         except (yaml.YAMLError, ValueError, OverflowError):
             raise error from None
@@ -199,6 +206,7 @@ def _compose(parser: Any, source: Source) -> Iterator[Node]:  # noqa: PLR0912 - 
             if deepest > limits.depth:
                 raise _depth_error(source, mark.line)
         else:
+            # A document or the stream begins or ends. An anchor is valid only within its document.
             anchors.clear()
             continue
         if values > limits.values or size > limits.size:

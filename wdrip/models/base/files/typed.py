@@ -180,7 +180,10 @@ class TypedReader:
         first: dict[str, int] = {}
         for index, item in enumerate(items):
             name = item.get(key) if isinstance(item, dict) else None
-            if isinstance(name, str) and items[first.setdefault(name, index)] != item:
+            if not isinstance(name, str):
+                continue
+            first.setdefault(name, index)
+            if items[first[name]] != item:
                 one, other = (find_node(node, (number, key))[1] + 1 for number in (first[name], index))
                 problem = f"is the {key} of two entries, in lines {one} and {other}, and the first is used"
                 self.warnings.append(
@@ -224,7 +227,10 @@ def _check_text(node: Node, shape: Shape, verbatim: bool) -> tuple[characters.Ca
         if (node.plain or characters.is_variable(text)) and (cause := characters.find_variable(text)):
             return cause, is_ascii
         if is_ascii and (cause := characters.find_non_ascii(text)):
-            return field_mistake if field_mistake and characters.is_other_script(text) else cause, True
+            # For a word in Chinese, `is not a region id` helps more than the code of its first character.
+            if field_mistake and characters.is_other_script(text):
+                return field_mistake, True
+            return cause, True
         if (node.plain or is_ascii) and (
             cause := characters.find_variable(text)
             or characters.find_shell_variable(text)
@@ -265,6 +271,7 @@ def _read_unquoted(text: str, shape: Shape) -> str | bool | int | float:
     is_text = shape.allows(str, SecretStr, PurePath)
     if text in BOOLEANS and (not is_text or shape.allows(bool)):
         return BOOLEANS[text]
+    # Not `shape.allows(int)`, which is also true for bool.
     if not is_text or any(candidate in (int, float) for candidate, _ in shape.types):
         if _DECIMAL.fullmatch(text):
             return int(text.replace("_", ""))
@@ -308,7 +315,7 @@ def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignmen
         # Probably an unset variable of the shell.
         raise InvalidInput(key, "has no value", f"write one, or `--set {key}=null` for the default")
     if text not in NULLS:
-        section[last], warnings = _read_value(key, text, shape.below(last))
+        section[last], warnings = _read_assigned_value(key, text, shape.below(last))
         return warnings
     if last in section or last in shape.keys:
         section.pop(last, None)
@@ -318,7 +325,8 @@ def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignmen
     return []
 
 
-def _read_value(key: str, text: str, shape: Shape) -> tuple[Any, list[str]]:
+def _read_assigned_value(key: str, text: str, shape: Shape) -> tuple[Any, list[str]]:
+    """Return the value of `--set KEY=TEXT` and its warnings. Raises InvalidInput."""
     source, reader = Source.of_text(text, key), TypedReader()
     try:
         node = parse_document(source)

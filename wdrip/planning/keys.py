@@ -15,7 +15,8 @@ def reminders(index: KeyIndex | None, bucket: str) -> list[str]:
             "run `wdrip key rotate` to continue it"
         )
     if index is None or any(key.fingerprint in index.required and not key.verified_at for key in index.keys):
-        new = "new " if index is not None and len(index.active) < len(index.keys) else ""
+        was_rotated = index is not None and len(index.active) < len(index.keys)
+        new = "new " if was_rotated else ""
         messages.append(
             f"no saved copy of the {new}encryption key of bucket {bucket} has been verified, and without the "
             "key no cluster can be recovered; run `wdrip key export FILE`, store FILE on another machine, "

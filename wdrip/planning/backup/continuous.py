@@ -32,8 +32,8 @@ def assess_recording(timeline: Timeline, policy: BackupPolicy | None, now: datet
     newest = max((span.end for span in timeline.spans if span.history == history), default=None)
     reason, message = _find_problem(timeline, now) if policy and policy.continuous else ("", "")
     periods = timeline.ranges
-    if reason:
-        message += f"; the newest recoverable range is {periods[-1]}" if periods else ""
+    if reason and periods:
+        message += f"; the newest recoverable range is {periods[-1]}"
     return Recording(
         ranges=tuple(
             RecoverableRange(
@@ -74,7 +74,7 @@ def _count_new_bytes(timeline: Timeline) -> int:
         return 0
     newest = timeline.snapshots[0]
     spans = timeline.list_after(newest.history, newest.revision)
-    # A forged delta can name a revision that no snapshot ever passes.
+    # Compare the times too: a forged delta can name a revision that no snapshot ever passes.
     return sum(span.size for span in spans if span.end > newest.uploaded_at)
 
 
@@ -84,6 +84,7 @@ def _find_last_progress(timeline: Timeline) -> datetime | None:
     None if the newest snapshot was taken without continuous backup.
     """
     history = timeline.snapshots[0].history if timeline.snapshots else ""
+    # Only a snapshot that was taken with continuous backup has a `settings_digest`.
     recorded = list(
         takewhile(lambda entry: entry.settings_digest and entry.history == history, timeline.snapshots)
     )
@@ -140,14 +141,31 @@ def plan_delta_retention(
     If the limits are exceeded, the oldest bases and their deltas are given up, which shortens the range.
     """
     cutoff = now - policy.recovery_window
-    wanted = {base.date for base in _select_bases(timeline, cutoff, policy.recovery_window)}
-    # A base outlives a listing that happens to omit its deltas.
-    wanted |= {entry.date for entry in timeline.snapshots if entry.base_only and entry.uploaded_at > cutoff}
-    # The times before a failed drill keep their warning.
-    recent = (entry for entry in timeline.snapshots if entry.uploaded_at > cutoff)
-    wanted |= {entry.date for entry in recent if entry.delta_proof and entry.delta_doubt}
-    bases = list(timeline.snapshots[:1])
+    wanted = _list_wanted_dates(timeline, cutoff, policy.recovery_window)
     candidates = [entry for entry in timeline.snapshots[1:] if entry.date in wanted]
+    bases = _take_bases_within_limits(timeline, candidates)
+    used = [entry for entry in timeline.snapshots if entry.date in in_use]
+    expired = _find_expired_revisions(timeline, candidates, [*bases, *used])
+    # Retain the snapshot that records a doubt: nothing else keeps a recovery from replaying those deltas.
+    if bases and (doubted := find_doubt(timeline.snapshots, bases[0].history)):
+        bases.append(doubted)
+    return DeltaRetention(frozenset(base.date for base in bases), expired, cutoff)
+
+
+def _list_wanted_dates(timeline: Timeline, cutoff: datetime, window: timedelta) -> set[str]:
+    """Return the dates of the snapshots that would be retained if there were no limits."""
+    wanted = {base.date for base in _select_bases(timeline, cutoff, window)}
+    recent = [entry for entry in timeline.snapshots if entry.uploaded_at > cutoff]
+    # A snapshot that is already a base stays one, even if a listing of the bucket omits its deltas.
+    wanted |= {entry.date for entry in recent if entry.base_only}
+    # The snapshot of a failed drill carries the warning for the times before it.
+    wanted |= {entry.date for entry in recent if entry.delta_proof and entry.delta_doubt}
+    return wanted
+
+
+def _take_bases_within_limits(timeline: Timeline, candidates: list[BackupEntry]) -> list[BackupEntry]:
+    """Return the newest snapshot, and as many candidates as MAX_BASES and MAX_RETAINED_BYTES allow."""
+    bases = list(timeline.snapshots[:1])
     for entry in candidates[: MAX_BASES - 1]:
         oldest = _find_oldest_revisions([*bases, entry])
         retained = (span for span in timeline.spans if span.history in oldest)
@@ -155,17 +173,21 @@ def plan_delta_retention(
         if sum(span.size for span in needed) > MAX_RETAINED_BYTES:
             break
         bases.append(entry)
-    given_up = {entry.history for entry in candidates}
-    expired = {chain.history: chain.last_revision for chain in timeline.chains if chain.history in given_up}
-    used = [entry for entry in timeline.snapshots if entry.date in in_use]
-    for history, revision in _find_oldest_revisions([*bases, *used]).items():
-        # A manifest stays complete, or its deleted deltas would count as recoverable.
+    return bases
+
+
+def _find_expired_revisions(
+    timeline: Timeline, candidates: list[BackupEntry], retained: list[BackupEntry]
+) -> dict[str, int]:
+    """Return, for each history, the revision up to which no `retained` snapshot needs its deltas."""
+    # A candidate's history expires completely, unless the loop below finds a retained snapshot in it.
+    histories = {entry.history for entry in candidates}
+    expired = {chain.history: chain.last_revision for chain in timeline.chains if chain.history in histories}
+    for history, revision in _find_oldest_revisions(retained).items():
+        # Never delete a part of a manifest's span: the deleted deltas would still count as recoverable.
         later = (span for span in timeline.spans if span.history == history and span.last_revision > revision)
         expired[history] = min([revision, *(span.first_revision - 1 for span in later)])
-    # Only its entry keeps a recovery from replaying the deltas.
-    if bases and (doubted := find_doubt(timeline.snapshots, bases[0].history)):
-        bases.append(doubted)
-    return DeltaRetention(frozenset(base.date for base in bases), expired, cutoff)
+    return expired
 
 
 def _select_bases(timeline: Timeline, cutoff: datetime, window: timedelta) -> Iterator[BackupEntry]:
@@ -176,11 +198,13 @@ def _select_bases(timeline: Timeline, cutoff: datetime, window: timedelta) -> It
             chain.bases, lambda entry: (entry.taken_at.timestamp() // seconds, entry.settings_digest)
         )
         bases = [next(group) for _, group in groups]
+        # A base serves the times up to the next base, so one from before the cutoff may still be needed.
         ends = [*(base.uploaded_at for base in bases[1:]), chain.end]
         yield from (base for base, end in zip(bases, ends, strict=True) if end > cutoff)
 
 
 def _find_oldest_revisions(entries: Collection[BackupEntry]) -> dict[str, int]:
     """Return the lowest revision of these snapshots in each history."""
+    # In the result, each lower revision overwrites the higher one.
     descending = sorted(entries, key=lambda entry: -entry.revision)
     return {entry.history: entry.revision for entry in descending if entry.history}

@@ -49,6 +49,7 @@ def evaluate_backup_health(
         2 * timedelta(seconds=policy.drill_every_seconds), _age_after_two_missed_backups(policy, now)
     )
     uncopied = _describe_overdue_copy(index, policy, now)
+    # Each row is (applies, reason, message). Only the first that applies is reported.
     problems = (
         (bool(exposed), Reason.BACKUPS_PUBLIC, exposed),
         (not scheduled, Reason.BACKUPS_UNSCHEDULED, "there is no schedule"),
@@ -113,8 +114,10 @@ def uncopied_since(index: BackupIndex) -> datetime | None:
     pending = list(takewhile(lambda pair: pair[1].copied_at is None, copies))
     if not pending:
         return None
-    entry, copy = pending[-1]
-    return entry.taken_at if len(pending) < len(copies) else copy.due_since
+    oldest_pending, copy = pending[-1]
+    has_earlier_copy = len(pending) < len(copies)
+    # Without one, even older uncopied backups may have expired, and only `due_since` accounts for them.
+    return oldest_pending.taken_at if has_earlier_copy else copy.due_since
 
 
 def find_public_access(bucket: str, acl: str) -> Finding | None:

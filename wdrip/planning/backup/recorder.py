@@ -18,7 +18,8 @@ def is_renewal_due(present: CredentialFacts | None, new: CredentialFacts) -> boo
     if present is None:
         return True
     now = new.signed_at
-    if present.expires_at - present.signed_at <= _MAX_TOKEN_LIFETIME:
+    is_short_lived = present.expires_at - present.signed_at <= _MAX_TOKEN_LIFETIME
+    if is_short_lived:
         lasts_longer = new.expires_at - present.expires_at > timedelta(minutes=1)
         return lasts_longer and present.expires_at - now < _MARGIN
     # The previous key may be revoked soon, or be a token whose source stated no expiry.

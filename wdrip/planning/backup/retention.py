@@ -57,6 +57,7 @@ def plan_retention(
     removed = tuple(entry for entry in own_backups if entry.date not in retained)
     dropped = {entry.date for entry in (*lost, *removed)}
     remaining = index.without(dropped)
+    # An object is garbage unless its date is indexed, is in flight, or has an entry that was not dropped.
     dates = {date for date in (names.backup_date(cluster, key) for key in keys) if date}
     with_entry = {date for date in dates if names.backup_entry_key(cluster, date) in keys}
     preserved = {entry.date for entry in remaining.entries} | set(in_flight) | (with_entry - dropped)

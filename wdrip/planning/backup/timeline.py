@@ -69,6 +69,7 @@ class Chain:
         # A snapshot has the state of some time between `taken_at` and `uploaded_at`.
         earliest = self.bases[0].uploaded_at
         ranges = []
+        # `timed` is False for the spans that were recorded with a wrong clock.
         for position, (timed, group) in enumerate(groupby(self.spans, lambda span: span.timed)):
             spans = list(group)
             start = earliest if position == 0 else max(earliest, spans[0].start)
@@ -104,6 +105,7 @@ class Timeline:
         """The chains of all histories, oldest first."""
         chains = []
         for spans in group_consecutive(self.spans):
+            # A snapshot of the revision just before the first delta can be a base too.
             first, last = spans[0].first_revision - 1, spans[-1].last_revision
             snapshots = (entry for entry in reversed(self.snapshots) if entry.history == spans[0].history)
             bases = [entry for entry in snapshots if first <= entry.revision <= last]
@@ -204,6 +206,7 @@ def place_deltas(
 
 
 def _is_clock_right(delta: Delta, previous: Span | None, snapshots: Sequence[BackupEntry]) -> bool:
+    """True if the delta's own times are plausible, judged by the bucket's clock and by earlier revisions."""
     delay = delta.uploaded_at - delta.ended_at
     if delay <= CLOCK_TOLERANCE:
         return delay >= -CLOCK_TOLERANCE
@@ -225,7 +228,8 @@ def resolve_newest(timeline: Timeline, base: BackupEntry) -> PointInTime | None:
     chain = replace(timeline, snapshots=(base,)).find_chain(base.history, base.revision)
     revision, time = (chain.last_revision, chain.end) if chain else (base.revision, base.taken_at)
     warning = ""
-    # A forged delta can name any revision. It stands for no loss once the recording has passed its time.
+    # Later spans mean a loss, with one exception. A forged delta can name any revision, so ignore a damaged
+    # span that is older than `time` and does not directly follow `revision`.
     lost = [
         span
         for span in timeline.list_after(base.history, revision)
@@ -242,6 +246,7 @@ def locate_revision(timeline: Timeline, history: str, revision: int) -> Chain:
     chain = timeline.find_chain(history, revision)
     if chain is not None:
         return chain
+    # For the error, find the last recoverable revision before the requested one.
     reached = [(chain.history, chain.last_revision, chain.end) for chain in timeline.chains]
     reached += [(entry.history, entry.revision, entry.uploaded_at) for entry in timeline.snapshots]
     earlier = [(last, time) for other, last, time in reached if other == history and last < revision]

@@ -60,6 +60,7 @@ def are_workers_old(record: ClusterRecord, rollback: WayBack, machines: Iterable
     if (record.worker_software or record.software) == rollback.new.software:
         return False
     workers = (machine for machine in machines if machine.role == names.ROLE_WORKER)
+    # A worker node runs both releases if they differ only in etcd. It then counts as old.
     return all(runs(record, worker, rollback.old) for worker in workers if runs(record, worker, rollback.new))
 
 
@@ -83,6 +84,7 @@ def record_of_master(record: ClusterRecord, spec: str) -> ClusterRecord:
         return at_launch
     for release in (rollback.old, rollback.new):
         if runs_package(record, spec, names.ROLE_MASTER, release.software):
+            # `made_from` falls back to the current record if it does not know the spec.
             is_known = at_launch.software == release.software
             return at_launch if is_known else record.with_template(template_of(record, rollback, release))
     return at_launch
@@ -110,6 +112,7 @@ def _merge(present: Any, start: Any, end: Any) -> Any:
         return end
     if not all(isinstance(value, Mapping) for value in (present, start, end)):
         return present
+    # `...` stands for a missing key, because None is a valid value.
     merged = {
         key: _merge(present.get(key, ...), start.get(key, ...), end.get(key, ...)) for key in present | end
     }

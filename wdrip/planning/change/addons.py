@@ -91,6 +91,7 @@ def describe_rollout(workload: Mapping[str, Any]) -> tuple[int, str] | None:
     if workload["kind"] == "DaemonSet":
         desired, updated = status.get("desiredNumberScheduled", 0), status.get("updatedNumberScheduled", 0)
     else:
+        # `status.replicas` includes the old pods, so the rollout lasts until they are gone.
         desired, updated = max(spec["replicas"], status.get("replicas", 0)), status.get("updatedReplicas", 0)
     if desired == 0:
         return None
@@ -111,7 +112,8 @@ def plan_rollout_without(
     updated = len(live_pods) - len(outdated)
     all_ready = sum(pod.ready for pod in live_pods) >= daemon_set.wanted
     progress = f"{updated} of {daemon_set.wanted} pods are updated" if updated < daemon_set.wanted else ""
-    return updated, progress, outdated[0] if outdated and all_ready else ""
+    pod_to_evict = outdated[0] if outdated and all_ready else ""
+    return updated, progress, pod_to_evict
 
 
 def addon_tags(package: PackageEntry) -> dict[str, str]:
@@ -130,5 +132,5 @@ def list_other_image_sources(record: ClusterRecord) -> list[PackageEntry]:
         begun = record.change.stages[: record.change.index + 1]
         loaded = [stage.package for stage in begun if stage.kind is StageKind.LOAD_IMAGES and stage.package]
         packages = loaded[-1:]
-    master_tags = record.software and addon_tags(record.software)
+    master_tags = addon_tags(record.software) if record.software else None
     return list({package.key: package for package in packages if addon_tags(package) != master_tags}.values())

@@ -49,19 +49,14 @@ def plan_chain(
     etcd and the runtime follow the package, unless the user has changed their fields.
     Raises InvalidInput for a downgrade, and if a version is unknown or a package is missing.
     """
-    configured = Versions.of_config(record.config)
     running = record.actual or record.asked
-    written = Versions.of_config(desired)
-    changed = {
-        name: value
-        for name, value in written
-        if _bare(value) not in (_bare(getattr(configured, name)), _bare(getattr(running, name)))
-    }
+    changed = _find_changed_versions(record.config, desired, running)
     if not changed:
         return []
     if "runtime" in changed and desired.runtime.name != "containerd":
         raise InvalidInput("runtime.name", f"no package has {desired.runtime.name}", "write containerd")
     _require_upgrade(record, running, changed)
+    # From here on, `changed` has only etcd and the runtime.
     target_version = changed.pop("kubernetes", running.kubernetes).removeprefix("v")
     usable = _usable(packages)
     targets = _choose_targets(running, target_version, usable)
@@ -85,6 +80,18 @@ def list_version_differences(running: Versions, target: PackageEntry) -> list[Di
     ]
 
 
+def _find_changed_versions(
+    present: ClusterConfig, desired: ClusterConfig, running: Versions
+) -> dict[str, str]:
+    """Return the desired versions that are neither configured nor running, by component."""
+    configured = Versions.of_config(present)
+    return {
+        name: value
+        for name, value in Versions.of_config(desired)
+        if _bare(value) not in (_bare(getattr(configured, name)), _bare(getattr(running, name)))
+    }
+
+
 def _bare(version: str) -> str:
     """Return `2.4.3` for `containerd v2.4.3`."""
     return version.removeprefix("containerd ").removeprefix("v")
@@ -104,6 +111,7 @@ def _usable(packages: Sequence[PackageEntry]) -> list[PackageEntry]:
 
 
 def _require_upgrade(record: ClusterRecord, running: Versions, changed: dict[str, str]) -> None:
+    """Raise InvalidInput for a downgrade, a cluster that is too old, or a version that is too new."""
     for name, version in changed.items():
         new, old = _bare(version), _bare(getattr(running, name))
         if parse_version(new) < parse_version(old):
@@ -206,6 +214,7 @@ def _may_join(members: str, newcomer: str) -> bool:
 
 
 def _missing_etcd_error(cluster: str, running: Versions, goal: str) -> InvalidInput:
+    """Return the error that names the next etcd version on the way to `goal`, which no package has."""
     major, number = minor(running.etcd)
     next_minor = _ETCD_BEFORE_NEXT_MINOR.get((major, number + 1), f"{major}.{number + 1}.0")
     needed = next_minor if _may_join(running.etcd, next_minor) else _ETCD_BEFORE_NEXT_MINOR[major, number]

@@ -99,7 +99,7 @@ def complete_config(present: ClusterConfig, written: ClusterConfig) -> ClusterCo
         desired = with_value(desired, "deletionProtection", present.deletion_protection)
     if written.backup.continuous is None:
         desired = with_value(desired, "backup.continuous", present.backup.continuous)
-    # Off is stored as no key, so that 0.4.0 knows the whole policy again.
+    # Store False as a missing key: 0.4.0 does not know the key, and would not understand the policy.
     desired = with_value(desired, "backup.continuous", desired.backup.continuous or None)
     times = filter(None, (present.certificates_after, written.certificates_after))
     return with_value(desired, "certificatesAfter", max(times, default=None))
@@ -221,8 +221,10 @@ def _require_same_network(present: ClusterConfig, desired: ClusterConfig) -> Non
         raise InvalidInput("iaas.zones", problem, "add fewer zones")
     if (old.vpc and old.vpc.id) != (new.vpc and new.vpc.id):
         raise _immutable_field_error("iaas.vpc", "to another VPC", "machines cannot leave their VPC", present)
-    for zone, vswitch in old.vpc.vswitches.items() if old.vpc else ():
-        if new.vpc and new.vpc.vswitches[zone] != vswitch:
+    if old.vpc is None or new.vpc is None:
+        return
+    for zone, vswitch in old.vpc.vswitches.items():
+        if new.vpc.vswitches[zone] != vswitch:
             field, reason = f"iaas.vpc.vswitches.{zone}", "machines have addresses in that vSwitch"
             raise _immutable_field_error(field, f"from {vswitch}", reason, present)
 

@@ -41,6 +41,7 @@ def merge_fields(live: Document, desired: Document, former: Sequence[Document]) 
             continue
         if all(isinstance(item, dict | None) for item in (live.get(key), value, *former_values)):
             former_parts = [old or {} for old in former_values]
+            # A mapping that ends up empty is removed.
             value = merge_fields(live.get(key) or {}, value or {}, former_parts) or None
         if value is None:
             merged.pop(key, None)
@@ -102,8 +103,10 @@ def _unindex_component(component: Document, is_v1beta4: bool) -> Document:
         if items := [item for group in result.pop(key, {}).values() for item in group]:
             result[key] = items
     if is_v1beta4:
+        # v1beta4 has removed this field.
         result.pop("timeoutForControlPlane", None)
     elif "extraArgs" in result:
+        # Before v1beta4, the arguments are a mapping instead of a list.
         result["extraArgs"] = {argument["name"]: argument["value"] for argument in result["extraArgs"]}
     return result
 

@@ -84,13 +84,27 @@ def with_machines(
     """Return the plan with the masters and the pools that its stages replace."""
     rollouts = PlannedRollouts.of(record, plan.stages, plan.template)
     leaders = {member.name for member in memory.last_members if member.leader}
+    # Without a pool's spec, `replaces` is true only for masters. The leader is replaced last.
     masters = sorted(
         (machine for machine in machines if rollouts.replaces(machine, None, memory)),
         key=lambda machine: (machine.node_name in leaders, machine.created, machine.instance_id),
     )
+    pools, unchanged = _plan_pools(rollouts, machines, memory, objects)
+    note = f"node pools without a strategy get the change only on new machines: {abbreviate_list(unchanged)}"
+    notes = [*plan.notes, note] if unchanged else list(plan.notes)
+    master_ids = [machine.instance_id for machine in masters]
+    return plan.model_copy(update={"masters": master_ids, "pools": pools, "notes": notes})
+
+
+def _plan_pools(
+    rollouts: PlannedRollouts, machines: Sequence[MachineState], memory: Memory, objects: StoredObjects | None
+) -> tuple[list[PlannedPool], list[str]]:
+    """Return the pools whose machines are replaced, and the names of those whose outdated machines stay."""
+    if not rollouts.includes(StageKind.ROLL_POOLS):
+        return [], []
     specs = DesiredSpecs.of(rollouts.final)
     pools, unchanged = [], []
-    for name, spec in list_pools(objects) if rollouts.includes(StageKind.ROLL_POOLS) else ():
+    for name, spec in list_pools(objects):
         pool_machines = [machine for machine in machines if machine.node_pool == name]
         if replaced := sum(rollouts.replaces(machine, spec, memory) for machine in pool_machines):
             strategy = spec.strategy or Strategy()
@@ -100,10 +114,7 @@ def with_machines(
             )
         elif any(specs.is_behind_cluster(machine.spec, spec) for machine in pool_machines):
             unchanged.append(name)
-    note = f"node pools without a strategy get the change only on new machines: {abbreviate_list(unchanged)}"
-    notes = [*plan.notes, note] if unchanged else list(plan.notes)
-    master_ids = [machine.instance_id for machine in masters]
-    return plan.model_copy(update={"masters": master_ids, "pools": pools, "notes": notes})
+    return pools, unchanged
 
 
 def require_room_for_tags(tags: Collection[str], objects: StoredObjects | None) -> None:

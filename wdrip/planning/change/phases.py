@@ -39,27 +39,39 @@ def plan_phases(
         # After a rollback, the old masters could not read what the new ones wrote.
         field = _ENCRYPTION if enables_encryption else f"{_ARGUMENTS}.{_ISSUER}"
         raise InvalidInput(field, "cannot change together with a version", "apply the two changes separately")
+    # The first phase has the desired configuration, but still the old encryption setting and issuer.
     first_config = with_fields(desired, present, _ENCRYPTION)
     if old_issuer != new_issuer:
         _require_ordered_issuers(record.kubernetes_version)
-        arguments = {name: value for name, value in _arguments(desired).items() if name != _ISSUER}
-        arguments |= {name: value for name, value in _arguments(present).items() if name == _ISSUER}
-        first_config = with_value(first_config, _ARGUMENTS, arguments)
-    issuers = list(dict.fromkeys((new_issuer, old_issuer, *transition.accepted_issuers)))[
-        : MAX_FORMER_ISSUERS + 1
-    ]
-    reads_encrypted = enables_encryption or transition.reads_encrypted
-    first = Transition(
-        reads_encrypted=reads_encrypted, accepted_issuers=[name for name in issuers if name != old_issuer]
-    )
-    second = Transition(
-        reads_encrypted=reads_encrypted and not enables_encryption, accepted_issuers=issuers[1:]
-    )
+        first_config = with_value(first_config, _ARGUMENTS, _arguments_with_old_issuer(present, desired))
+    first, second = _plan_transitions(transition, old_issuer, new_issuer, enables_encryption)
     purposes = [("can read encrypted Secrets", "encrypt Secrets")] if enables_encryption else []
     if old_issuer != new_issuer:
         purposes.append(("accept the new token issuer", "sign tokens as the new issuer"))
     to_accept, to_use = zip(*purposes, strict=True)
     return [(" and ".join(to_accept), first_config, first), (" and ".join(to_use), desired, second)]
+
+
+def _arguments_with_old_issuer(present: ClusterConfig, desired: ClusterConfig) -> dict[str, str]:
+    arguments = {name: value for name, value in _arguments(desired).items() if name != _ISSUER}
+    return arguments | {name: value for name, value in _arguments(present).items() if name == _ISSUER}
+
+
+def _plan_transitions(
+    current: Transition, old_issuer: str, new_issuer: str, enables_encryption: bool
+) -> tuple[Transition, Transition]:
+    """Return what the masters of each phase accept in addition to what their configuration uses."""
+    newest_first = list(dict.fromkeys((new_issuer, old_issuer, *current.accepted_issuers)))
+    issuers = newest_first[: MAX_FORMER_ISSUERS + 1]
+    first = Transition(
+        reads_encrypted=enables_encryption or current.reads_encrypted,
+        accepted_issuers=[name for name in issuers if name != old_issuer],
+    )
+    second = Transition(
+        reads_encrypted=current.reads_encrypted and not enables_encryption,
+        accepted_issuers=[name for name in issuers if name != new_issuer],
+    )
+    return first, second
 
 
 def token_issuer(config: ClusterConfig) -> str:

@@ -58,6 +58,7 @@ def plan_request(
         baseline = with_value(record, "config.kubernetes.version", record.kubernetes_version)
     differences = list_differences(present, desired) if request.config else []
     chain = plan_chain(baseline, desired, packages, policy)
+    # These differences need no stage, and take effect at once.
     config = with_differences(present, desired, differences, Effect.NOTHING, Effect.SETTING)
     software = record.software or (find_software() if chain and find_software else None)
     are_workers_behind = has_outdated_workers or record.worker_software is not None
@@ -73,6 +74,7 @@ def plan_request(
         upgrades_workers=upgrades_workers,
     )
     if software is not record.software:
+        # The record did not name the masters' package, and `find_software` has found it.
         stages = _with_old_package(stages, software)
     notes = [*_list_notes(desired, differences), *_list_upgrade_notes(record, chain)]
     if chain or upgrades_workers:
@@ -127,6 +129,7 @@ def with_plan_digest(plan: ChangePlan, record: ClusterRecord) -> ChangePlan:
         record.template.model_dump_json(),
         approved.model_dump_json(exclude={"findings", "notes", "premises"}),
     )
+    # The digest is stored as `premises`.
     return plan.model_copy(update={"premises": hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]})
 
 

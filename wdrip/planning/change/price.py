@@ -93,11 +93,11 @@ def plan_fleet(
     def replacement(machine: MachineState, pool: NodePoolSpec) -> BilledMachine:
         infra, zones = pool.infra, zones_for(pool, iaas.all_zones)
         zone = machine.zone_id if machine.zone_id in zones else zones[0]
+        pool_memory = (memory.pools or {}).get(machine.node_pool, PoolMemory())
         if infra.instance_type or not (infra.cpu or infra.memory):
             type_id = infra.instance_type or iaas.instance
-        elif select_outdated(
-            [machine], pool, (memory.pools or {}).get(machine.node_pool, PoolMemory()), None
-        ):
+        elif select_outdated([machine], pool, pool_memory, specs=None):
+            # The pool asks only for a size, and its own spec has changed, so it may get another type.
             type_id = choose_type(machine.node_pool, zone)
         else:
             type_id = machine.instance_type
@@ -112,6 +112,7 @@ def plan_fleet(
         billed = [] if machine.subscribed_until else [kind]
         fleet.present.update(billed)
         if machine.instance_id not in memory.held and rollouts.replaces(machine, pool, memory):
+            # A replacement is billed by the hour, even if the old machine had a subscription.
             billed = [replacement(machine, pool) if pool else BilledMachine.of_master(iaas, zone)]
         fleet.desired.update(billed)
     return fleet
@@ -127,7 +128,9 @@ def add_up(
     known = [quote for quote in network.values() if quote]
     currencies = {quote.currency for quote in (*quotes.values(), *known)}
     if len(currencies) != 1:
-        return unknown_price("the cloud quotes several currencies" if currencies else "the cloud quotes none")
+        return unknown_price(
+            "the cloud quotes several currencies" if currencies else "the cloud quotes no prices"
+        )
 
     def total(machines: Counter[BilledMachine]) -> float:
         amounts = [quotes[kind].amount * count for kind, count in machines.items()]

@@ -87,7 +87,8 @@ def _compare_components(old: ApiInventory, new: ApiInventory, findings: _Finding
             continue
         subject = _describe_component(name)
         may_be_sandbox_error = name not in _ESSENTIAL and not _UNKNOWN_SETTING.search(error)
-        if old.components.get(name) and may_be_sandbox_error:
+        old_error = old.components.get(name)
+        if old_error and may_be_sandbox_error:
             findings.not_rehearsed.append(f"{subject}, which fails in a sandbox with both versions: {error}")
         else:
             findings.failures.append(f"{subject} does not start: {error}")
@@ -100,7 +101,8 @@ def _describe_component(name: str) -> str:
 def _find_prefix(resource: str, inventory: ApiInventory) -> str:
     """Return the prefix of the resource's keys in etcd."""
     plural, _, group = resource.partition(".")
-    return f"{group}/{plural}" if resource in inventory.conversions else _PREFIXES.get(resource, plural)
+    is_custom = resource in inventory.conversions
+    return f"{group}/{plural}" if is_custom else _PREFIXES.get(resource, plural)
 
 
 def _compare_keys(old: ApiInventory, new: ApiInventory, findings: _Findings) -> None:
@@ -124,6 +126,7 @@ def _compare_keys(old: ApiInventory, new: ApiInventory, findings: _Findings) -> 
 
 def _compare_lists(old: ApiInventory, new: ApiInventory, findings: _Findings) -> None:
     for name, error in sorted(new.unreadable.items()):
+        # `_report_unreachable` reports these as not rehearsed.
         if new.conversions.get(name) == "Webhook" and "conversion webhook" in error:
             continue
         if name in old.unreadable:

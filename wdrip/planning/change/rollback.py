@@ -10,7 +10,7 @@ from datetime import datetime
 from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.plan import ChangePlan
-from wdrip.models.backup.index import BackupIndex
+from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.change.change import Change, ChangeStage, StageKind
 from wdrip.models.change.template import Template
 from wdrip.models.change.way_back import Release, WayBack
@@ -79,24 +79,8 @@ def plan_rollback(
     if backup is None:
         problem = f"{name} has no old master left, and no good backup of {target}"
         raise InvalidInput("--back", problem, f"see `wdrip get -r backup {name} -o wide`")
-    notes = [
-        f"no old master is left: the control plane can be rolled back only from backup {backup.date}, "
-        "in a recovery that you approve separately",
-        f"the recovery loses {describe_loss(backup, now, None)}",
-        "the recovery also stops every pod newer than the backup, such as those on replaced worker nodes",
-        *([f"the backup is kept until {rollback.until:%Y-%m-%d %H:%M} UTC"] if rollback.until else []),
-    ]
-    stages = [] if are_workers_old(record, rollback, machines) else [_roll_back_pools(record, rollback)]
-    if is_changing and not stages:
-        notes.append(
-            f"if the API server is down, recover at once: wdrip recover {name} --backup {backup.date}"
-        )
-    if is_changing:
-        # The rollback ends the running upgrade, which may have configured kubeadm for its next version.
-        stages.insert(0, ChangeStage(kind=StageKind.WRITE_CONFIG, title="Configure kubeadm for the masters"))
-    # The rollback overwrites the last change in the record, so it takes over the pending stages.
-    stages += list_pending_stages(record) if stages else []
-    return plan.model_copy(update={"stages": stages, "restores": backup.date, "notes": notes})
+    fields = _restore_masters(record, rollback, machines, backup, now, is_changing=is_changing)
+    return plan.model_copy(update=fields)
 
 
 def plan_finalize(record: ClusterRecord, machines: Sequence[MachineState]) -> ChangePlan:
@@ -122,6 +106,7 @@ def plan_roll_forward(plane: ControlPlane) -> Act | None:
     if record.software != rollback.old.software or not changes_format(rollback):
         return None
     voter_machines = [master.machine for master in plane.masters if master.is_voter]
+    # A member without a machine may be an old master that ECS does not list.
     if not voter_machines or plane.orphaned_members:
         return None
     if not all(runs(record, machine, rollback.new) for machine in voter_machines):
@@ -173,6 +158,37 @@ def _replace_masters(record: ClusterRecord, rollback: WayBack, *, has_old_voter:
         "stages": [*stages, *list_pending_stages(record)],
         "notes": ["machines are replaced one after the other, and no write is lost"],
     }
+
+
+def _restore_masters(
+    record: ClusterRecord,
+    rollback: WayBack,
+    machines: Sequence[MachineState],
+    backup: BackupEntry,
+    now: datetime,
+    *,
+    is_changing: bool,
+) -> dict[str, object]:
+    """Return the plan's fields for a rollback that recovers the control plane from a backup."""
+    notes = [
+        f"no old master is left: the control plane can be rolled back only from backup {backup.date}, "
+        "in a recovery that you approve separately",
+        f"the recovery loses {describe_loss(backup, now, None)}",
+        "the recovery also stops every pod newer than the backup, such as those on replaced worker nodes",
+        *([f"the backup is kept until {rollback.until:%Y-%m-%d %H:%M} UTC"] if rollback.until else []),
+    ]
+    stages = [] if are_workers_old(record, rollback, machines) else [_roll_back_pools(record, rollback)]
+    if is_changing and not stages:
+        notes.append(
+            f"if the API server is down, recover at once: wdrip recover {record.name} --backup {backup.date}"
+        )
+    if is_changing:
+        # The rollback ends the running upgrade, which may have configured kubeadm for its next version.
+        stages.insert(0, ChangeStage(kind=StageKind.WRITE_CONFIG, title="Configure kubeadm for the masters"))
+    if stages:
+        # The rollback overwrites the last change in the record, so it takes over the pending stages.
+        stages += list_pending_stages(record)
+    return {"stages": stages, "restores": backup.date, "notes": notes}
 
 
 def _roll_back_pools(record: ClusterRecord, rollback: WayBack) -> ChangeStage:

@@ -65,6 +65,7 @@ def _may_break_joins(plane: ControlPlane, change: Change) -> bool:
         and attempt.finished >= change.stage_started
         for attempt in plane.memory.attempts
     )
+    # A stage without a template catches up with a record that was already switched, as in a rollback.
     return has_failed or stage.template is None
 
 
@@ -82,6 +83,7 @@ class _Stage:
             if kind is StageKind.ROLL_MASTERS:
                 return self._follow(masters_rollout(self.plane))
             return self._follow(pools_rollout(self.plane, pools))
+        # A running change has a message only if a stop was requested.
         if self.change.phase is ChangePhase.RUNNING and self.change.message:
             return self._stop(self.change.message)
         if kind is StageKind.REHEARSE:
@@ -92,7 +94,9 @@ class _Stage:
         """Finish the stage, stop the change, or wait, depending on the rollout's status."""
         if rollout.done and not rollout.failure:
             return self._back_up_new_masters() or self._act(StepKind.FINISH_STAGE)
-        if why := self.change.message or (rollout.failure and f"{self.stage.title}: {rollout.failure}"):
+        stop_request = self.change.message
+        if stop_request or rollout.failure:
+            why = stop_request or f"{self.stage.title}: {rollout.failure}"
             # Roll back only while an old master is left: after that, etcd may have upgraded its data.
             return self._stop(why, self.change.previous if rollout.outdated else None)
         if rollout.held:
@@ -111,6 +115,7 @@ class _Stage:
         return backup_first(self.plane, "", "the change continues", dead=True)
 
     def _back_up(self) -> Act | Wait:
+        """Finish the stage BackUp with a fresh backup, or stop the change after MAX_TRIES failures."""
         attempts = self.plane.memory.tried("", (StepKind.BACK_UP,), self.change.started)[-MAX_TRIES:]
         if len(attempts) == MAX_TRIES and all(attempt.outcome is Outcome.FAILED for attempt in attempts):
             return self._stop(f"{self.stage.title}: {attempts[-1].detail}")

@@ -44,6 +44,7 @@ def list_stages(
     """
     effects = {difference.effect for difference in differences}
     pending = _find_pending_kinds(record)
+    # `config` accumulates the differences, so that each stage's template includes those of earlier stages.
     config = record.config
     stages: list[ChangeStage] = []
     for effect, kind, title in (
@@ -59,11 +60,7 @@ def list_stages(
         config = with_fields(config, desired, *VERSIONS)
         upgrade = [FINISH_CONTROL_PLANE] if StageKind.FINISH_CONTROL_PLANE in pending else []
         upgrade += _list_upgrade(record, config, chain, rehearse)
-        # Move the first rehearsal to the front, so that nothing changes before it has passed.
-        rehearsal = next((stage for stage in upgrade[:2] if stage.kind is StageKind.REHEARSE), None)
-        stages += [stage for stage in upgrade if stage is not rehearsal]
-        if rehearsal:
-            stages.insert(0, rehearsal)
+        stages = _append_upgrade(stages, upgrade)
     elif effects & {Effect.MASTERS, Effect.MACHINES} or has_outdated_masters:
         stages.append(_BACK_UP)
         for purpose, phase, transition in phases or [("", config, None)]:
@@ -116,6 +113,15 @@ def _find_pending_kinds(record: ClusterRecord) -> set[StageKind]:
         lambda stage: stage.kind in (FINISH_CONTROL_PLANE.kind, UPDATE_ADDONS.kind), remaining
     )
     return {stage.kind for stage in (*pending, *list_pending_stages(record)) if stage.template is None}
+
+
+def _append_upgrade(stages: list[ChangeStage], upgrade: list[ChangeStage]) -> list[ChangeStage]:
+    """Join the lists, with the first rehearsal at the front, so that nothing changes before it has passed."""
+    # A pending FinishControlPlane may precede it. A later rehearsal needs the data of the steps before it.
+    rehearsal = next((stage for stage in upgrade[:2] if stage.kind is StageKind.REHEARSE), None)
+    if rehearsal is None:
+        return [*stages, *upgrade]
+    return [rehearsal, *stages, *(stage for stage in upgrade if stage is not rehearsal)]
 
 
 def _list_upgrade(

@@ -73,6 +73,7 @@ def find_problems(
         for name, kind in required_kinds.items()
         if not any((addon.kind, addon.name) == (kind, name) for addon in existing)
     ]
+    # A required add-on needs one pod, even if it is scaled to zero.
     problems = (
         _find_problem(addon, pods, ready_nodes, min_pods=int(required_kinds.get(addon.name) == addon.kind))
         for addon in existing
@@ -146,6 +147,7 @@ def describe_create_failure(messages: Sequence[str], remedy: str) -> str:
 
 
 def _join_within(messages: Sequence[str], limit: int) -> str:
+    """Join the first few messages into at most `limit` characters, and count the others."""
     listed = messages[:MAX_LISTED_ADDONS]
     more = f"; {len(messages) - len(listed)} more" if len(messages) > len(listed) else ""
     # Each gets an equal share, so that a long reason does not hide another add-on's name.
@@ -230,6 +232,7 @@ def _find_problem(
 
 
 def _find_pod_problem(addon: Addon, pod: AddonPod, ready_nodes: Collection[str]) -> AddonProblem:
+    """Explain why a pod is unhealthy: it is unscheduled, its Node is down, or a container is not Ready."""
     if not pod.node:
         return AddonProblem(addon.title, pod.unscheduled or "has no node yet", pod.name)
     if pod.ready or (not pod.containers and pod.node not in ready_nodes):

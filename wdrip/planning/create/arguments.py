@@ -158,6 +158,7 @@ def require_kubelet_fields(config: ClusterConfig, version: str) -> None:
             raise InvalidInput(field, problem, _suggest(name, known))
         _require_duration(name, value)
         kind = known[name]
+        # In Python, a bool is also an int.
         if not isinstance(value, _TYPES[kind]) or (isinstance(value, bool) and kind != kinds.BOOLEAN):
             raise InvalidInput(field, f"must be {kind}", "see the reference of KubeletConfiguration")
         if isinstance(value, dict):
@@ -245,7 +246,7 @@ def require_valid_offline(config: ClusterConfig) -> None:
     """Raise InvalidInput for what every package of the requested minor version would reject."""
     kubernetes = config.kubernetes
     version = f"v{kubernetes.version.removeprefix('v')}"
-    # Only the package knows which arguments a component has.
+    # Only the package knows which arguments a component has, so treat all configured ones as known.
     known = {
         API_SERVER: kubernetes.api_server.extra_args,
         CONTROLLER_MANAGER: kubernetes.controller_manager.extra_args,

@@ -76,7 +76,9 @@ def _list_overlaps(
     for field, cidr in (("podcidr", pods), ("svccidr", services)):
         if block := next((block for block in ranges if block.overlaps(cidr)), None):
             free = find_free_range(cidr.prefixlen, taken)
-            taken += [free] if free else []
+            if free:
+                # Do not suggest the same range for pods and Services.
+                taken.append(free)
             remedy = f"choose another range, such as {free}" if free else "choose a smaller range"
             yield InvalidInput(f"network.{field}", f"{cidr} overlaps {block} of {vpc.id}", remedy)
 
@@ -103,5 +105,6 @@ def vswitch_ranges(vpc: IPv4Network, zones: Sequence[str]) -> dict[str, IPv4Netw
     """Return each zone's range. Appending a zone changes no earlier range. Raises ValueError for too many."""
     if len(zones) > MAX_ZONES:
         raise ValueError(f"{len(zones)} zones; at most {MAX_ZONES} have room in a VPC")
-    prefix = max(VSWITCH_PREFIX, vpc.prefixlen + (MAX_ZONES - 1).bit_length())
+    zone_bits = (MAX_ZONES - 1).bit_length()
+    prefix = max(VSWITCH_PREFIX, vpc.prefixlen + zone_bits)
     return dict(zip(zones, vpc.subnets(new_prefix=prefix), strict=False))

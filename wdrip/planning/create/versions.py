@@ -135,6 +135,7 @@ def _no_package_error(
 ) -> InvalidInput:
     """Return an error that lists the available packages. build: the version to suggest building."""
     command = f"`wdrip build --kubernetes {build} --upload`"
+    # The placeholder VERSION has an empty minor version.
     if build.rpartition(".")[0] not in ("", *BUILT_MINORS):
         command = f"`wdrip build --kubernetes VERSION --upload`, which has {', '.join(BUILT_MINORS)}"
     if not packages:
@@ -184,5 +185,6 @@ def list_addon_builds(config: ClusterConfig, packages: Collection[str]) -> list[
     Raises InvalidInput if the Kubernetes version is too old for one.
     """
     enabled = enabled_addons(config.addons)
+    # Pass every package as present, so that only the Kubernetes version is checked.
     require_addons(config, config.kubernetes.version, [addon.package for addon in enabled])
     return [addon for addon in enabled if addon.package not in packages]

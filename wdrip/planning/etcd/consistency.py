@@ -60,6 +60,7 @@ def update_comparisons(memory: Memory, observation: ClusterObservation) -> tuple
         problem = f"the data of {' and '.join(names)} differs"
     result = Comparison(first=observation.at, last=observation.at, problem=problem)
     if history and history[-1].problem == result.problem:
+        # A repeated result extends the period of the last entry.
         return (*history[:-1], result.model_copy(update={"first": history[-1].first}))
     return (*history, result)[-MAX_COMPARISONS:]
 
@@ -71,6 +72,7 @@ def find_differing_members(hashes: Mapping[str, DataHash]) -> frozenset[str]:
     """
     if not hashes:
         return frozenset()
+    # Hashes are comparable only between members that have compacted up to the same revision.
     [(common_compaction, _)] = Counter(data.compacted for data in hashes.values()).most_common(1)
     comparable = {member: data.hash for member, data in hashes.items() if data.compacted == common_compaction}
     [(common_hash, count), *others] = Counter(comparable.values()).most_common()

@@ -169,6 +169,7 @@ def _project_promotion(votes: Sequence[EtcdMember], subject: EtcdMember | None) 
         return Projection(False, f"learner {_describe_member(subject)} is not healthy")
     if len(votes) == 1:
         return Projection(True, "both members are healthy; with 2 voters, etcd tolerates no failure")
+    # Assume the worst: the new voter fails right after its promotion.
     return _project_counts(len(votes) + 1, len(healthy(votes)))
 
 

@@ -40,6 +40,7 @@ class PlannedMessage:
         return Delivery(sent=max(self.last, self.before.sent), recent=tuple(recent[-STORM_MESSAGES:]))
 
     def failed(self, now: datetime) -> Delivery:
+        """Return the receiver's state after a failed attempt, with the time of the next one."""
         failures = self.before.failures + 1
         changes = {"tried": self.last, "failures": failures, "retry_at": now + retry_delay(failures)}
         return self.before.model_copy(update=changes)
@@ -64,6 +65,7 @@ def plan_message(receiver: Receiver, task: PublishTask, now: datetime) -> Planne
     ]
     if not notices or not receiver.covers(task.cluster.name):
         return PlannedMessage((), delivery, newest_number)
+    # `task.last` means that the workflow is about to end, so it cannot send a summary later.
     due = _find_due_time(notices, delivery, is_final=task.last)
     if due is not None and due > now:
         return PlannedMessage((), delivery, newest_number, due)
@@ -89,6 +91,7 @@ def _is_superseded(notice: Notice, task: PublishTask) -> bool:
 def _find_due_time(notices: list[Notice], delivery: Delivery, *, is_final: bool) -> datetime | None:
     """Return when the notices may be sent, after a failure or many recent messages; None means now."""
     if delivery.retry_at is not None:
+        # An urgent notice skips the backoff, but only for its first attempt.
         untried = (notice.event for notice in notices if notice.number > delivery.tried)
         is_urgent = any(event.kind is EventKind.APPROVAL_NEEDED or is_final for event in untried)
         return None if is_urgent else delivery.retry_at

@@ -121,7 +121,7 @@ def _rank(item: Item) -> tuple[bool, bool, bool, float]:
     """Return the sort key: approvals, other problems, failures, then good news; the newest first."""
     event = item.event
     is_approval = event.kind is EventKind.APPROVAL_NEEDED and not event.resolved
-    # "Well again" comes before the failures that preceded it.
+    # "The cluster is well again" is not minor news: it comes before the failures that preceded it.
     is_cluster_health = event.kind is EventKind.UNHEALTHY and not event.subject
     is_minor = event.is_good and not is_cluster_health
     return not is_approval, is_minor, event.kind.is_operation or event.resolved, -event.at.timestamp()

@@ -77,7 +77,9 @@ def measure_observation(cluster: str, plane: ControlPlane, stored_masters: int |
         yield Sample(names.METRIC_CERTIFICATE_EXPIRY, first.timestamp(), labels)
     if ca_expiry := find_ca_expiry(certificates):
         yield Sample(names.METRIC_CA_EXPIRY, ca_expiry.timestamp(), labels)
-    for pool in (observation.node_pools or ()) if plane.nodes_readable else ():
+    if not plane.nodes_readable:
+        return
+    for pool in observation.node_pools or ():
         machines = classify_machines(plane, pool.name)
         size = 0 if pool.deleting else effective_size(plane, pool)
         yield Sample(names.METRIC_POOL_DESIRED, size, {**labels, "pool": pool.name})

@@ -98,6 +98,7 @@ def find_unhealthy(plane: ControlPlane) -> Problem | None:
 
 
 def _check_control_plane(plane: ControlPlane) -> Iterator[tuple[str, str]]:
+    """Yield the reason and the message of each problem of the API server, etcd and the masters."""
     observation, members = plane.observation, plane.members
     if observation.api is Health.UNHEALTHY:
         yield Reason.API_UNREACHABLE, "the API server is down"
@@ -159,6 +160,7 @@ def _find_circuit_breaker(decisions: Sequence[Decision]) -> Problem | None:
 
 
 def _find_wait(decisions: Sequence[Decision], reasons: Sequence[str]) -> Wait | None:
+    """Return a wait that has one of the reasons, preferring the earlier reasons."""
     waits = [decision for decision in decisions if isinstance(decision, Wait)]
     return next((wait for reason in reasons for wait in waits if wait.reason_code == reason), None)
 

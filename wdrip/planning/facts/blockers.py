@@ -56,13 +56,13 @@ def find_problems(observation: ClusterObservation, memory: Memory) -> tuple[Obst
 def describe_controllers(observation: ClusterObservation, memory: Memory) -> str:
     """Say which of controller manager and scheduler is stalled, and why the last restart failed."""
     stalled = leases.describe_stalled(observation, memory)
-    return stalled and _with_failure(stalled, StepKind.RESTART_CONTROLLERS, observation, memory)
+    return _with_failure(stalled, StepKind.RESTART_CONTROLLERS, observation, memory) if stalled else ""
 
 
 def describe_damage(observation: ClusterObservation, memory: Memory) -> str:
     """Say which objects needed by `kubeadm join` are damaged, and why the last repair failed."""
     damage = observation.join_problem
-    return damage and _with_failure(damage, StepKind.REPAIR_JOINS, observation, memory)
+    return _with_failure(damage, StepKind.REPAIR_JOINS, observation, memory) if damage else ""
 
 
 def why_joins_fail(observation: ClusterObservation, memory: Memory) -> str:

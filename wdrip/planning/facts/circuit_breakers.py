@@ -145,6 +145,7 @@ def circuit_breaker_for_gone(
     for machine in gone_in_pool:
         if pool and machine.zone in disrupted:
             return _tripped_wait(disrupted[machine.zone], "Nodes", machine.since)
+    # Each scope has a name for the message, and a test of whether a pool belongs to it.
     scopes: list[tuple[str, Callable[[str], bool]]] = [
         (f"pool {pool}" if pool else "the masters", lambda group: group == pool)
     ]
@@ -206,4 +207,5 @@ def throttled_until(
     allowed = max(REPLACEMENTS_PER_HOUR, size // 10)
     if len(replaced_at) < allowed:
         return None
+    # When this replacement is an hour old, the count falls below the limit.
     return sorted(replaced_at.values())[-allowed] + RECENT

@@ -121,7 +121,8 @@ class ControlPlane:
         master_set = self.observation.master_set
         if master_set is None:
             return None
-        if not 0 < master_set.replicas < self.memory.masters_scaled_from:
+        was_lowered = 0 < master_set.replicas < self.memory.masters_scaled_from
+        if not was_lowered:
             return master_set.replicas
         held = [
             master.machine for master in self.masters if master.is_voter and self.why_held(master.machine)
@@ -405,6 +406,7 @@ class ControlPlane:
         reasons = dict(self._faults)
         if not any(reasons.values()):
             reasons |= self._choose_planned_replacement(reasons.keys())
+        # The hourly limit does not apply to the masters that a change replaces or gives up.
         unthrottled = {*self.outdated.failed, *(id_ for id_, why in reasons.items() if why == _OUTDATED)}
         return {
             master.id: reasons[master.id]
@@ -441,6 +443,7 @@ class ControlPlane:
         else:
             return {}
         for event in events:
+            # Skip a master that cannot be drained. It is healed after the maintenance, if necessary.
             if len(list_failed_drains(self.memory, event.instance_id)) < MAX_TRIES:
                 return {event.instance_id: event.describe()}
         outdated = self.outdated.choose(candidates)
@@ -453,7 +456,9 @@ class ControlPlane:
     def replaces_broken_master(self, new: Master | None = None) -> bool:
         """True if a joining master, or else the next one to be launched, replaces a broken or lost one."""
         older = self.masters[: self.masters.index(new)] if new else self.masters
-        return sum(not self._faults.get(master.id) for master in older) < self.memory.masters_reached
+        working = sum(not self._faults.get(master.id) for master in older)
+        # Only masters beyond the number that the cluster once had are a scale-up.
+        return working < self.memory.masters_reached
 
     def is_replaced_as_outdated(self, master: Master) -> bool:
         """True if a change replaces the master although nothing is wrong with it."""
@@ -476,10 +481,8 @@ class ControlPlane:
         broken = next((master for master in to_remove if self._is_broken(master)), None)
         if broken is not None or not to_remove or self.desired_masters is None:
             return broken
-        staying = {master.id for master in self.serving_masters} - {
-            *self.to_replace,
-            *self.outdated.unchecked,
-        }
+        serving = {master.id for master in self.serving_masters}
+        staying = serving - set(self.to_replace) - self.outdated.unchecked
         return to_remove[0] if len(staying) >= self.desired_masters else None
 
     def _is_broken(self, master: Master) -> bool:
@@ -520,6 +523,7 @@ class ControlPlane:
         last = self.memory.last(
             master.id, StepKind.REMOVE_MEMBER, StepKind.JOIN_ETCD, StepKind.REPLACE_SYSTEM_DISK
         )
+        # A removal by healing has the group MASTERS. One by a scale-down has no group.
         removed_for_disk = last is not None and last.step is StepKind.REMOVE_MEMBER and last.group == MASTERS
         tried = self.recent_attempts(master.id, StepKind.REPLACE_SYSTEM_DISK)
         needed = self.desired_masters is not None and len(self.masters) <= self.desired_masters

@@ -71,7 +71,8 @@ def confirmed_members(
         and any(runs_on(member, machine) for member in members)
         for machine in masters
     )
-    # Launching a master changes nothing in etcd, and may be tried for days while no zone has stock.
+    # Missing masters need no query: a launch changes nothing in etcd, and may be tried for days while no zone
+    # has stock.
     is_one_to_one = len(masters) == len(members)
     no_surplus = is_one_to_one and master_set is not None and len(masters) <= master_set.replicas
     return members if confirmed and no_surplus and not must_query_masters(memory, at) else None

@@ -97,6 +97,7 @@ class MachineInventory:
         known: dict[str, _Facts] = {}
         for instance, facts in self._list_known_facts():
             known.setdefault(instance, {}).update({name: value for name, value in facts.items() if value})
+        # A Node or member that wdrip did not name has an empty instance id.
         return {instance: facts for instance, facts in known.items() if instance}
 
     def _list_known_facts(self) -> Iterator[tuple[str, _Facts]]:
@@ -117,9 +118,8 @@ class MachineInventory:
         yield from self._list_launched()
         for instance, machine in self.memory.machines.items():
             recent = machine.seen > self.at - LOOKUP_PERIOD
-            if (
-                recent and not symptoms.was_removed_by_wdrip(self.memory, instance)
-            ) or instance in referenced:
+            may_exist = recent and not symptoms.was_removed_by_wdrip(self.memory, instance)
+            if may_exist or instance in referenced:
                 yield instance, vars(machine)
 
     def _list_launched(self) -> Iterator[tuple[str, _Facts]]:
@@ -169,6 +169,7 @@ def _fill_in(machine: MachineState, known: Mapping[str, _Facts]) -> MachineState
     lacks_role_or_pool = not machine.role or (machine.role == names.ROLE_WORKER and not machine.node_pool)
     if not lacks_role_or_pool and machine.is_confirmed:
         return machine
+    # BY_ID marks the machine as one whose tags must be restored.
     role = machine.role or facts.get("role", "")
     pool = machine.node_pool or (facts.get("node_pool", "") if role == names.ROLE_WORKER else "")
     return machine.model_copy(update={"role": role, "node_pool": pool, "discovery": Discovery.BY_ID})

@@ -87,6 +87,7 @@ class OutdatedMasters:
         if self._rollout_started is None or self.failure:
             return None
         allowed = (master for master in self.voters if master.id in candidates)
+        # A removal begins at the load balancer. In a tie, `min` takes the first master, which is the oldest.
         return min(allowed, key=lambda master: (master.is_backend, master.is_leader), default=None)
 
     @cached_property

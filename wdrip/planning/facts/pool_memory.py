@@ -38,8 +38,9 @@ def _pool_memory(
     pool: NodePoolState, observed: PoolObservation, before: PoolMemory | None, machines: int, at: datetime
 ) -> PoolMemory:
     limit = pool.spec.autoscaling.max if pool.spec.autoscaling else pool.desired
-    # If the autoscaler made no decision, e.g. because pods cannot be listed, the previous list still holds.
-    in_vain = before.in_vain if before and before.shape == pool.spec_digest else ()
+    # `in_vain` lists the pending pods that a new machine did not help. It holds until the autoscaler decides
+    # again, or until the spec's digest (`shape`) changes.
+    unhelped_pods = before.in_vain if before and before.shape == pool.spec_digest else ()
     unready_since = (before.unready_since if before else None) or at
     return PoolMemory(
         generation=pool.generation,
@@ -50,7 +51,7 @@ def _pool_memory(
         measured=observed.allocatable,
         changed=observed.spec_changed,
         opened=observed.newest_schedulable,
-        in_vain=in_vain,
+        in_vain=unhelped_pods,
         first_spec=(before.first_spec if before else "") or pool_digest(pool.spec),
         first_marks=(before.first_marks if before else "") or pool.spec.marks.text,
         size=before.size if before and pool.spec.autoscaling else None,
@@ -66,8 +67,10 @@ def _pool_memory(
 def _count_requested_removals(before: PoolMemory, limit: int, machines: int) -> int | None:
     """Count the surplus machines that are due to a user lowering the pool's size; None if unknown."""
     surplus = max(machines - limit, 0)
+    # If the limit is zero, a user has asked for the removal of every machine.
     if not surplus or not limit:
         return surplus
+    # An unknown count stays unknown until the limit is seen to fall.
     if before.size_limit is None or (before.ordered_removals is None and before.size_limit <= limit):
         return None
     removed = max(before.machines - machines, 0)
@@ -86,4 +89,5 @@ def _update_stall(
     if wait is not None and wait.until is not None and at >= wait.until:
         return Stall(at=evicted.since, message=wait.message)
     has_recovered = observed.workloads_ready and evicted.after_deletion
-    return None if before and before.at == evicted.since and has_recovered else before
+    is_same_drain = before is not None and before.at == evicted.since
+    return None if is_same_drain and has_recovered else before

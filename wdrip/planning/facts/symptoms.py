@@ -12,7 +12,15 @@ from wdrip import names
 from wdrip.models.observation.cluster import ClusterObservation, Discovery, MachineState
 from wdrip.models.observation.workload import PoolObservation
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import RETENTION, KnownMachine, Memory, Outcome, PoolMemory, Reclaim
+from wdrip.models.reconcile.memory import (
+    RETENTION,
+    CertificateEnd,
+    KnownMachine,
+    Memory,
+    Outcome,
+    PoolMemory,
+    Reclaim,
+)
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import last_comparison, update_comparisons
 from wdrip.planning.facts import leases
@@ -83,15 +91,7 @@ def refresh_memory(
     machines = _update_machines(memory, observation)
     joined = _update_joined(memory, observation, machines, setup_time)
     first_seen = _update_first_seen(memory, observation, machines, joined)
-    differing_ids, compared_at = last_comparison(memory, observation.members or ())
-    comparison_failed = memory.comparison_failed
-    if observation.different_members is not None:
-        differing_ids, compared_at, comparison_failed = observation.different_members, observation.at, False
-    elif observation.comparison_failed:
-        compared_at, comparison_failed = observation.at, True
-    addons = memory.addons
-    if observation.addons is not None:
-        addons = {name: name in observation.addons for name in sorted({*addons, *observation.addons})}
+    differing_ids, compared_at, comparison_failed = _update_last_comparison(memory, observation)
     return memory.at(observation.at).model_copy(
         update={
             "machines": machines,
@@ -111,15 +111,41 @@ def refresh_memory(
             "data_compared": compared_at,
             "comparison_failed": comparison_failed,
             "comparisons": update_comparisons(memory, observation),
-            "certificates": {
-                machine: certificate
-                for machine, certificate in {**memory.certificates, **observation.certificates}.items()
-                if machine in machines and machines[machine].seen == observation.at
-            },
-            "addons": addons,
+            "certificates": _update_certificates(memory, observation, machines),
+            "addons": _update_addons(memory, observation),
             "pools": update_pools(memory, observation, pools),
         }
     )
+
+
+def _update_last_comparison(
+    memory: Memory, observation: ClusterObservation
+) -> tuple[tuple[str, ...], datetime | None, bool]:
+    """Return the etcd members whose data differs, when they were last compared, and whether that failed."""
+    if observation.different_members is not None:
+        return observation.different_members, observation.at, False
+    differing_ids, compared_at = last_comparison(memory, observation.members or ())
+    if observation.comparison_failed:
+        return differing_ids, observation.at, True
+    return differing_ids, compared_at, memory.comparison_failed
+
+
+def _update_certificates(
+    memory: Memory, observation: ClusterObservation, machines: Mapping[str, KnownMachine]
+) -> dict[str, CertificateEnd]:
+    """Return the latest known certificate expiry of each master that still exists."""
+    return {
+        machine: certificate
+        for machine, certificate in {**memory.certificates, **observation.certificates}.items()
+        if machine in machines and machines[machine].seen == observation.at
+    }
+
+
+def _update_addons(memory: Memory, observation: ClusterObservation) -> dict[str, bool]:
+    """Return every add-on that the cluster has had, and whether it still exists."""
+    if observation.addons is None:
+        return memory.addons
+    return {name: name in observation.addons for name in sorted({*memory.addons, *observation.addons})}
 
 
 def _update_first_seen(
@@ -135,11 +161,13 @@ def _update_first_seen(
 
     current = list(leases.lease_symptoms(observation))
     digest = _lease_digest_symptom(observation)
+    # The leases come first, because a Node whose lease has stopped counts as not Ready below.
     marked = leases.mark_stopped(observation, with_times([*current, *digest]))
     current += [
         *_find_symptoms(marked, frozenset(joined)),
         *_gone_symptoms(memory, observation, machines, joined),
     ]
+    # The digest changes with every renewal, so record it only while stale data could mislead a planner.
     if current or _has_machine_without_node(observation):
         current += digest
     return with_times(current)
@@ -148,6 +176,7 @@ def _update_first_seen(
 def _update_mounted_claims(
     memory: Memory, observation: ClusterObservation, machines: Mapping[str, KnownMachine]
 ) -> dict[str, tuple[str, ...]]:
+    """Return, by Node, the claims that only a mount ties to it. An unread Node keeps its last claims."""
     observed = {
         node: tuple(volume.claim for volume in data.volumes if volume.by_mount)
         for node, data in observation.node_data.items()
@@ -274,6 +303,7 @@ def _update_machines(memory: Memory, observation: ClusterObservation) -> dict[st
     ]
     newest = sorted(absent, key=lambda item: (item[1].seen, item[0]))[-MAX_ABSENT:]
     machines = {**dict(newest), **existing}
+    # `_known_machine` marks every reclaim as ANNOUNCED. Those that a step has dealt with are HANDLED.
     handled = {attempt.subject for attempt in memory.attempts if attempt.is_reclaim}
     handled |= {instance for instance, known in memory.machines.items() if known.reclaim is Reclaim.HANDLED}
     return machines | {

@@ -142,6 +142,7 @@ def is_orphaned(node_name: str, machines: Mapping[str, str]) -> bool:
     machines: the private address by instance id. An empty address matches every Node of that instance.
     """
     instance, address = instance_of(node_name), address_of(node_name)
+    # An unknown instance gives None, so its Node is orphaned too.
     return bool(instance) and machines.get(instance) not in ("", address)
 
 

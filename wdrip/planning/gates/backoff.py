@@ -40,6 +40,7 @@ def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memor
     count = max(repeated, 1)
     if before is not None:
         ran_again = any(attempt.finished > before.at for attempt in memory.attempts)
+        # If neither the attempts nor the workflow show a new run, this repetition is already counted.
         if not ran_again and repeated <= before.count:
             return memory
         count = before.count + 1
@@ -85,11 +86,14 @@ class Pacer:
         repeat = self.plane.memory.repeats.get(digest := _digest(decision.key))
         if repeat is not None:
             self.pending.add(digest)
+        # The steps that need a backup are those that affect etcd, unless they run on a worker node.
         changes_etcd = decision.step.traits.needs_backup and not decision.target.node_pool
         failure = self._last_failure(decision)
         until = max(self._repeat_at(decision, repeat), self._retry_at(decision, failure))
         if until <= self.plane.at:
-            return self._unobserved_etcd_change if changes_etcd and self._unobserved_etcd_change else decision
+            if changes_etcd and self._unobserved_etcd_change:
+                return self._unobserved_etcd_change
+            return decision
         wait = _wait_for_backoff(decision, until, repeat, failure)
         if changes_etcd and failure is None:
             self._unobserved_etcd_change = self._unobserved_etcd_change or wait
@@ -101,6 +105,7 @@ class Pacer:
         # A time far ahead is from a clock that was wrong.
         if repeat is None or act.key == self.released or repeat.at > now + MAX_PAUSE:
             return now
+        # The pauses are 1, 3, 7, 15, … seconds.
         return repeat.at + min(timedelta(seconds=2 ** min(repeat.count, 10) - 1), MAX_PAUSE)
 
     def _retry_at(self, act: Act, failure: Attempt | None) -> datetime:
@@ -130,7 +135,8 @@ class Pacer:
 
 
 def _wait_for_backoff(act: Act, until: datetime, repeat: Repeat | None, failure: Attempt | None) -> Wait:
-    subject = act.target.instance_id or (act.target.node_pool and f"pool {act.target.node_pool}")
+    pool = f"pool {act.target.node_pool}" if act.target.node_pool else ""
+    subject = act.target.instance_id or pool
     step = f"{act.step.value} of {subject}" if subject else act.step.value
     if failure is not None:
         message = failure.describe_failure(f"{step} failed and will be retried: ")

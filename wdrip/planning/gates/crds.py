@@ -35,11 +35,8 @@ def plan_crds(plane: ControlPlane, stored: StoredObjects | None) -> Act | Wait |
     if stored is None and any(crd.terminating for crd in unusable):
         return _wait_without_copy(problem)
     # Act at once on a terminating CRD, but wait for a missing one, which may be about to be created.
-    since = max(
-        (_missing_since(plane, crd) for crd in unusable if not crd.terminating),
-        default=observation.at - CONFIRM_AFTER,
-    )
-    if observation.at - since < CONFIRM_AFTER:
+    since = max((_missing_since(plane, crd) for crd in unusable if not crd.terminating), default=None)
+    if since is not None and observation.at - since < CONFIRM_AFTER:
         return Wait(message=problem, until=since + CONFIRM_AFTER, reason_code=Reason.CRD_DELETED)
     return Act(step=StepKind.RESTORE_DEFINITIONS, reason=f"{problem}; no machine is affected")
 

@@ -48,6 +48,7 @@ def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause 
     machines = _find_paused_machines(memory, observation)
     ended = set(memory.paused_machines) - set(machines)
     if memory.pause is not None and pause is None:
+        # The empty subject stands for the whole cluster.
         ended.add("")
     # During an outage, keep the timers of missing machines: the offered recovery depends on them.
     kinds = _TIMED_SYMPTOMS | (set() if symptoms.since(memory, symptoms.API_DOWN) else {symptoms.GONE})

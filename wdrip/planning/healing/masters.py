@@ -129,6 +129,7 @@ def _was_rebooted_without_effect(plane: ControlPlane, master: Master) -> bool:
 
 
 def _plan_remediation(plane: ControlPlane, master: Master, remediation: Remediation) -> Act | Wait:
+    """Return the remediation, the step that must precede it, or the reason why it must wait."""
     why = f"{master.id} is unhealthy {plane.describe_remediations(master.id)}".rstrip()
     if _is_blocked(plane, master):
         return Wait(
@@ -281,6 +282,7 @@ def _next_round(
     ]
     if not attempts:
         return 0, None
+    # A step on several masters records an attempt for each, all with the same start time.
     rounds = len({attempt.started for attempt in attempts})
     until = max(attempt.finished for attempt in attempts) + pauses[min(rounds, len(pauses)) - 1]
     return rounds, until if until > plane.at else None

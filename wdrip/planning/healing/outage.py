@@ -166,6 +166,7 @@ class _Outage:
             return None
         votes = voters(self._plane.members)
         survivors = [member for member in votes if not self._why_lost(member)]
+        # If no voter is known, any existing master may still have the data.
         can_regain_quorum = len(survivors) >= quorum(len(votes)) if votes else bool(self._masters)
         if can_regain_quorum:
             return None
@@ -259,6 +260,7 @@ class _Outage:
             if backoff is None:
                 return master.act(remediation, self._describe_outage())
             backoffs.append(backoff)
+        # Do not wait for a retry if the quorum is already known to be lost: a later check reports that.
         return backoffs[0] if backoffs and self._lost_after_remediations() is None else None
 
     def _find_backoff(self, master: Master, remediation: StepKind) -> Wait | None:
@@ -318,7 +320,7 @@ class _Outage:
             for master in self._possible_voters()
             if not master.etcd_healthy and self._has_tried_everything(master)
         ]
-        # Nothing was tried on a machine that could not be observed.
+        # A machine that has only just disappeared does not count: ECS may list it again.
         lost_count = sum(bool(self._why_lost(member)) for member in votes if not self._has_just_gone(member))
         lost_count += len(exhausted)
         remaining = self._voter_count - lost_count
@@ -326,6 +328,7 @@ class _Outage:
             return None
         steps = " and ".join(step.value for step in _REMEDIATIONS)
         tried = f"; {steps} of {describe_masters(exhausted)} had no effect" if exhausted else ""
+        # Masters that do not respond may still serve clients. Name them if they could complete a quorum.
         unresponsive = [master.id for master in exhausted if not self._is_confirmed_unhealthy(master)]
         silent_could_form_quorum = remaining + len(unresponsive) >= quorum(self._voter_count)
         lost = self._quorum_lost(self._describe_survivors(remaining, self._voter_count) + tried)
@@ -394,6 +397,7 @@ class _Outage:
         """True if the machine responds but its etcd does not."""
         if not self._responds(master):
             return False
+        # If no master listed the members, this master's etcd has not answered either.
         return not self._members_listed or (
             master.member is not None and master.member.health is Health.UNHEALTHY
         )

@@ -166,6 +166,7 @@ class _PoolHealer:
         return self._act_with_backoff(machine, StepKind.DELETE_MACHINE, why)
 
     def _start(self, machine: MachineState) -> Act | Wait:
+        """Start a stopped machine, or replace it once the start has failed too often."""
         subject, now = machine.instance_id, self.plane.at
         since = self.plane.since(symptoms.STOPPED, subject) or now
         if now - since < CONFIRM_AFTER:
@@ -257,6 +258,7 @@ class _PoolHealer:
         why: str,
         step: StepKind = StepKind.DELETE_MACHINE,
     ) -> Act | Wait:
+        """Plan the machine's deletion or new system disk, unless a hold or the hourly limit prevents it."""
         # A subscription prevents a deletion, but not a new system disk.
         why_held = self.plane.why_held if step is StepKind.DELETE_MACHINE else self.plane.why_data_held
         if why_held(machine):
@@ -311,6 +313,7 @@ class _PoolHealer:
             node_name=machine.node_name,
             zone_id=machine.zone_id,
             node_pool=self.name,
+            # By deleting the Node, a user has ordered the removal, including that of its local volumes.
             ordered=step.traits.replaces and self.plane.was_node_deleted(machine),
         )
         return Act(step=step, target=target, reason=reason, group=pool_group(self.name))

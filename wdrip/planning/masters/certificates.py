@@ -46,6 +46,7 @@ def certificates_to_read(memory: Memory, machines: Sequence["MachineState"], now
         certificate = memory.certificates.get(instance_id)
         return (
             certificate is not None
+            # An earlier version of wdrip did not record when the file was written.
             and certificate.written is not None
             and now - certificate.read < READ_EVERY
             and not _was_renewed_since(memory, instance_id, certificate.read)
@@ -98,6 +99,7 @@ def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bo
         for master in plane.masters
         if (certificate := plane.memory.certificates.get(master.id)) is not None
         and is_due(master, certificate)
+        # After a renewal, the known expiry is stale until it is read again.
         and not _was_renewed_since(plane.memory, master.id, certificate.read)
         # A renewal that has just failed must not block healing and pools.
         and plane.pause_until(master.id, StepKind.RENEW_CERTIFICATES) is None

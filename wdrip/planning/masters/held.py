@@ -37,6 +37,7 @@ def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
     ids = [master.id for master in plane.remaining_masters]
     near_maintenance = {event.instance_id for event in system_events.find_near(plane.memory, ids, plane.at)}
     master_set = plane.observation.master_set
+    # `desired_masters` differs from `replicas` only if held masters end a scale-down early.
     blocks_scale_down = master_set is not None and master_set.replicas != plane.desired_masters
     for master in plane.remaining_masters:
         is_due = blocks_scale_down or master.id in near_maintenance or plane.outdated.choose([master.id])

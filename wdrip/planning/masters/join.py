@@ -149,5 +149,6 @@ def plan_attempt(plane: ControlPlane, master: Master, step: StepKind, why: str) 
             return backup
     target = master.target
     if step in SETUP_STEPS and plane.config.node_setup.all and plane.replaces_broken_master(master):
+        # A failing set-up must not keep the cluster from regaining a master.
         target = target.model_copy(update={"optional_setup": (master.id,)})
     return Act(step=step, target=target, reason=f"{master.id}: {why}")

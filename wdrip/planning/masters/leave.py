@@ -33,10 +33,12 @@ def plan_leave(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
     until = plane.pause_until(leaving.id, StepKind.DELETE_MACHINE)
     if until is not None:
         return Wait(message=f"{leaving.id} could not be deleted; the deletion will be retried", until=until)
-    target = leaving.target.model_copy(update={"ordered": plane.is_removal_requested(leaving)})
+    by_user = plane.is_removal_requested(leaving)
+    target = leaving.target.model_copy(update={"ordered": by_user})
     data = plane.node_data(leaving.machine)
     title = ""
-    if data.volumes and not target.ordered and plane.why_data_held(leaving.machine):
+    # With `held_for`, DeleteMachine tags the machine as held instead of deleting it.
+    if data.volumes and not by_user and plane.why_data_held(leaving.machine):
         target = target.model_copy(update={"held_for": make_hold_tag(data)})
         title = f"Hold {leaving.id} for its local volumes"
     elif leaving.machine.subscribed_until:
@@ -94,11 +96,12 @@ def _plan_drain(plane: ControlPlane, leaving: Master) -> Target | None:
     is_planned = plane.is_replacement_planned(leaving)
     is_surplus = is_healthy and leaving.id not in plane.to_replace and not plane.is_scaling_down
     failures = len(list_failed_drains(plane.memory, leaving.id))
-    has_new_pods = (is_healthy or is_planned) and not plane.is_left_cordoned(leaving.id)
+    may_have_new_pods = (is_healthy or is_planned) and not plane.is_left_cordoned(leaving.id)
     must_retry = (is_planned and failures > 0) or (is_surplus and failures == 1)
-    if plane.was_drained(leaving.id) and not has_new_pods and not must_retry:
+    if plane.was_drained(leaving.id) and not may_have_new_pods and not must_retry:
         return None
     changes = {
+        # The replacement inherits the labels that users have set on the Node.
         "heirs": _find_replacement_node(plane, leaving),
         "watched": is_planned or (is_surplus and not failures),
         "ordered": plane.is_removal_requested(leaving),

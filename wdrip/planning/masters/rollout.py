@@ -24,35 +24,42 @@ def masters_rollout(plane: ControlPlane) -> RolloutStatus:
     """Return how far the replacement of the outdated masters has progressed."""
     outdated, masters = plane.outdated, plane.masters
     desired = plane.desired_masters or 0
-    # A member without a machine may be an outdated master that ECS does not list.
     all_serve = bool(masters) and len(plane.serving_masters) == len(masters)
+    # A member without a machine may be an outdated master that ECS does not list.
     complete = not plane.orphaned_members and all_serve and len(masters) <= desired
     hold_reasons = [plane.why_master_held(master) for master in outdated.voters]
     return RolloutStatus(
         outdated=tuple(master.id for master in outdated.voters),
         total=desired or len(masters),
         done=complete and not outdated.voters,
+        # A failure stops the change, so report it only after the failed master has been removed.
         failure="" if any(master.id in outdated.failed for master in masters) else outdated.failure,
+        # The rollout is held only if no outdated master can be replaced.
         held=hold_reasons[0] if hold_reasons and all(hold_reasons) else "",
     )
 
 
 def plan_master_evictions(workload: Workload, node: str, target: Target) -> EvictionPlan:
     """Plan one round of the drain of a working master, whose replacement has joined already."""
-    cost = assess_removal(workload, [node])
-    # A workload with one pod on each master may have more replicas than there are masters. A replica that was
-    # pending has then started on the new master, so the replica on the old master needs no other Node.
-    replacements = (new for new in workload.nodes if new.name in target.heirs)
-    joined_at = {new.name: new.created for new in replacements if new.created}
-    on_new_master = (pod for pod in workload.pods if is_serving(pod, joined_at))
-    with_spare_replica = {pod.workload for pod in on_new_master if pod.created < joined_at[pod.node]} - {""}
-    stranded = (entry.pod for entry in cost.stranded)
-    spare_pods = {pod.full_name for pod in stranded if pod.workload in with_spare_replica}
+    spare_pods = _find_spare_pods(workload, node, replacements=target.heirs)
     others = tuple(pod for pod in workload.pods if pod.full_name not in spare_pods)
     plan = plan_evictions(workload.model_copy(update={"pods": others}), [node], loss_accepted=target.ordered)
-    return replace(
-        plan, ready={name: count for name, count in plan.ready.items() if name not in plan.delayed}
-    )
+    # Do not wait for the workloads that cannot be Ready again while the old master's Node exists.
+    awaited = {name: count for name, count in plan.ready.items() if name not in plan.delayed}
+    return replace(plan, ready=awaited)
+
+
+def _find_spare_pods(workload: Workload, node: str, replacements: tuple[str, ...]) -> set[str]:
+    """Return the full names of the pods on the old master that fit on no other Node, and need none.
+
+    A workload with one pod on each master may have more replicas than there are masters. A replica that was
+    pending has then already started on the new master. It can be recognized by being older than its Node.
+    """
+    joined_at = {new.name: new.created for new in workload.nodes if new.name in replacements and new.created}
+    on_new_master = (pod for pod in workload.pods if is_serving(pod, joined_at))
+    with_spare_replica = {pod.workload for pod in on_new_master if pod.created < joined_at[pod.node]} - {""}
+    stranded = (entry.pod for entry in assess_removal(workload, [node]).stranded)
+    return {pod.full_name for pod in stranded if pod.workload in with_spare_replica}
 
 
 def count_required_ready(workload: Workload, node: str) -> dict[str, int]:

@@ -59,7 +59,8 @@ def _plan(plane: ControlPlane) -> Iterator[Act | Wait | None]:
         return
     change = _remove_master(plane) or _continue_joins(plane) or _check_new_master(plane)
     yield change
-    # During a scale-down, the master being removed still counts as remaining, and must not be put back.
+    # During a scale-down, the master being removed still counts as remaining, and must not be put back. The
+    # exception is a removal that waits for another master to get behind the load balancer.
     is_last_backend = isinstance(change, Wait) and change.reason_code == Reason.LAST_BACKEND
     if change is None or _count_missing(plane) >= 0 or is_last_backend:
         yield _uncordon(plane)
@@ -275,7 +276,7 @@ def _launch_masters(plane: ControlPlane) -> Act | Wait | None:
     """Launch more machines once every existing master is healthy."""
     missing = _count_missing(plane)
     if missing <= 0 or plane.outdated.failure:
-        # The change stops first, so that the next master gets the last working configuration.
+        # A failed change stops first, so that the next master gets the last working configuration.
         return None
     if wait := _wait_for_health(plane) or _back_off_failed_joins(plane):
         return wait
@@ -311,15 +312,7 @@ def _back_off_failed_joins(plane: ControlPlane) -> Wait | None:
 
     The wait starts at an hour and grows with their number.
     """
-    failed: dict[str, Attempt] = {}
-    is_setup_optional = plane.replaces_broken_master()
-    for attempt in reversed(plane.memory.attempts):
-        if attempt.step not in _JOINS or (is_setup_optional and attempt.known_cause.setup):
-            continue
-        if attempt.outcome is Outcome.DONE and attempt.step is StepKind.JOIN_CONTROL_PLANE:
-            break
-        if attempt.outcome is Outcome.FAILED and attempt.subject not in plane.outdated.ids:
-            failed.setdefault(attempt.subject, attempt)
+    failed = _find_failed_joins(plane)
     if len(failed) < MAX_FAILED_JOINS:
         return None
     last = max(failed.values(), key=lambda attempt: attempt.finished)
@@ -332,6 +325,21 @@ def _back_off_failed_joins(plane: ControlPlane) -> Wait | None:
         until=until,
         reason_code=Reason.JOIN_FAILED,
     )
+
+
+def _find_failed_joins(plane: ControlPlane) -> dict[str, Attempt]:
+    """Return the latest failure of each up-to-date master since the last successful join, by instance id."""
+    failed: dict[str, Attempt] = {}
+    # Failed set-ups do not count if the next master may join without its set-up.
+    is_setup_optional = plane.replaces_broken_master()
+    for attempt in reversed(plane.memory.attempts):
+        if attempt.step not in _JOINS or (is_setup_optional and attempt.known_cause.setup):
+            continue
+        if attempt.outcome is Outcome.DONE and attempt.step is StepKind.JOIN_CONTROL_PLANE:
+            break
+        if attempt.outcome is Outcome.FAILED and attempt.subject not in plane.outdated.ids:
+            failed.setdefault(attempt.subject, attempt)
+    return failed
 
 
 def _count_missing(plane: ControlPlane) -> int:

@@ -100,6 +100,7 @@ def check_new_kubelet_gates(scope: Scope) -> Iterator[Finding]:
     if scope.is_rollback and record.way_back:
         known_good, oldest = record.way_back.old.config, record.way_back.old.software
     version = oldest.versions.kubernetes if oldest else record.kubernetes_version.removeprefix("v")
+    # Removed gates are not new, and `check_gates` reports them.
     added = sorted(_list_kubelet_gates(scope.target) - _list_kubelet_gates(known_good) - REMOVED_GATES.keys())
     if added and minor(version) < minor(scope.version):
         yield Finding(
@@ -159,12 +160,8 @@ def check_static_pods(
         if pod.node not in masters or pod.name not in _KUBEADM_ARGUMENTS:
             custom_pods.setdefault(pod.name, []).append(pod.node)
             continue
-        defaults = _KUBEADM_ARGUMENTS[pod.name].split()
-        for word in pod.command:
-            name, _, value = word.removeprefix("--").partition("=")
-            is_default = name in defaults or f"{name}={value}" in defaults
-            if word.startswith("--") and not is_default and (pod.name, name, value) not in settings:
-                edited_flags.setdefault((pod.name, name), []).append(pod.node)
+        for name in _list_edited_flags(pod, settings):
+            edited_flags.setdefault((pod.name, name), []).append(pod.node)
     for (component, name), nodes in sorted(edited_flags.items()):
         yield Finding(
             f"--{name} of {component} was set by hand on {abbreviate_list(nodes, 1)}, and a new master would "
@@ -178,3 +175,13 @@ def check_static_pods(
         missing = sorted(f"{name}-{node}" for node, name in unseen)
         text = f"not checked: the API has no mirror pod {abbreviate_list(missing, 1)}"
         yield Finding(text, "compare /etc/kubernetes/manifests with kubeadm-config yourself", Status.UNKNOWN)
+
+
+def _list_edited_flags(pod: StaticPod, settings: Collection[tuple[str, str, str]]) -> Iterator[str]:
+    """Yield the pod's flags that come neither from kubeadm nor from a configured `Argument.setting`."""
+    defaults = _KUBEADM_ARGUMENTS[pod.name].split()
+    for word in pod.command:
+        name, _, value = word.removeprefix("--").partition("=")
+        is_default = name in defaults or f"{name}={value}" in defaults
+        if word.startswith("--") and not is_default and (pod.name, name, value) not in settings:
+            yield name

@@ -52,6 +52,7 @@ def check_members(
         for master in masters
         if not any(runs_on(member, master) for member in members)
     ]
+    # As in `check_nodes_ready`, only an upgrade is rejected.
     return (Finding(text, _HEAL_FIRST, failed_if(bool(scope.packages))) for text in texts)
 
 
@@ -65,6 +66,7 @@ def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
         # A virtual kubelet may report a version that cannot be parsed.
         with suppress(ValueError):
             node_minor = minor(node.kubelet)[1]
+            # A replaced Node follows each step of the upgrade. Any other must work with the last one.
             newest_api_server = next_minor if node.replaced else final_minor
             if node.role == names.ROLE_MASTER and next_minor - node_minor > 1:
                 limit = "API servers can be at most one minor version apart"
@@ -92,6 +94,7 @@ def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
 def count_master_vcpus(new: int, old: list[int]) -> int:
     """Return the peak number of additional vCPUs, if each new master starts before an old one is deleted."""
     extra = peak = 0
+    # Assume the worst order: the smallest masters free their vCPUs first.
     for size in sorted(old):
         peak = max(peak, extra + new)
         extra += new - size

@@ -86,7 +86,8 @@ class NodeFacts:
 
 def surges(spec: NodePoolSpec) -> bool:
     """True if the pool starts a new machine before it removes an old one."""
-    return (spec.strategy or Strategy()).limits(1)[0] > 0
+    surge, _ = (spec.strategy or Strategy()).limits(1)
+    return surge > 0
 
 
 def check_budgets(
@@ -97,22 +98,13 @@ def check_budgets(
 ) -> Iterator[Finding]:
     """Find the budgets that would block a drain. healthy: the names of budgets with only healthy pods."""
     replaced = {node.name: node for node in nodes if node.replaced}
-    blocked: dict[str, list[PodState]] = {}
-    for pod in pods:
-        if pod.node not in replaced:
-            continue
-        spec = replaced[pod.node].spec
-        ignored = spec.drain.ignore_budgets if spec else []
-        covering = (budget.full_name for budget in budgets if _selects_pod(budget, pod))
-        blockers = find_blocked_pods([pod], budgets)
-        # A drain deletes a pod only if every budget that covers it is ignored.
-        if blockers and not all(name in ignored for name in covering):
-            blocked.setdefault(blockers[0].budget, []).append(pod)
+    blocked = _group_by_blocking_budget(replaced, pods, budgets)
     budget_names = {budget.full_name for budget in budgets}
     for name, blocked_pods in sorted(blocked.items()):
         names = abbreviate_list([pod.name for pod in blocked_pods], 2)
         specs = [replaced[pod.node].spec for pod in blocked_pods]
         stops_change = not all(spec and spec.drain.on_timeout == "Delete" for spec in specs)
+        # If several budgets cover a pod, `name` lists them all, e.g. `shop/a and shop/b`.
         if name not in budget_names:
             text = f"PodDisruptionBudgets {name} overlap, so pod {names} can never be evicted"
             yield Finding(
@@ -126,6 +118,24 @@ def check_budgets(
         else:
             text = f"PodDisruptionBudget {name} allows no eviction of {names} while it has unhealthy pods"
             yield Finding(text, "fix the unhealthy pods, or the drain will wait", Status.WARNING)
+
+
+def _group_by_blocking_budget(
+    replaced: Mapping[str, NodeFacts], pods: Iterable[PodState], budgets: Sequence[BudgetState]
+) -> dict[str, list[PodState]]:
+    """Return the pods on the replaced Nodes that cannot be evicted, by the name of the blocking budget."""
+    blocked: dict[str, list[PodState]] = {}
+    for pod in pods:
+        if pod.node not in replaced:
+            continue
+        spec = replaced[pod.node].spec
+        ignored = spec.drain.ignore_budgets if spec else []
+        covering = (budget.full_name for budget in budgets if _selects_pod(budget, pod))
+        blockers = find_blocked_pods([pod], budgets)
+        # A drain deletes a pod only if every budget that covers it is ignored.
+        if blockers and not all(name in ignored for name in covering):
+            blocked.setdefault(blockers[0].budget, []).append(pod)
+    return blocked
 
 
 def _selects_pod(budget: BudgetState, pod: PodState) -> bool:
@@ -250,6 +260,7 @@ def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterat
     by_lost_selector, by_reason = dict[str, list[str]](), dict[str, list[str]]()
     for stranded in cost.stranded:
         pod, node = stranded.pod, by_name[stranded.pod.node]
+        # `stranded.pinned` means that the pod selects no other Node; `pod.pinned`, that it has a `nodeName`.
         loses_its_match = stranded.pinned and matches_node(pod, node.node)
         # A matching Node that is not Ready now may be Ready by the time of the drain.
         if pod.pinned or (loses_its_match and not any(matches_node(pod, other) for other in staying)):

@@ -122,6 +122,7 @@ def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -
     An object that went with its namespace or CRD began to be deleted with that. Returns None unless every
     target is deleted or terminating at the end of the changes.
     """
+    # The change that began each deletion that is still in progress.
     begun: dict[Ref, ObjectChange] = {}
     deletions: dict[Pattern, Deletion] = {}
     recent = deque[ObjectChange](maxlen=_MAX_RELATED)
@@ -137,12 +138,12 @@ def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -
             continue
         if ref not in begun:
             parents = Ref(kinds.NAMESPACES, "", ref.namespace), Ref(kinds.CRDS, "", ref.resource)
-            first = begun[ref] = min([change, *(begun[parent] for parent in parents if parent in begun)])
+            # Changes sort by revision, so this is the earliest.
+            first = min([change, *(begun[parent] for parent in parents if parent in begun)])
+            begun[ref] = first
             for target in matching:
-                related = (other for other in recent if first.time - LOOKBACK <= other.time and other < first)
-                deletions[target] = Deletion(
-                    first, tuple(related) if ref.resource == kinds.NAMESPACES else ()
-                )
+                related = _select_shortly_before(first, recent) if ref.resource == kinds.NAMESPACES else ()
+                deletions[target] = Deletion(first, related)
             if ref.namespace in namespaces and ref.resource not in _ROUTINE:
                 recent.append(first._replace(ref=ref))
         if change.verb is Verb.DELETED:
@@ -150,6 +151,10 @@ def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -
     if not deletions or deletions.keys() != set(targets):
         return None
     return min(deletions.values(), key=lambda deletion: deletion.first.revision)
+
+
+def _select_shortly_before(change: ObjectChange, others: Iterable[ObjectChange]) -> tuple[ObjectChange, ...]:
+    return tuple(other for other in others if change.time - LOOKBACK <= other.time and other < change)
 
 
 def add_undo_point(

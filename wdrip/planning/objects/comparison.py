@@ -41,7 +41,7 @@ class Comparison:
     def __init__(self, resource: ApiResource, namespace: str) -> None:
         self._resource, self._namespace = resource, namespace
         self._old: dict[Key, Fingerprint | None] = {}
-        self._shapes: dict[tuple[str, ...], tuple[str, ...]] = {}
+        self._shared_paths: dict[tuple[str, ...], tuple[str, ...]] = {}
 
     def remember(self, item: Json) -> None:
         if self._is_in_scope(item):
@@ -61,6 +61,7 @@ class Comparison:
                 if old:
                     yield self._describe(key, Change.DELETED, message="still terminating")
             elif new and not old:
+                # A known key without a fingerprint was a lease or a generated object at the backup.
                 yield self._describe(key, Change.CHANGED if key in self._old else Change.ADDED)
             elif old and old != new:
                 fields = _list_different_fields(old, new or self._digest_fields(item))
@@ -79,6 +80,7 @@ class Comparison:
 
     def _digest_fields(self, item: Json) -> Fingerprint:
         content = without_last_applied(clean(self._resource.name, item))
+        # Compare owners by name, because a restored owner has a new uid.
         if owners := kinds.owners_of(item):
             content["metadata"]["ownerReferences"] = sorted(
                 (owner["kind"], owner["name"]) for owner in owners
@@ -88,7 +90,7 @@ class Comparison:
         paths = tuple(path for path, _ in fields)
         digests = (hashlib.blake2b(text.encode(), digest_size=_DIGEST_BYTES).digest() for _, text in fields)
         # Most objects of a resource have the same fields, and share one tuple.
-        return self._shapes.setdefault(paths, paths), b"".join(digests)
+        return self._shared_paths.setdefault(paths, paths), b"".join(digests)
 
     def _describe(
         self, key: Key, change: Change, fields: tuple[str, ...] = (), message: str = ""
@@ -113,9 +115,10 @@ def _list_fields(content: Json) -> Iterator[tuple[str, str]]:
             yield f"{field}.{name}" if name else field, json.dumps(inner, sort_keys=True)
 
 
-def _list_different_fields(*sides: Fingerprint) -> tuple[str, ...]:
-    old, new = (
-        {(path, digests[at * _DIGEST_BYTES :][:_DIGEST_BYTES]) for at, path in enumerate(paths)}
-        for paths, digests in sides
-    )
-    return tuple(sorted({path for path, _ in old ^ new}))
+def _list_different_fields(old: Fingerprint, new: Fingerprint) -> tuple[str, ...]:
+    return tuple(sorted({path for path, _ in _split_by_field(old) ^ _split_by_field(new)}))
+
+
+def _split_by_field(fingerprint: Fingerprint) -> set[tuple[str, bytes]]:
+    paths, digests = fingerprint
+    return {(path, digests[index * _DIGEST_BYTES :][:_DIGEST_BYTES]) for index, path in enumerate(paths)}

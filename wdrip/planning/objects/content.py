@@ -70,6 +70,7 @@ def clean(resource: str, item: Json) -> Json:
     head = {"apiVersion": item["apiVersion"], "kind": item["kind"], "metadata": metadata}
     cleaned = head | without(item, (*head, "status"))
     rule_for(resource).clean(cleaned)
+    # Drop empty fields last, because the rule edits `metadata` in place.
     return cleaned | {"metadata": {name: value for name, value in metadata.items() if value}}
 
 
@@ -153,6 +154,7 @@ def hide_values(step: RestoreStep, message: str) -> str:
     encoded = [value for value in (data or {}).values() if value]
     plain = [base64.b64decode(value).decode(errors="replace").strip() for value in encoded]
     quoted = [json.dumps(value, ensure_ascii=False)[1:-1] for value in plain]
+    # Replace the longest value first, because it may contain a shorter one.
     for value in sorted({*encoded, *plain, *quoted}, key=len, reverse=True):
         if len(value) >= _MIN_SECRET_LENGTH:
             message = message.replace(value, "(hidden)")

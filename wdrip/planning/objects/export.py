@@ -35,7 +35,8 @@ def plan_export(
             else:
                 draft.content = without_last_applied(clean(resource.name, item))
                 rule = rule_for(resource.name)
-                draft.warnings += filter(None, [rule.describe_rerun_risk(item, scan.backup)])
+                if risk := rule.describe_rerun_risk(item, scan.backup):
+                    draft.warnings.append(risk)
                 rule.export(draft, context)
             yield resource, draft
 
@@ -43,6 +44,6 @@ def plan_export(
 def _describe_omission(selection: Selection, scan: BackupScan, resource: str, item: Json) -> str:
     if describe_controller(resource, item):
         return "a controller recreates it"
-    if scan.namespaces.get(kinds.key_of(item)[0]):
+    if scan.was_namespace_terminating(kinds.key_of(item)[0]):
         return "its namespace was being deleted at the backup"
     return describe_omission(selection, scan.backup, resource, item)

@@ -190,6 +190,7 @@ def rank(resource: str, *, with_status: bool = True) -> int:
     if with_status and is_custom(resource):
         return _CUSTOM
     if resource == REPLICA_SETS:
+        # A ReplicaSet must exist before the Deployment that adopts it.
         return _ADOPTED
     # These go last: a new quota rejects objects until its usage is counted, a webhook until its pods run.
     is_last = resource in ("resourcequotas", "apiservices.apiregistration.k8s.io")

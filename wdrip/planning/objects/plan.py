@@ -19,13 +19,8 @@ from wdrip.planning.objects.rules.cluster import is_plain_default_account
 from wdrip.planning.objects.rules.table import rule_for
 from wdrip.planning.objects.search import BackupScan
 from wdrip.planning.objects.selection import Selection, describe_controller, describe_exclusion
-from wdrip.planning.objects.services import (
-    is_balancer,
-)
-from wdrip.planning.objects.volumes import (
-    Volume,
-    describe_lost_storage,
-)
+from wdrip.planning.objects.services import is_balancer
+from wdrip.planning.objects.volumes import Volume, describe_lost_storage
 
 TERMINATING = "it is being deleted; restore it again when it is gone"
 
@@ -109,8 +104,11 @@ class Planner:
     @property
     def shared_resources(self) -> SharedResources:
         """The objects planned so far that use resources outside the cluster."""
-        balancers, volumes, cron_jobs = map(ObjectSample.of, self._shared.values())
-        return SharedResources(load_balancers=balancers, volumes=volumes, cron_jobs=cron_jobs)
+        return SharedResources(
+            load_balancers=ObjectSample.of(self._shared[kinds.SERVICES]),
+            volumes=ObjectSample.of(self._shared[kinds.VOLUMES]),
+            cron_jobs=ObjectSample.of(self._shared[kinds.CRON_JOBS]),
+        )
 
     def wants(self, resource: ApiResource, item: Json) -> bool:
         """True if the object is selected, or a selected one needs it."""
@@ -135,6 +133,7 @@ class Planner:
         if live and not live.terminating and not is_selected:
             return None
         controller = describe_controller(resource.name, item)
+        # A generated object is written only as a missing dependency, e.g. a paused Deployment's ReplicaSet.
         if controller and (live or not self._is_needed(resource, item)):
             return _omit(resource, key, Action.SKIP, controller, routine=True)
         if reason := self._describe_exclusion(resource, item, live):
@@ -152,7 +151,8 @@ class Planner:
         else:
             step = self._decide_existing(resource, draft, live)
         # A workload that exists is checked too, so that a repeated `--wait` does not succeed too early.
-        if (live or step.path) and (expected := rule_for(resource.name).expect(item, self._scan.backup)):
+        will_exist = bool(live or step.path)
+        if will_exist and (expected := rule_for(resource.name).expect(item, self._scan.backup)):
             return step.model_copy(update={"expected": expected, "path": kinds.object_path(resource, key)})
         return step
 
@@ -167,7 +167,7 @@ class Planner:
         elif volume and live.restored_owners is not None:
             # An earlier restore gave the claim an empty volume, so keep skipping state that needs the data.
             self._context.has_data.setdefault(key[0], False)
-        # An autoscaler does not scale up from zero.
+        # Keep the autoscaler's replica count, unless it is zero: an autoscaler does not scale up from there.
         if (resource.kind, key) in self._cluster.autoscaled and (replicas := live.spec.get("replicas")):
             draft.content = kinds.with_replicas(draft.content, replicas)
             draft.step["is_autoscaled"] = True
@@ -176,18 +176,22 @@ class Planner:
         if differs and self._request.overwrite:
             return self._plan_write(resource, draft, live)
         if self._lacks_owners(item, live):
-            planned = describe_object(
-                resource, key, Action.CREATE, "an earlier restore left it without its owners"
-            )
-            path, owners = kinds.object_path(resource, key), self._list_owners(item, key)
-            return RestoreStep(
-                resource=resource.name, planned=planned, path=path, content=draft.content, owners=owners
-            )
+            return self._plan_owner_repair(resource, draft)
         if volume and volume != live.spec.get("volumeName"):
             return _omit(resource, key, Action.SKIP, f"it exists, but is not bound to its volume {volume}")
         if differs:
             return _omit(resource, key, Action.SKIP, "it exists and differs; --overwrite replaces it")
         return _omit(resource, key, Action.SKIP, "it exists", routine=True)
+
+    def _plan_owner_repair(self, resource: ApiResource, draft: Draft) -> RestoreStep:
+        message = "an earlier restore left it without its owners"
+        return RestoreStep(
+            resource=resource.name,
+            planned=describe_object(resource, draft.key, Action.CREATE, message),
+            path=kinds.object_path(resource, draft.key),
+            content=draft.content,
+            owners=self._list_owners(draft.item, draft.key),
+        )
 
     def _plan_write(self, resource: ApiResource, draft: Draft, live: LiveObject | None = None) -> RestoreStep:
         """Return the step that creates or overwrites the object, unless its rule leaves it out."""
@@ -229,7 +233,7 @@ class Planner:
             rule.create(draft, self._context)
 
     def _describe_exclusion(self, resource: ApiResource, item: Json, live: LiveObject | None) -> str:
-        if self._scan.namespaces.get(kinds.key_of(item)[0]):
+        if self._scan.was_namespace_terminating(kinds.key_of(item)[0]):
             return "its namespace was being deleted at the backup"
         if resource.name == kinds.VOLUMES and live is None:
             volumes = self._cluster.volumes
@@ -248,8 +252,8 @@ class Planner:
             kinds.CRDS: self._scan.needed_resources,
             kinds.VOLUMES: self._context.claims_by_volume,
         }
-        is_missing = resource.name != kinds.VOLUMES or name not in self._cluster.volumes
-        return is_missing and name in needed.get(resource.name, ())
+        is_existing_volume = resource.name == kinds.VOLUMES and name in self._cluster.volumes
+        return not is_existing_volume and name in needed.get(resource.name, ())
 
     def _is_unfinished(self, draft: Draft, live: LiveObject) -> bool:
         """True if an earlier restore wrote only the temporary `first_spec`, and it is unchanged since."""
@@ -269,7 +273,8 @@ class Planner:
     def _list_owners(self, item: Json, key: Key) -> tuple[Owner, ...]:
         owners = []
         for reference in kinds.owners_of(item):
-            resource = self._by_kind.get((reference["apiVersion"].rpartition("/")[0], reference["kind"]))
+            group = reference["apiVersion"].rpartition("/")[0]
+            resource = self._by_kind.get((group, reference["kind"]))
             path = kinds.object_path(resource, (key[0], reference["name"])) if resource else ""
             owners.append(Owner(reference=reference, path=path))
         return tuple(owners)
@@ -323,7 +328,7 @@ def _list_managers(draft: Draft, *, overwrites: bool) -> tuple[Json, ...]:
 
     Restoring them costs a request, so a new object gets them only if a manager has used server-side apply.
     """
-    written = ("", "status") if "status" in draft.step else ("",)
+    subresources = ("", "status") if "status" in draft.step else ("",)
     recorded = draft.item["metadata"].get("managedFields") or ()
-    entries = tuple(entry for entry in recorded if entry.get("subresource", "") in written)
+    entries = tuple(entry for entry in recorded if entry.get("subresource", "") in subresources)
     return entries if overwrites or any(entry.get("operation") == "Apply" for entry in entries) else ()

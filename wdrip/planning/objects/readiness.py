@@ -26,7 +26,8 @@ def describe_unready(resource: str, expected: Expectation, live: Json | None, po
     if resource == kinds.JOBS and (live["spec"].get("suspend") or "Complete" in true_conditions(live)):
         return ""
     if needs_pods(resource, expected):
-        return _describe_count(sum(map(_is_ready, _select_pods(live, pods))), expected.pods or 1, "are Ready")
+        ready = sum(map(_is_ready, _select_pods(live, pods)))
+        return _describe_count(ready, expected.pods or 1, "are Ready")
     return _describe_replicas(resource, expected, live)
 
 
@@ -80,6 +81,7 @@ def _describe_count(count: int, wanted: int, state: str) -> str:
 
 
 def _select_pods(workload: Json, pods: Sequence[Json]) -> Iterator[Json]:
+    """Yield the workload's pods that are not terminating. The workload may itself be a Pod."""
     uid, name = workload["metadata"]["uid"], workload["metadata"]["name"]
     for pod in pods:
         if workload["kind"] == "Deployment":

@@ -51,11 +51,15 @@ class BackupScan:
     excluded: str = ""
     """The first selected object that cannot be restored, with the reason."""
 
+    def was_namespace_terminating(self, namespace: str) -> bool:
+        return self.namespaces.get(namespace, False)
+
 
 def scan_objects(selection: Selection, served: Sequence[ApiResource], read: ReadObjects) -> BackupScan:
     """Read the backup, and summarize the selected objects and their dependencies."""
     scan = BackupScan(_gather_facts(served, read))
     others = {resource.name for resource in served if selection.covers(resource)} - {kinds.NAMESPACES}
+    # Read the namespaces first, to know which of the other objects are in a terminating one.
     for resource, item in chain(read([kinds.NAMESPACES]), read(others)):
         namespace, name = kinds.key_of(item)
         if resource.name == kinds.NAMESPACES:
@@ -66,26 +70,32 @@ def scan_objects(selection: Selection, served: Sequence[ApiResource], read: Read
             scan.withheld += 1
             continue
         scan.resources.add(resource.name)
-        if scan.namespaces.get(namespace):
+        if scan.was_namespace_terminating(namespace):
             continue
         if (resource.name, name) in selection.named and not kinds.is_terminating(item):
             scan.present.add((resource.name, name))
         if reason := describe_omission(selection, scan.backup, resource.name, item):
             scan.excluded = scan.excluded or f"{resource.kind} {name}: {reason}"
             continue
-        scan.restorable.add(item["metadata"]["uid"])
-        scan.has_content |= resource.name != kinds.NAMESPACES
-        scan.needed_namespaces.add(namespace)
-        scan.needed_resources.add(resource.name)
-        if resource.name == kinds.CLAIMS:
-            scan.claims[namespace, name] = item["spec"].get("volumeName", "")
-        if find_release(item):
-            scan.release_resources.add(resource.name)
-        if not namespace:
-            scan.selected.add(Ref(resource.name, "", name))
-        scan.needs.update(rule_for(resource.name).list_needs(item, scan.backup))
-        scan.related.update(rule_for(resource.name).list_related(item, scan.backup))
+        _add_restorable(scan, resource.name, item)
     return scan
+
+
+def _add_restorable(scan: BackupScan, resource: str, item: Json) -> None:
+    """Record an object that can be restored, and what it depends on."""
+    namespace, name = kinds.key_of(item)
+    scan.restorable.add(item["metadata"]["uid"])
+    scan.has_content |= resource != kinds.NAMESPACES
+    scan.needed_namespaces.add(namespace)
+    scan.needed_resources.add(resource)
+    if resource == kinds.CLAIMS:
+        scan.claims[namespace, name] = item["spec"].get("volumeName", "")
+    if find_release(item):
+        scan.release_resources.add(resource)
+    if not namespace:
+        scan.selected.add(Ref(resource, "", name))
+    scan.needs.update(rule_for(resource).list_needs(item, scan.backup))
+    scan.related.update(rule_for(resource).list_related(item, scan.backup))
 
 
 def describe_omission(selection: Selection, backup: BackupFacts, resource: str, item: Json) -> str:

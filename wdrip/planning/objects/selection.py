@@ -130,6 +130,7 @@ class Selection:
         return in_scope and resource.name not in NEVER
 
     def matches(self, resource: ApiResource, item: Json) -> bool:
+        """True if the object fits the namespace, kinds, names and labels. It may still be withheld."""
         namespace, name = kinds.key_of(item)
         if resource.name == kinds.NAMESPACES:
             namespace = name
@@ -251,6 +252,7 @@ def resolve_kind(written: str, served: Sequence[ApiResource]) -> str:
     # Like kubectl, prefer Kubernetes' own resource to a custom one of the same name.
     current = (api for api in served if api.name != kinds.OLD_INGRESSES)
     ranked = sorted(current, key=lambda api: (bool(api.group), "." in api.group, api.group))
+    # Later entries overwrite earlier ones, so the preferred resource goes last.
     spellings = {spelling: api.name for api in reversed(ranked) for spelling in _list_spellings(api)}
     resource = spellings.get(written.lower())
     if resource is None:
@@ -272,9 +274,9 @@ def _list_spellings(resource: ApiResource) -> list[str]:
 def _must_be_named(resource: str, name: str) -> bool:
     """True if the object is restored only when the user names it or its kind. Such objects can launch or
     delete machines, or break every API request."""
-    own_crd = resource == kinds.CRDS and name in _ONLY_WHEN_NAMED
+    is_wdrip_crd = resource == kinds.CRDS and name in _ONLY_WHEN_NAMED
     is_listed = resource in _ONLY_WHEN_NAMED or resource.endswith(_ADMISSION)
-    return own_crd or is_listed or rule_for(resource).only_when_named
+    return is_wdrip_crd or is_listed or rule_for(resource).only_when_named
 
 
 def describe_controller(resource: str, item: Json) -> str:
@@ -287,7 +289,7 @@ def describe_controller(resource: str, item: Json) -> str:
     if (resource, key_of(item)) in _PUBLISHED:
         return "left to Kubernetes"
     controller = rule_for(resource).describe_controller(item)
-    return controller and f"left to {controller}"
+    return f"left to {controller}" if controller else ""
 
 
 def describe_exclusion(resource: str, item: Json, *, is_named: bool, other_cluster: bool = False) -> str:

@@ -20,7 +20,7 @@ def list_allocations(service: Json) -> list[Allocation]:
     spec = service.get("spec") or {}
     addresses = spec.get("clusterIPs") or [spec.get("clusterIP")]
     ports = [*(port.get("nodePort") for port in spec.get("ports") or ()), spec.get(_HEALTH_PORT)]
-    # TCP and UDP can share a port.
+    # TCP and UDP can share a port, and a headless Service has the cluster IP "None".
     return [value for value in dict.fromkeys([*addresses, *ports]) if value and value != "None"]
 
 

@@ -82,15 +82,20 @@ def is_stored_as(resource: ApiResource, stored: str) -> bool:
 def names_resource(written: str, stored: str) -> bool:
     """True if a kind, as a user writes it for kubectl, can mean this resource of `parse_key`."""
     word, _, written_group = written.lower().partition(".")
+    # Drop the version, as in `deployments.v1.apps`.
     written_group = re.sub(r"^v\d\w*(\.|$)", "", written_group)
     plural, _, group = stored.partition(".")
     if plural not in (word, f"{word}s", f"{word}es", re.sub("y$", "ies", word), _SHORT_NAMES.get(word)):
         return False
-    return written_group in ("", group) if group else not kinds.is_custom(f"{plural}.{written_group}")
+    if group:
+        return written_group in ("", group)
+    # A built-in resource is stored without its group, so any group of Kubernetes may be the right one.
+    return not kinds.is_custom(f"{plural}.{written_group}")
 
 
 def read_deletion_timestamp(value: bytes) -> datetime | None:
     """Return a stored object's `deletionTimestamp`; None if it has none, or is encrypted at rest."""
+    # The value can be any bytes. One that cannot be decoded counts as having no timestamp.
     with suppress(ValueError, LookupError, TypeError, OverflowError, OSError, RecursionError):
         if value.startswith(_PROTOBUF):
             field = memoryview(value)[len(_PROTOBUF) :]
@@ -105,10 +110,10 @@ def read_deletion_timestamp(value: bytes) -> datetime | None:
 def _find_field(message: memoryview, number: int) -> memoryview:
     """Return a field of a protobuf message with only varints and byte strings. Raises LookupError."""
     while message:
-        tag, start = _read_varint(message)
-        length, message = _read_varint(start)
-        field = start
+        tag, field = _read_varint(message)
         field_number, wire_type = divmod(tag, 8)
+        # The next varint is the length of a byte string, or else the value itself.
+        length, message = _read_varint(field)
         if wire_type == _LENGTH_DELIMITED:
             field, message = message[:length], message[length:]
         if field_number == number:

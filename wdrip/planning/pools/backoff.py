@@ -99,7 +99,8 @@ def why_zonal_launch_failed(plane: ControlPlane, pool: NodePoolState) -> str:
     attempts = (attempt for attempt in plane.memory.attempts if attempt.group == pool_group(pool.name))
     resizes = [attempt for attempt in attempts if attempt.step in (StepKind.GROW_POOLS, StepKind.SET_DESIRED)]
     last_start = max((resize.started for resize in resizes), default=None)
-    return next((resize.detail for resize in resizes if resize.only_in and resize.started == last_start), "")
+    zonal_failures = (resize for resize in resizes if resize.only_in)
+    return next((failure.detail for failure in zonal_failures if failure.started == last_start), "")
 
 
 def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone: str = "") -> LaunchFailures:
@@ -130,9 +131,10 @@ def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone
     if not failures:
         return LaunchFailures()
     last = max(failures, key=lambda attempt: attempt.finished)
+    # The launches of a batch share their start time. The one that failed last stands for the batch.
     batches = {attempt.started: attempt for attempt in sorted(failures, key=lambda attempt: attempt.finished)}
-    errors = [_fingerprint(attempt) for _, attempt in sorted(batches.items(), reverse=True)]
-    identical = len(list(takewhile(lambda error: error and error == errors[0], errors)))
+    newest_first = [_fingerprint(attempt) for _, attempt in sorted(batches.items(), reverse=True)]
+    identical = len(list(takewhile(lambda error: error and error == newest_first[0], newest_first)))
     return LaunchFailures(len(batches), last.finished, last.detail, identical, last.over_quota)
 
 
@@ -180,7 +182,8 @@ def removal_backoff(
         # The cordon was refused, so nothing was drained.
         until = last.finished + _exponential(INITIAL_BACKOFF, rejections, MAX_WRITE_BACKOFF)
     if last.known_cause.workloads or last.known_cause.held:
-        # Nothing was drained, and a new Node may still be getting its devices or losing a startup taint.
+        # The pods could not move, or local volumes were found. Nothing was drained, so retry early: a new
+        # Node may still be getting its devices or losing a startup taint. The wait grows fourfold each time.
         failures = _count_consecutive_failures(
             plane.memory.tried(last.subject, (last.step,), facts.spec_changed)
         )

@@ -78,6 +78,8 @@ def plan_batch(
     chosen: list[str] = []
     blocked = {}
     accepted = EvictionPlan()
+    # Finish an interrupted drain before starting another. A further Node joins the batch only if all pods of
+    # the batch can still be evicted at once.
     for name in draining or nodes:
         trial = plan([*chosen, name])
         if trial.blocker and not chosen:
@@ -90,7 +92,8 @@ def plan_batch(
         ready = merge_ready_counts(ready, earlier.ready)
         after_deletion |= earlier.after_deletion and not accepted.keep
     evicted = EvictedWorkloads(since=now, nodes=tuple(chosen), ready=ready, after_deletion=after_deletion)
-    return Batch(blocked, frozenset(nodes) - {*chosen, *blocked}, accepted.keep, evicted if ready else None)
+    postponed = frozenset(nodes) - {*chosen, *blocked}
+    return Batch(blocked, postponed, accepted.keep, evicted if ready else None)
 
 
 def can_grow_back(workload: Workload, pool: NodePoolState) -> bool:
@@ -113,6 +116,7 @@ def predict_replacement(
     name = f"the replacement of {old.name}"
     zone = old.labels.get(ZONE, "")
     zones = zones_for(spec, (zone,))
+    # Substitute by value, because CSI drivers repeat the Node's name and zone under their own keys.
     new_values = {old.name: name}
     if zone and zone not in zones:
         new_values[zone] = zones[0]
@@ -146,6 +150,7 @@ def must_read_workloads(plane: ControlPlane, pool: NodePoolState, evicted: Evict
     if not timeout or pool.deleting:
         return False
     if is_draining(plane, evicted):
+        # Pods that can start only after the machine's deletion cannot be Ready yet.
         return not evicted.after_deletion
     return plane.at < evicted.since + timeout + RETENTION or bool(why_stalled(plane, pool))
 
@@ -162,13 +167,7 @@ def with_deadline(
     latest = evicted.since + timedelta(seconds=policy.timeout_seconds)
     starts.append(latest if unready.terminating else min(unready.pod_created or evicted.since, latest))
     if evicted.after_deletion:
-        launch_times = [
-            attempt.finished
-            for attempt in plane.memory.attempts
-            if (attempt.group, attempt.step, attempt.outcome)
-            == (pool_group(pool.name), StepKind.GROW_POOLS, Outcome.DONE)
-            and attempt.finished > evicted.since
-        ][: len(evicted.nodes)]
+        launch_times = _list_launch_times(plane, pool.name, evicted.since)[: len(evicted.nodes)]
         machines = classify_machines(plane, pool.name)
         is_below_size = len(machines.ready) + len(machines.unhealthy) < pool.desired
         if is_below_size and len(launch_times) < len(evicted.nodes):
@@ -176,6 +175,16 @@ def with_deadline(
         starts += launch_times
     until = max(starts) + timedelta(seconds=policy.workload_timeout_seconds)
     return WorkloadWait(message=unready.message, until=until)
+
+
+def _list_launch_times(plane: ControlPlane, pool: str, since: datetime) -> list[datetime]:
+    """Return when each of the pool's successful launches after `since` ended."""
+    successful_launch = pool_group(pool), StepKind.GROW_POOLS, Outcome.DONE
+    return [
+        attempt.finished
+        for attempt in plane.memory.attempts
+        if (attempt.group, attempt.step, attempt.outcome) == successful_launch and attempt.finished > since
+    ]
 
 
 def wait_for_workloads(plane: ControlPlane, pool: NodePoolState, facts: PoolObservation) -> Wait | None:

@@ -149,6 +149,7 @@ def drain_start_time(node: NodeState | None, policy: DrainPolicy, scheduled: dat
     """
     if node is None or node.cordoned is None:
         return scheduled
+    # Move the start forward if less than `MIN_RESUMED_DURATION` would be left.
     earliest = scheduled + MIN_RESUMED_DURATION - timedelta(seconds=policy.timeout_seconds)
     return min(scheduled, max(node.cordoned, earliest))
 

@@ -33,30 +33,19 @@ def plan_growth(context: PoolContext, replaced: Sequence[MachineState] = ()) -> 
     if refusal := context.facts.refusal or why_pool_image_fails(plane.config, pool.spec.infra.image_id):
         return Wait(message=str(refusal), reason_code=Reason.REFUSED)
     failures = find_launch_failures(pool.name, plane.memory, context.facts.spec_changed)
-    one_at_a_time = failures.identical >= MAX_IDENTICAL_FAILURES
     if wait := _launch_backoff(context, failures):
         return wait
     interrupted = find_interrupted(context)
-    slots = (1 if one_at_a_time else MAX_LAUNCHES) - len(machines.joining)
+    max_parallel = 1 if failures.identical >= MAX_IDENTICAL_FAILURES else MAX_LAUNCHES
+    slots = max_parallel - len(machines.joining)
     if slots <= 0 and not interrupted:
         return wait_for_joins(context)
     missing = min(pool.desired - len(machines.active), max(slots, 0))
     new = _place_replacements(context, replaced[:missing]) if replaced else _place_launches(context, missing)
-    # The autoscaler has its own backoff for the zones that it requires.
-    autoscaler_zones = context.scaling.required_zones if context.scaling else ()
-    zones = {launch.zone_id for launch in new if launch.only_here} - set(autoscaler_zones)
-    since = context.facts.spec_changed
-    waits = {
-        zone: wait
-        for zone in sorted(zones)
-        if (wait := _launch_backoff(context, find_launch_failures(pool.name, plane.memory, since, zone)))
-    }
-    launches = [
-        *_resume_launches(pool.name, interrupted),
-        *(launch for launch in new if not (launch.only_here and launch.zone_id in waits)),
-    ]
+    due, waits = _apply_zonal_backoffs(context, new)
+    launches = [*_resume_launches(pool.name, interrupted), *due]
     if waits and not launches:
-        return first_of(waits.values())
+        return first_of(waits)
     reason = f"pool {pool.name} has {len(machines.active)} of {pool.desired} machines"
     if interrupted:
         reason += f"; the launch of {describe_machines(interrupted)} was interrupted"
@@ -103,11 +92,29 @@ def _launch_backoff(context: PoolContext, failures: LaunchFailures) -> Wait | No
     return Wait(message=message, until=until, reason_code=reason_code)
 
 
+def _apply_zonal_backoffs(
+    context: PoolContext, launches: Sequence[Launch]
+) -> tuple[list[Launch], list[Wait]]:
+    """Hold back the launches that need a zone in backoff. Return the others, and the wait of each zone."""
+    required_zones = {launch.zone_id for launch in launches if launch.only_here}
+    if context.scaling:
+        # The autoscaler has its own backoff for the zones that it requires.
+        required_zones -= set(context.scaling.required_zones)
+    memory, since = context.plane.memory, context.facts.spec_changed
+    waits: dict[str, Wait] = {}
+    for zone in sorted(required_zones):
+        if wait := _launch_backoff(context, find_launch_failures(context.pool.name, memory, since, zone)):
+            waits[zone] = wait
+    due = [launch for launch in launches if not (launch.only_here and launch.zone_id in waits)]
+    return due, list(waits.values())
+
+
 def _place_launches(context: PoolContext, number: int) -> list[Launch]:
     """Choose the zones of new machines: first those that pods need, then the emptiest."""
     name = context.pool.name
     zones, healthy = _list_zones(context)
     needed = list(context.scaling.required_zones if context.scaling else ())
+    # Add the zones of removed machines, unless the autoscaler already asks for a machine there.
     needed += (Counter(find_vacated_zones(name, context.plane.memory)) - Counter(needed)).elements()
     required = [zone for zone in needed if zone in zones][:number]
     count = Counter([*(machine.zone_id for machine in context.machines.active), *required])
@@ -126,13 +133,13 @@ def _place_replacements(context: PoolContext, machines: Sequence[MachineState]) 
     count = Counter(machine.zone_id for machine in context.machines.active)
     launches = []
     for machine in machines:
-        only_here = context.plane.node_data(machine).zonal and machine.zone_id in zones
-        keeps_zone = only_here or machine.zone_id in healthy
+        needs_zone = context.plane.node_data(machine).zonal and machine.zone_id in zones
+        keeps_zone = needs_zone or machine.zone_id in healthy
         zone = machine.zone_id if keeps_zone else _spread_over_zones(healthy, count, 1)[0]
         count[zone] += 1
         launches.append(
             Launch(
-                node_pool=context.pool.name, zone_id=zone, only_here=only_here, replaces=machine.instance_id
+                node_pool=context.pool.name, zone_id=zone, only_here=needs_zone, replaces=machine.instance_id
             )
         )
     return launches

@@ -101,14 +101,7 @@ def choose_types(
     if infra.instance_type or not (infra.cpu or infra.memory):
         named = infra.instance_type or default_type
         if named not in offers_by_id:
-            supported = [offer.type_id for offer in type_offers if offer.architecture in _ARCHITECTURES]
-            available = [type_id for type_id in supported if _zones_selling(type_id, zones, stock)]
-            remedy = (
-                f"choose one of {suggest_alternatives(named, available)}"
-                if available
-                else "choose other zones"
-            )
-            raise InvalidInput("spec.infra.instanceType", f"there is no instance type {named}", remedy)
+            raise _unknown_type_error(named, zones, stock, type_offers)
         return (_check_named_type(offers_by_id[named], infra, zones, stock),)
     eligible = list(filter(_is_eligible, type_offers))
     fitting = [offer for offer in eligible if _has_requested_size(offer, infra)]
@@ -193,9 +186,19 @@ def _check_named_type(
     return TypeChoice(type_id, selling_zones, offer.gpus)
 
 
+def _unknown_type_error(
+    named: str, zones: Sequence[str], sold: _Stock, offers: Collection[TypeOffer]
+) -> InvalidInput:
+    supported = [offer.type_id for offer in offers if offer.architecture in _ARCHITECTURES]
+    available = [type_id for type_id in supported if _zones_selling(type_id, zones, sold)]
+    remedy = f"choose one of {suggest_alternatives(named, available)}" if available else "choose other zones"
+    return InvalidInput("spec.infra.instanceType", f"there is no instance type {named}", remedy)
+
+
 def _no_match_error(
     infra: PoolInfrastructure, zones: Sequence[str], sold: _Stock, eligible: Sequence[TypeOffer]
 ) -> InvalidInput:
+    # The best type of each size comes last, and overwrites the others.
     available = {
         (offer.cpu, offer.memory): offer.type_id
         for offer in sorted(eligible, key=lambda offer: _rank(offer.type_id), reverse=True)

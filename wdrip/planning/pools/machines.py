@@ -149,14 +149,15 @@ def _was_never_ready(plane: ControlPlane, machine: MachineState, join: Attempt) 
     node = plane.nodes.get(machine.node_name)
     if node is None:
         return machine.instance_id not in plane.memory.joined
-    # The kubelet registers a Node once it is no longer refused, even though the rest of the join is missing.
     if node.is_ready or node.deleted is not None:
         return False
+    # The kubelet registers a Node once it is no longer refused, which may be long after the join failed.
     registered = node.created + _REGISTRATION_TIME if node.created else join.finished
     return node.ready_changed is None or node.ready_changed <= max(join.finished, registered)
 
 
 def _classify(plane: ControlPlane, machine: MachineState) -> str:
+    """Return the name of the field of `PoolMachines` in which the machine belongs."""
     node = plane.nodes.get(machine.node_name)
     if node is not None and node.is_ready and node.deleted is None:
         return _classify_ready(plane, machine)

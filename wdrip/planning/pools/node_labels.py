@@ -52,7 +52,8 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
                 continue
             # Skip a joining Node: the join step writes its annotation.
             joining = not node.last_applied and not launch and plane.at < join_deadline(plane, machine)
-            if not joining and (applied := node.last_applied or pool_memory.first_marks) != desired:
+            applied = node.last_applied or pool_memory.first_marks
+            if not joining and applied != desired:
                 stale[node.name] = applied, desired
     return stale
 
@@ -91,6 +92,7 @@ def plan_update(node: _Json, applied: str, desired: str) -> _Json:
     labels |= {key: value for key, value in new.labels.items() if old.labels.get(key) != value}
     added = [taint for taint in new.taints if taint not in old.taints]
     removed = [taint for taint in old.taints if taint not in new.taints]
+    # A Node can have only one taint per key and effect, so an added taint replaces any that is there.
     dropped = {(taint.key, taint.effect) for taint in (*removed, *added)}
     taints = [taint for taint in _taints(node) if _identity(taint) not in dropped]
     patch = _patch(node, labels, [*taints, *(taint.model_dump(exclude_defaults=True) for taint in added)])

@@ -67,6 +67,8 @@ def select_outdated(
     desired_digest = pool_digest(spec)
 
     def is_outdated(machine: MachineState | KnownMachine) -> bool:
+        # The pool's digest follows the dot in the machine's tag. A machine without the tag is assumed to have
+        # the first spec that wdrip saw.
         digest = machine.spec.partition(".")[2] or pool_memory.first_spec or desired_digest
         is_in_removed_zone = spec.infra.zones and machine.zone_id not in spec.infra.zones
         if digest != desired_digest or is_in_removed_zone:
@@ -129,10 +131,12 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
     attempts = _list_attempts(plane, pool)
     failed: dict[str, list[Attempt]] = {machine.instance_id: [] for machine in due}
     for attempt in filter(_is_failed_removal, attempts):
-        failed.get(attempt.subject, []).append(attempt)
-    blocked = [tries[-1] for tries in failed.values() if len(tries) >= MAX_FAILED_REMOVALS]
+        if attempt.subject in failed:
+            failed[attempt.subject].append(attempt)
+    given_up = [tries[-1] for tries in failed.values() if len(tries) >= MAX_FAILED_REMOVALS]
 
     def order(machine: MachineState) -> tuple[bool, bool, bool, int, datetime, str]:
+        """Sort broken and cordoned Nodes first, then those that are easiest to drain, then the oldest."""
         node = plane.nodes.get(machine.node_name)
         ready, cordoned = (node.is_ready, node.unschedulable) if node else (False, False)
         unsafe = plane.node_data(machine).unsafe_to_evict
@@ -148,12 +152,13 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
         for machine in sorted(due, key=order)
         if len(failed[machine.instance_id]) < MAX_FAILED_REMOVALS and machine.instance_id not in skipped
     )
-    failure = str(why_no_spec_tag(pool) or _why_launches_fail(attempts) or _why_machines_fail(attempts))
-    failure = failure or why_stalled(plane, pool)
-    unmovable = sum(attempt.known_cause.workloads for attempt in blocked)
-    if blocked and (not replaceable or unmovable >= MAX_UNMOVABLE) and not failure:
-        failure = f"{blocked[0].subject} could not be removed in {MAX_FAILED_REMOVALS} tries"
-        failure += f": {blocked[0].detail}" if blocked[0].detail else ""
+    failure = str(
+        why_no_spec_tag(pool)
+        or _why_launches_fail(attempts)
+        or _why_machines_fail(attempts)
+        or why_stalled(plane, pool)
+        or _why_removals_fail(given_up, replaceable)
+    )
     return Rollout(tuple(due), replaceable, lacks_last, failure, _has_last_launch_failed(attempts), held)
 
 
@@ -256,6 +261,19 @@ def _why_machines_fail(attempts: Sequence[Attempt]) -> str:
     if len(replaced) < MAX_FAILED_BATCHES:
         return ""
     return f"the new machines {abbreviate_list(replaced)} became unhealthy and had to be replaced"
+
+
+def _why_removals_fail(given_up: Sequence[Attempt], replaceable: Sequence[MachineState]) -> str:
+    """Return why the rollout must stop after failed removals; empty if it may continue.
+
+    given_up: the last attempt for each machine that has reached `MAX_FAILED_REMOVALS`.
+    """
+    with_unmovable_pods = sum(attempt.known_cause.workloads for attempt in given_up)
+    if not given_up or (replaceable and with_unmovable_pods < MAX_UNMOVABLE):
+        return ""
+    first = given_up[0]
+    detail = f": {first.detail}" if first.detail else ""
+    return f"{first.subject} could not be removed in {MAX_FAILED_REMOVALS} tries{detail}"
 
 
 def _is_failed_removal(attempt: Attempt) -> bool:

@@ -49,10 +49,12 @@ def plan_during_reclaims(context: PoolContext) -> Decision | None:
     size = pool.desired - len(ids)
     if pool.deleting or machines.failed or machines.refused or len(machines.active) >= size:
         return wait
-    # The joining machines may be the replacements, whose joins were not interrupted.
+    # The joining machines may be the replacements, whose joins are still running. Listed as unhealthy, they
+    # count towards the size, but `plan_growth` does not resume their joins.
     others = replace(machines, joining=(), unhealthy=(*machines.unhealthy, *machines.joining))
     breaker = plane.wait_to_confirm_gone(pool.name) or plane.circuit_breaker_for_gone(pool.name)
-    return first_of((breaker or grow.plan_growth(replace(context, machines=others).with_size(size)), wait))
+    growth = breaker or grow.plan_growth(replace(context, machines=others).with_size(size))
+    return first_of((growth, wait))
 
 
 def wait_for_release(context: PoolContext) -> Wait | None:

@@ -39,20 +39,24 @@ def pools_rollout(plane: ControlPlane, pools: Mapping[str, PoolObservation]) -> 
     for pool in plane.observation.node_pools:
         rollout = find_rollout(plane, pool)
         facts = pools.get(pool.name, PoolObservation())
-        failed = classify_machines(plane, pool.name).failed
-        removing = any(
-            removal_backoff(plane, machine, facts) is None and not plane.why_held(machine)
-            for machine in failed
-        )
         outdated += [machine.instance_id for machine in rollout.due]
         total += 0 if pool.deleting else effective_size(plane, pool)
         if rollout.due or rollout.lacks_last or wait_for_workloads(plane, pool, facts):
             done = False
         if rollout.held and not rollout.replaceable:
             held = held or plane.why_held(rollout.held[0])
-        if (why := _why_stopped(plane, pool, rollout, facts)) and not removing and not failure:
+        why = _why_stopped(plane, pool, rollout, facts)
+        # A failure ends the stage, so let the pool remove its failed machines first.
+        if why and not failure and not _can_remove_failed(plane, pool, facts):
             failure = f"pool {pool.name}: {why}"
     return RolloutStatus(outdated=tuple(outdated), total=total, done=done, failure=failure, held=held)
+
+
+def _can_remove_failed(plane: ControlPlane, pool: NodePoolState, facts: PoolObservation) -> bool:
+    return any(
+        removal_backoff(plane, machine, facts) is None and not plane.why_held(machine)
+        for machine in classify_machines(plane, pool.name).failed
+    )
 
 
 def check_new_machines(context: PoolContext) -> Act | None:
@@ -99,6 +103,7 @@ def _plan_batch(context: PoolContext, reason: str) -> Decision:
     new_nodes = {old.instance_id: new.node_name for old, new in pairs}
     unpaired = [machine for machine in context.rollout.replaceable if machine.instance_id not in new_nodes]
     # A machine whose drain will be retried keeps its surge machine reserved.
+    # An undeletable machine is counted here, because `remove_some` subtracts it.
     usable = sum(
         not removal_backoff(plane, old, facts) or is_undeletable(plane, old, facts) for old, _ in pairs
     )
@@ -107,8 +112,11 @@ def _plan_batch(context: PoolContext, reason: str) -> Decision:
     )
     if not isinstance(decision, Act):
         return decision
-    chosen = tuple(new_nodes[old] for old in decision.target.instance_ids if old in new_nodes)
-    decision = shrink.with_target(decision, heirs=chosen, rollout=True, ordered=plane.change_ignores_nodes)
+    replacements = tuple(new_nodes[old] for old in decision.target.instance_ids if old in new_nodes)
+    # `ordered` lets the step delete local volumes without further consent.
+    decision = shrink.with_target(
+        decision, heirs=replacements, rollout=True, ordered=plane.change_ignores_nodes
+    )
     return shrink.watch_workloads(context, decision)
 
 

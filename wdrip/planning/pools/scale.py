@@ -149,6 +149,7 @@ def _plan_size(context: PoolContext) -> tuple[int, Act | Wait | Settled]:
         # The autoscaler made no decision. Do not grow above max: it would remove those machines again.
         return min(current, max(bounds.max, len(context.machines.active))), Settled()
     size = current if scaling.remove else scaling.desired
+    # If another writer keeps resetting the field, work towards the size without writing it.
     if contested_until(plane, pool) is not None:
         return size, Settled()
     if (wait := write_backoff(plane, pool.name, StepKind.SET_DESIRED)) is not None:
@@ -163,17 +164,19 @@ def _plan_size(context: PoolContext) -> tuple[int, Act | Wait | Settled]:
 def _plan_machines(context: PoolContext) -> Decision:
     """Return the next step towards the desired number of machines."""
     machines, desired = context.machines, context.pool.desired
-    if (
-        urgent := reclaims.plan_during_reclaims(context)
+    urgent = (
+        reclaims.plan_during_reclaims(context)
         or shrink.remove_failed(context)
         or shrink.remove_held(context)
         or remove_unused_surge(context)
-    ):
+    )
+    if urgent:
         return urgent
     if context.rollout.is_active and (decision := _plan_rollout(context)) is not None:
         return decision
     if len(machines.active) <= desired:
         return _plan_without_excess(context)
+    # Do not shrink if the excess consists only of machines that may no longer exist.
     wait = wait_for_uncertain(context.plane, machines.active) if len(machines.confirmed) <= desired else None
     return wait or shrink.plan_shrinking(context)
 
@@ -192,6 +195,7 @@ def _plan_rollout(context: PoolContext) -> Decision | None:
     if context.surplus > min(surge, len(rollout.select_staying(context, machines.active))):
         return None
     if machines.joining or machines.refused or context.surplus < 0:
+        # Count the surge machines as wanted while their joins finish.
         return _plan_without_excess(context.with_size(max(context.pool.desired, len(machines.active))))
     return (
         wait_for_uncertain(context.plane, machines.active)
@@ -238,7 +242,8 @@ def _plan_uncordon(context: PoolContext) -> Decision:
         return Settled()
     outdated = {machine.instance_id for machine in context.rollout.replaceable if context.rollout.is_active}
     for machine in context.machines.ready:
-        if machine.instance_id in outdated or (context.surplus > 0 and not plane.why_held(machine)):
+        may_be_surplus = context.surplus > 0 and not plane.why_held(machine)
+        if machine.instance_id in outdated or may_be_surplus:
             continue
         node = plane.nodes[machine.node_name]
         if node.cordoned_by_wdrip and not plane.is_left_cordoned(machine.instance_id):
@@ -356,6 +361,7 @@ def _merge_launches(acts: Sequence[Act]) -> Act:
     launches = [launch for launch in chain.from_iterable(rounds) if launch is not None][: grow.MAX_LAUNCHES]
     groups = [act.group for act in acts]
     launches.sort(key=lambda launch: groups.index(pool_group(launch.node_pool)))
+    # Any further pools got no launch.
     merged = acts[: grow.MAX_LAUNCHES]
     if len(merged) == 1:
         return merged[0]

@@ -6,7 +6,7 @@ too, and each would be drained for nothing.
 """
 
 from collections.abc import Sequence
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import Strategy
@@ -15,6 +15,7 @@ from wdrip.models.base.text import singular_or_plural
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
+from wdrip.models.reconcile.memory import Attempt
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.system_events import find_due, find_near
@@ -49,10 +50,10 @@ def plan_shrinking(context: PoolContext) -> Decision:
     reason = f"pool {pool.name} scales down from {len(machines.active)} to {pool.desired}"
     draining = [machine for machine in machines.confirmed if is_being_removed(plane, machine)]
     draining = draining[: min(excess, MAX_REMOVALS)]
-    watched = pool.evicted is not None and any(
+    awaits_workloads = pool.evicted is not None and any(
         machine.node_name in pool.evicted.nodes for machine in draining
     )
-    if bounds is not None and draining and not watched and len(machines.confirmed) <= bounds.max:
+    if bounds is not None and draining and not awaits_workloads and len(machines.confirmed) <= bounds.max:
         # The autoscaler chose these machines. Passing a size makes the step recheck the autoscaler's rules.
         return _wait_if_unreadable(context, draining) or _remove(context, draining, reason, pool.desired)
     candidates = _sort_for_removal(context)
@@ -64,7 +65,9 @@ def plan_shrinking(context: PoolContext) -> Decision:
     if not removable:
         return report_held(plane, candidates[0])
     decision = remove_some(context, removable, excess, reason)
-    return watch_workloads(context, decision) if context.memory.ordered_removals == 0 else decision
+    # None would mean that it is unknown whether a user has lowered the size.
+    is_unrequested = context.memory.ordered_removals == 0
+    return watch_workloads(context, decision) if is_unrequested else decision
 
 
 def _remove_requested(
@@ -92,7 +95,7 @@ def _remove_requested(
 
 
 def watch_workloads(context: PoolContext, decision: Decision) -> Decision:
-    """Delay a removal until previously evicted workloads are Ready, then set `Target.watched` on it."""
+    """Delay a removal until previously evicted workloads are Ready, and let it wait for its own too."""
     if not isinstance(decision, Act) or not context.pool.spec.drain.workload_timeout_seconds:
         return decision
     wait = wait_for_workloads(context.plane, context.pool, context.facts)
@@ -146,14 +149,7 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
     ]
     tripped = is_tripped(len(had_node), len(machines.all) - len(machines.held))
     if removable := [machine for machine in failed if not tripped or machine not in had_node][:MAX_LAUNCHES]:
-        minutes = (join_deadline(plane, removable[0]) - removable[0].created) // timedelta(minutes=1)
-        problem = f"failed, or had no Node {minutes} minutes after the launch; being replaced"
-        if attempt := find_failed_setup(plane, removable[0]):
-            problem = f"failed in the set-up: {attempt.detail}"
-        elif has_failed_rollout(plane, removable[0]):
-            problem = (
-                f"failed in the rollout: {plane.last_error(removable[0].instance_id, StepKind.GROW_POOLS)}"
-            )
+        problem = _describe_failed_launch(plane, removable[0])
         return _remove(context, removable, f"{describe_machines(removable)} {problem}")
     if not tripped:
         return None
@@ -165,6 +161,15 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
         until=plane.at + timedelta(minutes=1),
         reason_code=Reason.CIRCUIT_BREAKER,
     )
+
+
+def _describe_failed_launch(plane: ControlPlane, machine: MachineState) -> str:
+    if attempt := find_failed_setup(plane, machine):
+        return f"failed in the set-up: {attempt.detail}"
+    if has_failed_rollout(plane, machine):
+        return f"failed in the rollout: {plane.last_error(machine.instance_id, StepKind.GROW_POOLS)}"
+    minutes = (join_deadline(plane, machine) - machine.created) // timedelta(minutes=1)
+    return f"failed, or had no Node {minutes} minutes after the launch; being replaced"
 
 
 def remove_unneeded(context: PoolContext) -> Act | None:
@@ -190,16 +195,17 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
     if state is None or plane.observation.nodes is None or describe_crd_problem(plane, state):
         return ()
     machines = classify_machines(plane, pool)
-    failed = [machine.instance_id for machine in machines.failed]
+    unwanted = [machine.instance_id for machine in machines.failed]
     active = {machine.instance_id for machine in machines.active}
     size = effective_size(plane, state, removing=planned)
     if state.spec.autoscaling is not None:
         # A size above max may stay in the spec: another writer resets it, or wdrip's write is refused.
         size = min(size, state.spec.autoscaling.max)
     if state.deleting or not size:
-        failed += [machine.instance_id for machine in machines.held]
+        unwanted += [machine.instance_id for machine in machines.held]
     rollout = find_rollout(plane, state)
     if rollout.is_active and active.intersection(planned) <= {machine.instance_id for machine in rollout.due}:
+        # A rollout may take the pool below its size.
         _, max_unavailable = (state.spec.strategy or Strategy()).limits(size)
         size -= max_unavailable
     excess = len(active) if state.deleting else max(0, len(machines.confirmed) - size)
@@ -207,7 +213,7 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
     paused = {instance_of(node.name) for node in plane.observation.nodes if node.paused}
     planned = [instance_id for instance_id in planned if instance_id not in paused]
     due = [instance_id for instance_id in planned if instance_id in active][:excess]
-    return tuple(instance_id for instance_id in planned if instance_id in failed or instance_id in due)
+    return tuple(instance_id for instance_id in planned if instance_id in unwanted or instance_id in due)
 
 
 def with_target(decision: Decision, **fields: object) -> Decision:
@@ -246,6 +252,7 @@ def _sort_for_removal(context: PoolContext) -> list[MachineState]:
     cordoned = {node.name for node in context.plane.observation.nodes or () if node.unschedulable}
     ready = frozenset(machine.instance_id for machine in context.machines.ready)
     events = find_near(context.plane.memory, ready, context.plane.at)
+    # The list is reversed so that a machine with several events gets the rank of its first one.
     maintenance_rank = {event.instance_id: rank for rank, event in reversed(list(enumerate(events)))}
     outdated = {machine.instance_id for machine in context.rollout.due if context.rollout.is_active}
     empty = NodeLoad(pods=0, bare=0)
@@ -287,14 +294,23 @@ def _remove_first(
     until, failure, machine = min(
         ((*backoff, machine) for backoff, machine in backoffs if backoff), key=lambda entry: entry[0]
     )
+    return _wait_for_retry(context, machine, failure, until, reason)
+
+
+def _wait_for_retry(
+    context: PoolContext, machine: MachineState, failure: Attempt, until: datetime, reason: str
+) -> Wait:
+    """Return the wait that says why the machine's removal failed, and when it is tried again."""
     if failure.refusal is not None:
         prefix = f"{machine.instance_id} of pool {context.pool.name} stays until {until:%H:%M:%S} UTC: "
         message = failure.describe_failure(prefix)
     else:
         message = f"{reason}, but {machine.instance_id} stays: {failure.detail or 'its drain timed out'}"
         message += f"; next try at {until:%H:%M:%S} UTC"
-    undeletable_reason = Reason.NOT_DELETABLE if failure.refusal is None else Reason.REQUEST_REFUSED
-    reason_code = undeletable_reason if is_undeletable(plane, machine, facts) else Reason.DRAIN_BLOCKED
+    if is_undeletable(context.plane, machine, context.facts):
+        reason_code = Reason.NOT_DELETABLE if failure.refusal is None else Reason.REQUEST_REFUSED
+    else:
+        reason_code = Reason.DRAIN_BLOCKED
     return Wait(message=message, until=until, reason_code=reason_code)
 
 

@@ -74,6 +74,7 @@ def contested_until(plane: ControlPlane, pool: NodePoolState) -> datetime | None
     if pool.spec.autoscaling is None:
         return None
     current, group = pool.spec.infra.desired_capacity, pool_group(pool.name)
+    # Find when wdrip last overwrote the value that the field has again now.
     last_written, overwritten_at = -1, None
     for attempt in plane.memory.attempts:
         if attempt.group == group and attempt.resize is not None:

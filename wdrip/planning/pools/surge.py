@@ -33,15 +33,17 @@ def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineS
         if len(pairs) >= context.surplus or not unpaired:
             break
         same_zone = [old for old, other in unpaired.items() if other.zone_id == machine.zone_id]
-        pairs.append((unpaired.pop(next(iter(same_zone or unpaired))), machine))
+        partner = same_zone[0] if same_zone else next(iter(unpaired))
+        pairs.append((unpaired.pop(partner), machine))
     return pairs[: max(context.surplus, 0)]
 
 
 def remove_unused_surge(context: PoolContext) -> Decision | None:
     """Undo an abandoned replacement: uncordon the old machine, then remove its surge machine."""
     plane, pool = context.plane, context.pool
-    unused = _find_unused(context) if context.surplus > 0 and not context.memory.ordered_removals else {}
-    unused = {old: new for old, new in unused.items() if not plane.is_paused(new.instance_id)}
+    if context.surplus <= 0 or context.is_shrink_requested:
+        return None
+    unused = {old: new for old, new in _find_unused(context).items() if not plane.is_paused(new.instance_id)}
     for machine in context.machines.ready:
         old = machine.instance_id
         if old in unused and plane.nodes[machine.node_name].cordoned_by_wdrip and not plane.is_paused(old):
@@ -49,11 +51,12 @@ def remove_unused_surge(context: PoolContext) -> Decision | None:
             return context.act(StepKind.UNCORDON, target, f"{machine.node_name} is no longer being replaced")
     if removable := [machine for machine in unused.values() if not plane.why_held(machine)]:
         reason = f"pool {pool.name} no longer needs the surge machine {describe_machines(removable)}"
-        # Do not wait for the pods evicted from the old machine: they may be failing on the surge machine.
-        watched = bool(pool.spec.drain.workload_timeout_seconds)
         removal = shrink.remove_some(context, removable, context.surplus, reason)
         if pool.evicted and any(machine.node_name in pool.evicted.nodes for machine in removable):
+            # The surge machine's own drain has begun, so wait for the pods that it evicted.
             return shrink.watch_workloads(context, removal)
+        # Do not wait for the pods evicted from the old machine: they may be failing on the surge machine.
+        watched = bool(pool.spec.drain.workload_timeout_seconds)
         return shrink.with_target(removal, watched=watched)
     # If the rollout continues, a surge machine that now has local data replaces another machine instead.
     if unused and not context.rollout.is_active:

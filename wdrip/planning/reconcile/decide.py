@@ -109,8 +109,9 @@ def _choose(
 
     def gate(decision: Decision) -> Decision:
         # A planner returns one decision for all its subjects, so their waits are collected here.
-        gated.append(admit(decision))
-        return gated[-1]
+        admitted = admit(decision)
+        gated.append(admitted)
+        return admitted
 
     if (split := plan_split(plane)) is not None:
         return Plan(split, split, None, scaling)
@@ -137,7 +138,7 @@ def _choose(
         gate(plan_pools(plane, observed.pools, _usable_zones(observed, plane.config), gate, scaling)),
         stage,
     )
-    # A Node that cannot be deleted may stay for days, and must not hide the other waits.
+    # A Node that cannot be deleted may stay for days, so its wait goes last and hides no other.
     chosen = first_of(sorted(decisions, key=lambda decision: decision in workers and _has_failed(decision)))
     # Problems of worker nodes do not belong in the MasterSet's status.
     masters = first_of(

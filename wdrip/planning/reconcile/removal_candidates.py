@@ -34,8 +34,10 @@ def list_candidates(plane: ControlPlane, observed: Observed) -> list[Sequence[Ma
         rollout = find_rollout(plane, pool)
         urgent = [machine for machine in machines.all if machine.instance_id not in stable]
         urgent += [machine for machine in (*surplus, *rollout.due) if machine.instance_id in failed_removals]
+        # Each of these may be removed at any time, so it is a group of its own.
         groups += [[machine] for machine in urgent]
         groups += [() if rollout.failure else rollout.replaceable, surplus]
+    # A machine that never joined has neither pods nor volumes.
     with_node = (machine for machine in plane.observation.machines if machine.node_name in plane.nodes)
     joined = {*plane.memory.joined, *(machine.instance_id for machine in with_node)}
     groups = [[machine for machine in group if machine.instance_id in joined] for group in groups]

@@ -85,6 +85,7 @@ def find_worst_deadlock(
     essential: namespaces of the pods that every Node needs.
     """
     by_name = {webhook.name: webhook for webhook in webhooks}
+    # Several configurations can use one name. Prefer the webhook that blocks requests while it is down.
     by_name |= {webhook.name: webhook for webhook in webhooks if webhook.fails_closed}
     refused = [(dry_run, by_name.get(dry_run.refusal.name)) for dry_run in dry_runs]
     waits_for = {
@@ -102,6 +103,7 @@ def _is_in_cycle(namespace: str, waits_for: Mapping[str, str]) -> bool:
     waits_for: maps each namespace to the namespace of the webhook that blocks its pods.
     """
     reached = namespace
+    # A cycle cannot have more links than there are entries.
     for _ in waits_for:
         reached = waits_for.get(reached, "")
         if reached == namespace:
@@ -136,13 +138,18 @@ def _find_deadlock(
         rank, what = 2, f"the pods of {dry_run.namespace}"
     else:
         return None
+    problem = f'webhook "{webhook.name}" is down and blocks {what}'
+    return Deadlock(rank, problem, _suggest_failing_open(webhook, problem))
+
+
+def _suggest_failing_open(webhook: Webhook, problem: str) -> str:
+    """Return how to set `failurePolicy: Ignore`, briefly if `problem` leaves little room in the message."""
     patch = json.dumps(
         {"webhooks": [{"name": webhook.name, "failurePolicy": "Ignore"}]}, separators=(",", ":")
     )
-    problem = f'webhook "{webhook.name}" is down and blocks {what}'
     remedy = f"to unblock it: kubectl patch {webhook.kind} {webhook.configuration} -p '{patch}'"
     if len(f"{Reason.ADMISSION_BLOCKS}: {problem}; {remedy}") > MAX_TEXT_LENGTH:
         # A truncated command would be useless.
         command = f"kubectl edit {webhook.kind} {webhook.configuration}"
         remedy = f"to unblock it, set failurePolicy: Ignore: {command}"
-    return Deadlock(rank, problem, remedy)
+    return remedy

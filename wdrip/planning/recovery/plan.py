@@ -28,6 +28,9 @@ MAX_LISTED_BACKUPS = 5
 
 MAX_LISTED_VOLUMES = 10
 
+_UNVERIFIED = "it has not been verified yet"
+_NOT_UNDERSTOOD = "this version of wdrip does not understand its entry; use the version that took it"
+
 
 @dataclass(frozen=True)
 class RecoveryTarget:
@@ -131,13 +134,7 @@ def plan_recovery(
         earlier=source.earlier,
         backup=chosen,
         fallbacks=tuple(entry.date for entry in usable if entry.date < chosen.date)[:MAX_LISTED_BACKUPS],
-        refused=(
-            *(
-                f"backup {other} is not used: {rejections.get(other, _NOT_UNDERSTOOD) or _UNVERIFIED}"
-                for other in unused[:MAX_LISTED_BACKUPS]
-            ),
-            *_describe_rest(len(unused) - MAX_LISTED_BACKUPS),
-        ),
+        refused=_describe_unused(unused, rejections),
         loss=describe_loss(chosen, now, last_revision),
         wanted_masters=target.masters,
         only_while_lost=only_while_lost,
@@ -151,10 +148,11 @@ def describe_unusable(
     """Return why the backup cannot be used; empty if it can."""
     mismatch = entry.describe_mismatch(sizes.get(entry.path))
     runs = f"and {target.name}'s machines run {target.kubernetes_version}"
-    is_own = target.was_changed and source.name == target.name and not source.earlier
-    has_package = is_own and Minors.of_backup(entry) in target.upgrade
+    # Only a changed cluster's own backups may be of another minor version of Kubernetes.
+    may_differ = target.was_changed and source.name == target.name and not source.earlier
+    has_package = may_differ and Minors.of_backup(entry) in target.upgrade
     same_minor = minor(entry.kubernetes_version) == minor(target.kubernetes_version)
-    upgradable = is_own and can_read(target.kubernetes_version, entry.kubernetes_version)
+    upgradable = may_differ and can_read(target.kubernetes_version, entry.kubernetes_version)
     problems = (
         (entry.name != source.name, f"it belongs to cluster {entry.name}"),
         (
@@ -329,14 +327,20 @@ def _require_usable(
     raise InvalidInput("--backup", f"{date}: {problem}", remedy)
 
 
-_UNVERIFIED = "it has not been verified yet"
-_NOT_UNDERSTOOD = "this version of wdrip does not understand its entry; use the version that took it"
+def _describe_unused(dates: Sequence[str], rejections: Mapping[str, str]) -> tuple[str, ...]:
+    lines = [
+        f"backup {date} is not used: {_why_unused(date, rejections)}" for date in dates[:MAX_LISTED_BACKUPS]
+    ]
+    if more := len(dates) - len(lines):
+        lines.append(f"other newer backups that are not used: {more}; see `wdrip get -r backup`")
+    return tuple(lines)
 
 
-def _describe_rest(count: int) -> tuple[str, ...]:
-    return (
-        (f"other newer backups that are not used: {count}; see `wdrip get -r backup`",) if count > 0 else ()
-    )
+def _why_unused(date: str, rejections: Mapping[str, str]) -> str:
+    """Return why a backup is passed over. rejections: `describe_unusable` of each entry that was parsed."""
+    if date not in rejections:
+        return _NOT_UNDERSTOOD
+    return rejections[date] or _UNVERIFIED
 
 
 def _no_backup_error(
@@ -354,7 +358,7 @@ def _no_backup_error(
             "exists, its etcd data under /var/lib/etcd may be copied from there"
         )
     dates = sorted([*rejections, *index.not_understood], reverse=True)[:MAX_LISTED_BACKUPS]
-    reasons = "; ".join(f"{date}: {rejections.get(date, _NOT_UNDERSTOOD) or _UNVERIFIED}" for date in dates)
+    reasons = "; ".join(f"{date}: {_why_unused(date, rejections)}" for date in dates)
     unverified = next((entry.date for entry in index.entries if not rejections[entry.date]), None)
     remedy = (
         f"verify a backup with `wdrip backup verify -n {source.name}`, or use --backup {unverified}"

@@ -83,8 +83,9 @@ def plan_sizes(
     stored_pools = stored.node_pools if stored else ()
     new = tuple(pool for pool in stored_pools if pool.name not in restored_names | deleting)
     # In a recovery onto another cluster, the target's worker nodes are deleted anyway.
-    used = set(machines) if in_place or stored is None else set()
-    used |= set(stored.left_out if stored else ())
+    with_machines = set(machines) if in_place or stored is None else set()
+    too_large_to_store = set(stored.left_out if stored else ())
+    used = with_machines | too_large_to_store
     unknown = sorted(used - restored_names - deleting - {pool.name for pool in new})
     return SizeChanges(
         replicas=_plan_replicas(restored_set, stored, masters, in_place=in_place),
@@ -146,8 +147,9 @@ def _target_in_place(restored: Json, stored: StoredObjects, existing: int) -> _P
     if stored_pool is not None:
         return _PoolTarget(same_size_as=stored_pool)
     if name in stored.left_out:
-        # It may be autoscaled by now, and have more machines than the stored number.
+        # Only its size is stored. It may be autoscaled by now, and have more machines than that.
         return _PoolTarget(same_size_as=_resize(restored, max(stored.left_out[name], existing)))
+    # A pool that is not stored was either too new for wdrip to see, or has been deleted.
     if _created_after(restored, stored.seen - _MAX_CLOCK_SKEW):
         return _PoolTarget(at_least=existing)
     if existing:
@@ -191,6 +193,7 @@ def _plan_pool(restored: Json, target: _PoolTarget) -> _PoolChange:
     changes = _patch_to_match(spec, wanted.spec) if wanted else _patch_to_minimum(spec, target)
     if not deleting:
         return _PoolChange(name, changes, note=target.note)
+    # A deletion cannot be cancelled, so a pool that is still wanted is created again.
     if target.same_size_as:
         return _PoolChange(name, {}, recreated=target.same_size_as)
     if target.at_least:

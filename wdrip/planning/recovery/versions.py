@@ -32,7 +32,8 @@ def without_rollout(record: ClusterRecord) -> ClusterRecord:
         workers = record.worker_software or record.software
         steps = (previous.software, record.software), (previous.worker_software, workers)
         upgraded = rollback.new.software
-        if any(before == upgraded and after != upgraded for before, after in steps):
+        is_rolling_back = any(before == upgraded and after != upgraded for before, after in steps)
+        if is_rolling_back:
             return record
     return record.with_template(previous)
 
@@ -182,6 +183,7 @@ def _list_pending_stages(
     pending = at_backup.change.remaining if at_backup.change else []
     rollback = at_backup.way_back
     is_older = minor(at_backup.kubernetes_version) < minor(chosen.kubernetes_version)
+    # The masters had been upgraded, but the worker nodes and the add-ons had not.
     is_unfinished = (
         rollback is not None
         and at_backup.software == rollback.new.software

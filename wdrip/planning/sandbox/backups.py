@@ -63,7 +63,7 @@ def is_full_drill_due(policy: BackupPolicy, drills: FullDrills | None, now: date
     result = drills.result
     passed = result is not None and result.ok and result.finished_at >= drills.last_started
     interval = every if passed else min(every, RETRY_AFTER)
-    return not timedelta() <= now - drills.last_started < interval
+    return now < drills.last_started or now - drills.last_started >= interval
 
 
 def describe_unreadable(unreadable: Mapping[str, str]) -> str:

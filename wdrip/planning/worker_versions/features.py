@@ -81,6 +81,7 @@ def _any_pool(has: Callable[[Mapping[str, object]], bool]) -> Callable[[StoredCl
             return False
         if any(has(pool.spec) for pool in cluster.objects.node_pools):
             return True
+        # A pool whose spec was too large to store may use the feature.
         return None if cluster.objects.left_out else False
 
     return is_used
@@ -187,6 +188,7 @@ def find_blocker(
         if is_used:
             used.append(description)
         elif is_used is None and name in present:
+            # A doubt counts only if the cluster's present version has the feature.
             unknown.append(description)
     if used:
         return f"uses {' and '.join(used)}"

@@ -116,11 +116,13 @@ class Layout:
         if rule.kind != "spread":
             return check_anti_affinity if rule.kind == "apart" else check_affinity
         domains = self._eligible_domains(rule, pod)
+        # Like the scheduler, take the minimum as 0 while there are fewer domains than `minDomains`.
         fewest = min((counts[name] for name in domains), default=0) if len(domains) >= rule.min_domains else 0
 
         def check_spread(target: SimulatedNode) -> str:
             domain = _domain(rule, target)
-            allowed = domain and counts[domain] + matches_itself - fewest <= rule.max_skew
+            skew = counts[domain] + int(matches_itself) - fewest
+            allowed = domain and skew <= rule.max_skew
             return "" if allowed else f"it violates its topology spread by {rule.topology}"
 
         return check_spread

@@ -55,14 +55,9 @@ def plan_evictions(
     ready_nodes = list_ready_nodes(workload)
     replicas = count_replicas(workload.pods)
     with_volumes = cost.pods_with_volumes
-    # Do not wait for a workload's only replica if it loses its volume. With several replicas, each must
-    # resync before the next is evicted.
-    unprotected = {pod.full_name for pod in cost.evicted if replicas[pod.workload] <= 1} & with_volumes
+    unprotected = _find_unprotected(cost, replicas, loss_accepted=loss_accepted, replicated=replicated)
     stranded = list(cost.stranded)
     if loss_accepted:
-        unprotected |= {entry.pod.full_name for entry in stranded if entry.pinned}
-        if not replicated:
-            unprotected |= with_volumes
         stranded = [entry for entry in stranded if entry.pod.full_name not in unprotected]
     if stranded:
         return EvictionPlan(stranded[0].describe())
@@ -79,6 +74,7 @@ def plan_evictions(
     losing_data = [pod for pod in watched if pod.full_name in with_volumes]
     if why := _why_volume_is_needed(losing_data, counts, replicas):
         return EvictionPlan(why)
+    # Simulate again for the time in which the drained Nodes still exist, and `coming` does not yet.
     while_cordoned = assess_removal(workload, nodes, _as_drained(workload, nodes))
     waits_for_room = [
         entry.pod for entry in while_cordoned.stranded if entry.pod.full_name not in unprotected
@@ -88,6 +84,7 @@ def plan_evictions(
     last_replicas = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in unprotected}
     if not last_replicas:
         return EvictionPlan(ready=ready, after_deletion=after_deletion, delayed=delayed)
+    # These workloads have all their Ready replicas here. One of each stays until another has moved.
     siblings = [
         pod for pod in watched if pod.workload in last_replicas and pod is not last_replicas[pod.workload]
     ]
@@ -101,13 +98,28 @@ def plan_evictions(
     return EvictionPlan(keep=frozenset(keep - {pod.full_name for pod in movable}), ready=ready)
 
 
+def _find_unprotected(
+    cost: RemovalCost, replicas: Mapping[str, int], *, loss_accepted: bool, replicated: bool
+) -> set[str]:
+    """Return `namespace/name` of the evicted pods that need not become Ready again."""
+    with_volumes = cost.pods_with_volumes
+    # Do not wait for a workload's only replica if it loses its volume. With several replicas, each must
+    # resync before the next is evicted.
+    unprotected = {pod.full_name for pod in cost.evicted if replicas.get(pod.workload, 0) <= 1} & with_volumes
+    if loss_accepted:
+        unprotected |= {entry.pod.full_name for entry in cost.stranded if entry.pinned}
+        if not replicated:
+            unprotected |= with_volumes
+    return unprotected
+
+
 def _why_volume_is_needed(
     pods: Sequence[PodState], ready: Mapping[str, int], replicas: Mapping[str, int]
 ) -> str:
     """Return why a replica must keep its local volume for now: the others may lack a copy of the data."""
     for pod in pods:
-        elsewhere = any(other.workload == pod.workload and other.node != pod.node for other in pods)
-        if elsewhere or ready[pod.workload] < replicas[pod.workload]:
+        loses_another_copy = any(other.workload == pod.workload and other.node != pod.node for other in pods)
+        if loses_another_copy or ready[pod.workload] < replicas[pod.workload]:
             return f"pod {pod.full_name} keeps its local volume until all other replicas are Ready"
     return ""
 

@@ -82,6 +82,7 @@ def assess_removal(
     volume_users = _list_volume_users(volumes)
     running = [pod for pod in evicted if is_serving(pod, ready_nodes) and must_move(pod)]
     staying = [node for node in workload.nodes if node.ready and node.name not in removed]
+    # A pod that loses a local volume is assumed to get new volumes, so the old ones do not restrict it.
     moving = [
         pod.model_copy(update={"volumes": ()}) if pod.full_name in volume_users else pod for pod in running
     ]
@@ -182,5 +183,6 @@ def _why_stranded(layout: Layout, pod: PodState) -> str:
             node.created.timestamp() if node.created else float("inf"),
         )
 
+    # Nodes that do not exist yet rank as the newest. Among equals, take the last.
     newest = max(reversed(layout.nodes), key=rank, default=None)
     return layout.why_not(pod, newest) if newest else "there is no other Ready Node"

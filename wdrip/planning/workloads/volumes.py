@@ -78,12 +78,14 @@ class VolumeLocations:
         if volume.storage == "node":
             self._follows_pod[volume.claim] = volume
         elif volume.storage == "network" or all(map(self._is_shared, rules)):
+            # The data outlives the Node, but a replacement may have to be in the same zone.
             if any(self._is_zone(rule) and len(rule.values) == 1 for rule in rules):
                 self._zonal |= matching
             return
         # A later Node with the same labels, such as the replacement of a held machine, lacks the data.
         holders = {name for name in matching if not self._is_newer(name, volume)} or matching
         if volume.storage != "node" and len(holders) > 1:
+            # Storage of an unknown type that several Nodes can use is taken to be shared.
             return
         if volume.selected_node in matching:
             holders = {volume.selected_node}

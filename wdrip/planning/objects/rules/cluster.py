@@ -17,6 +17,7 @@ class Class(Rule):
     """Keeps a class that is restored only as a dependency from becoming the cluster's default."""
 
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        """Record that the backup has this class, so that workloads and claims can count on it."""
         backup.classes.add(Ref(resource, *kinds.key_of(item)))
 
     def create(self, draft: Draft, context: Context) -> None:
@@ -24,9 +25,12 @@ class Class(Rule):
             return
         draft.notes.append("selected objects need it")
         annotations = kinds.annotations_of(draft.item).items()
-        marks = [key for key, value in annotations if key.endswith("/is-default-class") and value == "true"]
-        if draft.content.pop("globalDefault", False) or marks:
-            kinds.drop_metadata(draft.content, "annotations", marks)
+        defaults = [
+            key for key, value in annotations if key.endswith("/is-default-class") and value == "true"
+        ]
+        was_global_default = draft.content.pop("globalDefault", False)
+        if was_global_default or defaults:
+            kinds.drop_metadata(draft.content, "annotations", defaults)
             draft.notes.append("it is no longer the default")
 
 
@@ -51,6 +55,7 @@ class ServiceAccount(Rule):
         return not self.describe_controller(item)
 
     def keep(self, replacement: Json, live: Json) -> Json:
+        """Keep the live list of Secrets, unless the backup has one."""
         return pick(live, "secrets") | replacement
 
 
@@ -67,6 +72,7 @@ class RoleBinding(Rule):
 
 class ClusterRoleBinding(RoleBinding):
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        """Index the binding by its ServiceAccounts, for `warn_of_lost_bindings`."""
         for account in _list_accounts(item):
             backup.cluster_bindings.setdefault(account, []).append(Ref(resource, *kinds.key_of(item)))
 

@@ -23,6 +23,8 @@ _BALANCER_LABELS = ("service.beta.kubernetes.io/hash", "service.k8s.alibaba/load
 _BALANCER_ID = re.compile(r"service\.beta\.kubernetes\.io/(alibaba-cloud|alicloud)-loadbalancer-id")
 _DNS_NAME = re.compile(r"external-dns\.(alpha\.)?kubernetes\.io/(internal-)?hostname")
 
+_ADDRESSES_IN_USE = "the pod network may give out addresses that running pods have"
+
 
 class Service(Rule):
     """Drops IPs and ports that are in use, and the hash label with which Alibaba's controller manager would
@@ -44,6 +46,7 @@ class Service(Rule):
             draft.warnings.append("it gets a new load balancer, whose address may differ")
 
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
+        # Only node ports can conflict, because the Service keeps its live cluster IPs.
         ports: list[Allocation] = [port for port in list_allocations(draft.content) if isinstance(port, int)]
         _give_up_taken(draft, ports, context)
         if is_balancer(live_spec) and not is_balancer(draft.content["spec"]):
@@ -51,6 +54,7 @@ class Service(Rule):
 
     def export(self, draft: Draft, context: Context) -> None:
         # Keep node ports that a user chose. Ports that the API server allocated are not in managedFields.
+        # The search matches the keys `f:nodePort` and `f:healthCheckNodePort`.
         has_chosen_ports = 'nodeport"' in json.dumps(draft.item["metadata"].get("managedFields")).lower()
         dropped = list_cluster_ips(draft.content) if has_chosen_ports else list_allocations(draft.content)
         draft.content = give_up(draft.content, dropped)
@@ -88,10 +92,10 @@ class PodAddresses(CustomResource):
 
     def create(self, draft: Draft, context: Context) -> None:
         super().create(draft, context)
-        self.overwrite(draft, {}, context)
+        draft.warnings.append(_ADDRESSES_IN_USE)
 
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
-        draft.warnings.append("the pod network may give out addresses that running pods have")
+        draft.warnings.append(_ADDRESSES_IN_USE)
 
 
 def _has_address(service: Json) -> bool:

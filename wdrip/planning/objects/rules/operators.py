@@ -54,6 +54,7 @@ class CustomResource(Rule):
         if not (status := draft.item.get("status")):
             return
         if draft.resource not in context.backup.status_subresources:
+            # Without the subresource, the status is written as part of the object.
             draft.content["status"] = status
         elif context.is_copy:
             draft.warnings.append("its status is left out, because the status describes the original")
@@ -73,7 +74,7 @@ class CustomResource(Rule):
     def export(self, draft: Draft, context: Context) -> None:
         if draft.item.get("status"):
             draft.warnings.append(
-                "its status is left out; if its operator needs the status, use `wdrip restore`"
+                "its status is left out of the export; to bring the status back too, use `wdrip restore`"
             )
 
     def expect(self, item: Json, backup: BackupFacts) -> Expectation | None:

@@ -24,8 +24,10 @@ class Workload(Rule):
     """Adds a workload's PriorityClass and RuntimeClass, without which admission rejects its pods."""
 
     pod_spec: tuple[str, ...] = ("spec", "template", "spec")
+    """The path of the pod spec within the object."""
 
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
+        """Record the workload's owners: a custom resource that owns one is not a one-off task."""
         backup.workload_owners.update(owner["uid"] for owner in kinds.owners_of(item))
 
     def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
@@ -77,6 +79,7 @@ class Pod(Workload):
             draft.notes.append(_STARTS_AGAIN)
 
     def keep(self, replacement: Json, live: Json) -> Json:
+        """Keep the live spec if it differs only in generated fields, which an update cannot remove."""
         is_same = _clean_pod_spec(live["spec"]) == replacement["spec"]
         return replacement | pick(live, "spec") if is_same else replacement
 
@@ -109,6 +112,7 @@ class Job(Workload):
         draft.notes.append(_STARTS_AGAIN)
 
     def keep(self, replacement: Json, live: Json) -> Json:
+        """Keep the live Job's generated selector and pod labels, which are immutable."""
         spec = replacement["spec"]
         if spec.get("manualSelector"):
             return replacement

@@ -26,6 +26,7 @@ class Deployment(Workload):
     def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
         yield from super().list_related(item, backup)
         if _list_held_replica_sets(item, backup):
+            # `ReplicaSet.can_be_added` must know whether this Deployment exists.
             yield Ref(kinds.DEPLOYMENTS, *kinds.key_of(item))
 
     def create(self, draft: Draft, context: Context) -> None:
@@ -89,18 +90,21 @@ class StatefulSet(Workload):
                 yield Ref(kinds.STORAGE_CLASSES, "", name)
 
     def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
-        return *super().list_related(item, backup), *(_list_pods(item) if _find_held_revision(item) else ())
+        # `_build_first_spec` must know whether these pods exist.
+        pods = _list_pods(item) if _find_held_revision(item) else []
+        return *super().list_related(item, backup), *pods
 
     def create(self, draft: Draft, context: Context) -> None:
         super().create(draft, context)
         if spec := _build_first_spec(draft, context):
             draft.step["first_spec"] = spec
             draft.notes.append("the pods below its partition keep their earlier template")
-        else:
-            self.export(draft, context)
+        elif _has_outdated_pods(draft.item):
+            draft.warnings.append(_NEWEST_TEMPLATE)
 
     def list_unfinished_specs(self, draft: Draft, context: Context) -> Iterable[Json]:
         spec = _build_first_spec(draft, context)
+        # The API server may have filled in the default retention policy.
         return (spec, spec | {_RETENTION: _DEFAULT_RETENTION}) if spec else ()
 
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
@@ -132,6 +136,8 @@ class ControllerRevision(Rule):
 
 
 class DaemonSet(Workload):
+    """Warns, in a restore as in an export, if the backup was taken during a rollout."""
+
     def create(self, draft: Draft, context: Context) -> None:
         super().create(draft, context)
         self.export(draft, context)
@@ -182,6 +188,7 @@ def _build_first_spec(draft: Draft, context: Context) -> Json | None:
     template = context.backup.held_templates.get(revision) if revision else None
     # With zero replicas, the controller would delete pods left by `kubectl delete --cascade=orphan`.
     if template and all(_is_gone(pod, context) for pod in _list_pods(draft.item)):
+        # Leave out the retention policy, so that having no replicas deletes no claims.
         return without(draft.content["spec"], (_RETENTION,)) | {"template": template, "replicas": 0}
     return None
 

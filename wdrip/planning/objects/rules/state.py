@@ -136,6 +136,7 @@ class Endpoints(_Lockable):
 
 class EndpointSlice(Endpoints):
     def describe_controller(self, item: Json) -> str:
+        """Skip the test for Endpoints: a generated slice is recognized by its owner reference."""
         return ""
 
 
@@ -183,6 +184,7 @@ def _account_of(secret: Json) -> str:
 
 def _is_generated_token(secret: Json) -> bool:
     """True for a token Secret that Kubernetes generated before 1.24. Its random suffix has no vowels."""
+    # Kubernetes shortens the prefix, so that a generated name has at most 63 characters.
     prefix = f"{_account_of(secret)}-token-"[:58]
     is_random = re.fullmatch(rf"{re.escape(prefix)}[^aeiou.-]{{5}}", secret["metadata"]["name"])
     return bool(is_random) and kinds.managers_of(secret) <= _CONTROL_PLANE

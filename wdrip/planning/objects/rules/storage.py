@@ -31,13 +31,7 @@ class Claim(Rule):
         elif problem := _bind(draft, volume_name, context):
             context.has_data.setdefault(draft.key[0], False)
             draft.notes.append(f"without its data: {problem}")
-            has_source = source is not None and not context.cluster.lacks(source)
-            _drop(draft, "volumeName", *(() if has_source else _SOURCES))
-            if not self._can_be_provisioned(draft.item, context):
-                draft.warnings.append("it stays Pending until you provide a volume that matches it")
-            else:
-                volume = f"a new volume from {source}" if has_source else "an empty volume"
-                draft.warnings.append(f"it gets {volume}")
+            self._request_new_volume(draft, source, context)
         else:
             context.has_data[draft.key[0]] = True
 
@@ -54,6 +48,19 @@ class Claim(Rule):
 
     def keep(self, replacement: Json, live: Json) -> Json:
         return replacement | pick(live, "spec")
+
+    def _request_new_volume(self, draft: Draft, source: Ref | None, context: Context) -> None:
+        """Remove the references to the old volume and to a missing data source, and warn of the result."""
+        has_source = source is not None and not context.cluster.lacks(source)
+        _drop(draft, "volumeName")
+        if not has_source:
+            _drop(draft, *_SOURCES)
+        if not self._can_be_provisioned(draft.item, context):
+            draft.warnings.append("it stays Pending until you provide a volume that matches it")
+        elif has_source:
+            draft.warnings.append(f"it gets a new volume from {source}")
+        else:
+            draft.warnings.append("it gets an empty volume")
 
     def _can_be_provisioned(self, item: Json, context: Context) -> bool:
         if item["spec"].get("selector") or item["spec"].get("storageClassName") == "":

@@ -116,16 +116,8 @@ def decide_scaling(
     scale_ups = [ScaleUp(pool, layout, nodes, on_node, now) for pool in sorted(pools, key=_machine_size)]
     # Do this before placing the pods: a placed pod's anti-affinity would also repel the pod itself.
     unhelped = {up.pool.name: up.find_pods_still_unplaced(pending) for up in scale_ups}
-    unplaceable = [(pod, pod.unplaceable) for pod in unscheduled if pod.unplaceable]
-    unplaced, pods_expected = [], False
-    for pod in pending:
-        target = layout.place(pod) or next(filter(None, (up.place_on_planned(pod) for up in scale_ups)), None)
-        if target is None:
-            unplaced.append(pod)
-        elif now - max(filter(None, (pod.unschedulable_since, target.node.ready_since))) < SCHEDULING_GRACE:
-            pods_expected = True
-        elif any(target.node is node for node in nodes):
-            unplaceable.append((pod, f"{target.node.name} seems to have room, but: {pod.unschedulable}"))
+    unplaced, overdue, pods_expected = _place_pending(pending, layout, scale_ups, nodes, now)
+    unplaceable = [(pod, pod.unplaceable) for pod in unscheduled if pod.unplaceable] + overdue
     any_placed = len(unplaced) < len(pending)
     decisions: dict[str, ScalingDecision] = {}
     for up in scale_ups:
@@ -133,6 +125,7 @@ def decide_scaling(
         # A pool at its max scales down too: removing a machine that pending pods cannot use frees a slot.
         if decision is None:
             down = ScaleDown(up.pool, up.protect_stuck_node(nodes, unplaced), on_node, budgets, now)
+            # A pod that was placed may be waiting for a machine whose join is refused.
             decision = (None if any_placed else down.remove_refused()) or down.decide(pods_expected)
         update: dict[str, object] = {
             "unhelped_pods": unhelped[up.pool.name],
@@ -141,11 +134,41 @@ def decide_scaling(
         if up.blocked_message and decision.desired == up.pool.desired:
             update["reason"] = up.blocked_message
         decisions[up.pool.name] = decision.model_copy(update=update)
-    reported = [
-        *((pod, dict.fromkeys(decisions, message)) for pod, message in unplaceable),
-        *((pod, reasons) for pod in unplaced if all((reasons := _reasons_by_pool(scale_ups, pod)).values())),
-    ]
+    reported = [(pod, dict.fromkeys(decisions, message)) for pod, message in unplaceable]
+    for pod in unplaced:
+        reasons = _reasons_by_pool(scale_ups, pod)
+        # Report a pod only if no pool can help it.
+        if all(reasons.values()):
+            reported.append((pod, reasons))
     return {pool: _with_unplaced(decision, pool, reported) for pool, decision in decisions.items()}
+
+
+def _place_pending(
+    pending: Sequence[PodState],
+    layout: Layout,
+    scale_ups: Sequence[ScaleUp],
+    existing: Sequence[NodeCapacity],
+    now: datetime,
+) -> tuple[list[PodState], list[tuple[PodState, str]], bool]:
+    """Place the pods on the machines that the pools have or are already getting.
+
+    Returns the pods that fit nowhere; those that the scheduler should have placed by now, each with a
+    message; and whether any pod is about to be scheduled.
+    """
+    unplaced: list[PodState] = []
+    overdue: list[tuple[PodState, str]] = []
+    pods_expected = False
+    for pod in pending:
+        target = layout.place(pod) or next(filter(None, (up.place_on_planned(pod) for up in scale_ups)), None)
+        if target is None:
+            unplaced.append(pod)
+            continue
+        fits_since = max(filter(None, (pod.unschedulable_since, target.node.ready_since)))
+        if now - fits_since < SCHEDULING_GRACE:
+            pods_expected = True
+        elif any(target.node is node for node in existing):
+            overdue.append((pod, f"{target.node.name} seems to have room, but: {pod.unschedulable}"))
+    return unplaced, overdue, pods_expected
 
 
 def record_scaling(memory: Memory, scaling: Mapping[str, ScalingDecision]) -> Memory:
@@ -172,11 +195,11 @@ def _adjust_nodes(
         for machine in observed.observation.machines
         if (facts := observed.pools.get(machine.node_pool)) and facts.instance_type == machine.instance_type
     }
-    closed = starting | {
+    unusable = starting | {
         machine.node_name for machine in observed.observation.machines if machine.is_reclaimed
     }
     nodes = [
-        node.model_copy(update={"ready": False}) if node.name in closed else node for node in workload.nodes
+        node.model_copy(update={"ready": False}) if node.name in unusable else node for node in workload.nodes
     ]
     return with_expected_gpus(nodes, gpus, observed.observation.at, setup_times)
 
@@ -282,10 +305,12 @@ def _load_state(memory: Memory, pool: NodePoolState) -> AutoscalingMemory:
     def last_finished(step: StepKind) -> datetime | None:
         return max((attempt.finished for attempt in done if attempt.step is step), default=None)
 
+    # A machine with another spec may help the pods that earlier machines did not.
+    is_same_spec = previous.shape == pool.spec_digest
+    unhelped_pods = previous.in_vain if is_same_spec else ()
     return AutoscalingMemory(
         under_used_since=previous.under_used_since,
-        # A machine with another spec may help these pods.
-        in_vain=previous.in_vain if previous.shape == pool.spec_digest else (),
+        in_vain=unhelped_pods,
         grew=last_finished(StepKind.GROW_POOLS),
         shrank=last_finished(StepKind.SHRINK_POOL),
     )

@@ -45,7 +45,8 @@ class ScaleDown:
     def remove_refused(self) -> ScalingDecision | None:
         """Remove the machines whose join is refused. Call this only if no pod waits for them."""
         pool = self.pool
-        names = pool.refused[: max(pool.desired - pool.bounds.min, 0)][:MAX_MACHINES_PER_DECISION]
+        above_min = max(pool.desired - pool.bounds.min, 0)
+        names = pool.refused[: min(above_min, MAX_MACHINES_PER_DECISION)]
         if not names or pool.machines != pool.desired or self._delayed_until():
             return None
         return ScalingDecision(
@@ -80,7 +81,7 @@ class ScaleDown:
         if removable and not blocker:
             names, reason = self._choose(removable)
         else:
-            names, reason = [], blocker or self._why_none_is_due(due, since)
+            names, reason = [], blocker or self._why_none_is_removable(due, since)
         desired = pool.desired - len(names)
         return ScalingDecision(desired=desired, remove=tuple(names), reason=reason, under_used_since=since)
 
@@ -95,7 +96,9 @@ class ScaleDown:
         until = self._delayed_until()
         return f"scale-down is paused until {until:%H:%M:%S} UTC after the last change" if until else ""
 
-    def _why_none_is_due(self, unremovable: Sequence[NodeCapacity], since: Mapping[str, datetime]) -> str:
+    def _why_none_is_removable(
+        self, unremovable: Sequence[NodeCapacity], since: Mapping[str, datetime]
+    ) -> str:
         if unremovable:
             return f"{unremovable[0].name} is under-used, but {self.pool.unremovable[unremovable[0].name]}"
         if not since:
@@ -127,7 +130,8 @@ class ScaleDown:
         pods = sorted(self._pods_to_evict(node), key=lambda pod: pod.full_name)
         if unsafe := why_unsafe_to_evict(pods):
             return unsafe
-        if blocked := order_evictions(pods, self.budgets)[1]:
+        _, blocked = order_evictions(pods, self.budgets)
+        if blocked:
             return f"PodDisruptionBudget {blocked[0].budget} blocks {blocked[0].pod}"
         others = [other for other in self._simulated_nodes if other.node.name != node.name]
         layout = Layout(SimulatedNode(other.node, dict(other.free), list(other.pods)) for other in others)

@@ -33,12 +33,14 @@ class ScaleUp:
         now: datetime,
     ) -> None:
         ready = [node for node in nodes if node.pool == pool.name and node.ready]
+        # A pool that cannot launch machines gets no more than it has.
         expected = (pool.machines if pool.unavailable else pool.desired) - pool.lost
         self.pool, self._layout = pool, layout
         self._zones = dict(pool.zones)
         self._not_ready = max(0, min(expected, pool.machines - pool.lost) - len(ready))
         self._planned = max(0, expected - len(ready) - self._not_ready)
         """Machines that are desired but not launched yet: their zones can still be chosen."""
+        # Add a Node for each machine that is not Ready yet. An unknown zone is "".
         upcoming = islice(chain(pool.upcoming, repeat("")), self._not_ready)
         layout.nodes += [pool.simulate_node(zone, number) for number, zone in enumerate(upcoming)]
         self._candidates = self._simulate_candidates()
@@ -62,12 +64,16 @@ class ScaleUp:
         """True if the pool adds as many machines as one decision may, so the next decision may add more."""
 
     def find_pods_still_unplaced(self, pending: Sequence[PodState]) -> tuple[str, ...]:
-        """Return the uids of pods for which a machine was added and stayed empty, now or earlier."""
-        earlier = set(self.pool.memory.in_vain)
+        """Return the uids of pods for which a machine was added and stayed empty, now or earlier.
+
+        They are also remembered, so that `why_not` allows no further machine for them.
+        """
+        unhelped_before = set(self.pool.memory.in_vain)
         uids = [
             pod.uid
             for pod in pending
-            if pod.uid in earlier or any(self._should_have_helped(node, pod) for node in self._empty_nodes)
+            if pod.uid in unhelped_before
+            or any(self._should_have_helped(node, pod) for node in self._empty_nodes)
         ]
         self._unhelped = frozenset(uids)
         return tuple(uids[:MAX_UNHELPED_PODS])
@@ -107,11 +113,8 @@ class ScaleUp:
         pool, bounds = self.pool, self.pool.bounds
         if pool.desired < bounds.min:
             return ScalingDecision(desired=bounds.min, reason=f"min is {bounds.min}"), unplaced
-        missing = pool.desired - pool.machines if pool.unavailable else self._planned
-        attainable = max(bounds.min, pool.desired - missing)
-        failure = pool.unavailable or pool.zonal_failure
-        if failure and pool.desired > attainable:
-            return ScalingDecision(desired=attainable, reason=f"skipped for scale-up: {failure}"), unplaced
+        if (lowered := self._give_up_failed_launches()) is not None:
+            return lowered, unplaced
         if pool.unavailable or pool.desired > bounds.max:
             return None, unplaced
         max_size = min(bounds.max, 1) if pool.limited_to_one else bounds.max
@@ -140,6 +143,16 @@ class ScaleUp:
         if over_limit:
             self.blocked_message = f"{describe_pods(over_limit)} would fit, but {self.limit_message}"
         return None, unplaced
+
+    def _give_up_failed_launches(self) -> ScalingDecision | None:
+        """Lower the size by the machines that cannot be launched; None if the size stays."""
+        pool = self.pool
+        missing = pool.desired - pool.machines if pool.unavailable else self._planned
+        attainable = max(pool.bounds.min, pool.desired - missing)
+        failure = pool.unavailable or pool.zonal_failure
+        if failure and pool.desired > attainable:
+            return ScalingDecision(desired=attainable, reason=f"skipped for scale-up: {failure}")
+        return None
 
     def why_not(self, pod: PodState) -> str:
         """Return why a new machine would not help the pod; empty if it would."""

@@ -57,15 +57,7 @@ def find_deadlock(api: ClusterApi) -> Deadlock | None:
     by_service = {
         (hook.namespace, hook.service): hook for hook in webhooks if hook.fails_closed and hook.service
     }
-    # Use a real Node's labels, and a provider id, which a rule may require.
-    real_metadata = next(iter(api.list_node_summaries()), {}).get("metadata", {})
-    node = {
-        "apiVersion": "v1",
-        "kind": "Node",
-        "metadata": {"name": _PROBE, "labels": real_metadata.get("labels", {})},
-        "spec": {"providerID": _PROBE},
-    }
-    csi_node = {**node, "apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "spec": {"drivers": []}}
+    node, csi_node = _make_node(api)
     # The API server reaches no webhook until the pods of the user's own pod network are running.
     essential_namespaces = (
         {SYSTEM} if api.manages_pod_network else {SYSTEM, *_list_host_network_namespaces(api)}
@@ -120,6 +112,7 @@ def _list_host_network_namespaces(api: ClusterApi) -> set[str]:
 
 
 def _probe_own_pod(api: ClusterApi, webhook: Webhook) -> RefusedDryRun | None:
+    """Test whether a pod that serves the webhook could be created."""
     # A webhook may exempt its pods by their labels.
     service = api.service(webhook.namespace, webhook.service) or {}
     return _probe_pod(api, webhook.namespace, service.get("spec", {}).get("selector") or {})
@@ -139,6 +132,20 @@ def _probe(
         refusal = extract_refusal(error)
         return RefusedDryRun(blocked, refusal, namespace) if refusal else None
     return None
+
+
+def _make_node(api: ClusterApi) -> tuple[Json, Json]:
+    """Return the Node and the CSINode that a joining machine would create."""
+    # Use a real Node's labels, and a provider id, which a rule may require.
+    real_metadata = next(iter(api.list_node_summaries()), {}).get("metadata", {})
+    node = {
+        "apiVersion": "v1",
+        "kind": "Node",
+        "metadata": {"name": _PROBE, "labels": real_metadata.get("labels", {})},
+        "spec": {"providerID": _PROBE},
+    }
+    csi_node = {**node, "apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "spec": {"drivers": []}}
+    return node, csi_node
 
 
 def _make_pod(namespace: str, labels: Mapping[str, str]) -> tuple[str, Json]:

@@ -111,6 +111,7 @@ class Backups(ActivityGroup):
         bucket = self._clients.bucket(record.provider)
         recorders = Recorders(self._clients, record)
         snapshots = Snapshots(self._clients.ecs(record.provider), bucket, record, recorders)
+        # This is set if an earlier attempt has already uploaded all parts.
         sent = claim.sent
         local_file_deleted = False
         if sent is None:
@@ -134,10 +135,11 @@ class Backups(ActivityGroup):
         copy = self._plan_copy(record, store, entry)
         entry = entry.model_copy(update={"second_copy": copy, "shared_resources": shared})
         if record.config.backup.continuous:
-            digest, split = digest_settings(bucket, source, entry), has_mixed_deltas(self._clients, record)
+            digest = digest_settings(bucket, source, entry)
+            split = has_mixed_deltas(self._clients, record)
             entry = entry.model_copy(update={"settings_digest": digest, "during_split": split})
         else:
-            # No delta follows it, and 0.4.0 does not use the second copy of an entry with an unknown field.
+            # Only deltas need `history`, and 0.4.0 ignores the second copy of an entry with an unknown field.
             entry = entry.model_copy(update={"history": ""})
         store.write_entry(entry)
         if not local_file_deleted:
@@ -160,18 +162,17 @@ class Backups(ActivityGroup):
         The cloud has a daily quota of commands on machines. So the first try uses the last known etcd
         members, and etcd is queried only if that fails.
         """
+        # The memory may be unreadable if a newer version wrote it. The backup must be taken anyway.
         instance_id, memory = claim.instance_id, Memory()
         with suppress(PermanentError):
             memory = read_memory(self._clients, snapshots.record.key).memory
         if not instance_id and min_revision is None:
+            # If the guessed member cannot take the snapshot, etcd is queried below.
             with suppress(PermanentError):
                 if guessed_machine := snapshots.guess_source(memory):
                     claim = _assign_machine(claim, guessed_machine, date, snapshots, store)
-                    return (
-                        claim,
-                        guessed_machine,
-                        snapshots.take(guessed_machine, date, claim.upload_id, quorum=True),
-                    )
+                    snapshot = snapshots.take(guessed_machine, date, claim.upload_id, quorum=True)
+                    return claim, guessed_machine, snapshot
         machine, quorum = snapshots.choose_source(instance_id, min_revision, memory.different_members)
         claim = _assign_machine(claim, machine, date, snapshots, store)
         return claim, machine, snapshots.take(machine, date, claim.upload_id, quorum=quorum)
@@ -239,27 +240,25 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
     timeline = TimelineStore(store.bucket, record.name, record.uid, index.without(lost_dates))
     delta_plan = None
     if policy.continuous is not None or timeline.index.is_continuous:
+        # Plan again, because the retained deltas also need the snapshots on which they are based.
         delta_plan = plan_delta_retention(timeline.load(), policy, clock.now(), in_flight)
         plan = plan_retention(
             record.name, record.uid, index, sizes, policy, spared | delta_plan.bases, unreadable
         )
-    deleted: set[str] = set()
-    # Delete entries first, so that no entry is left without its snapshot. The oldest backup's protection
-    # expires first; within a backup the entry's expires last, because it was written last.
-    with suppress(ImmutableError):
-        for date in sorted(entry.date for entry in (*plan.removed, *plan.lost)):
-            store.delete(names.backup_entry_key(record.name, date))
-            deleted.add(date)
+    # Delete entries first, so that no entry is left without its snapshot.
+    deleted = _delete_entries(store, record.name, [*plan.removed, *plan.lost])
     if store.indexed and (deleted or store.index() != index):
         store.rewrite_index()
     remaining_dates = {entry.date for entry in index.entries} - deleted
     for key in plan.keys_to_delete:
+        # A backup whose entry could not be deleted keeps its objects.
         if names.backup_date(record.name, key) not in remaining_dates:
             with suppress(ImmutableError):
                 store.delete(key)
     if delta_plan is not None:
         if store.indexed:
             kept = plan.index.of_cluster(record.uid).without([*in_flight, *unreadable])
+            # A surplus backup that is still kept serves only as a base for deltas.
             mark_bases(store, kept.entries, surplus_dates)
         # A backup that cannot be read may be the base of any delta.
         delete_expired_deltas(timeline, delta_plan, only_old=bool(unreadable))
@@ -268,6 +267,18 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
         lost=tuple(entry.date for entry in plan.lost if entry.date in deleted),
         not_understood=unreadable,
     )
+
+
+def _delete_entries(store: BackupStore, cluster: str, entries: list[BackupEntry]) -> set[str]:
+    """Delete the entries, oldest first, until the bucket refuses one. Return the deleted dates."""
+    deleted: set[str] = set()
+    # In an immutable bucket, the oldest backup's protection expires first. Within a backup, the entry's
+    # expires last, because it was written last.
+    with suppress(ImmutableError):
+        for date in sorted(entry.date for entry in entries):
+            store.delete(names.backup_entry_key(cluster, date))
+            deleted.add(date)
+    return deleted
 
 
 def read_running_cluster(clients: Clients, request: BackupRequest) -> ClusterRecord:

@@ -64,8 +64,10 @@ class Copies(ActivityGroup):
             raise _conflict_error(second, entry)
         # A drill may have changed the entry in the meantime.
         entry = store.entry(task.date) or entry
-        finished_copy = entry.second_copy and entry.second_copy.model_copy(update={"copied_at": clock.now()})
+        copy = entry.second_copy
+        finished_copy = copy.model_copy(update={"copied_at": clock.now()}) if copy else None
         store.write_entry(entry.model_copy(update={"second_copy": finished_copy}))
+        # Only the snapshots of a continuous backup have this digest.
         if entry.settings_digest:
             source, target = (TimelineStore(bucket, record.name, record.uid) for bucket in (first, second))
             copy_deltas(source, target, clock.now() - record.config.backup.recovery_window, _DELTAS_SECONDS)
@@ -86,6 +88,7 @@ class Copies(ActivityGroup):
     def _copy(self, record: ClusterRecord, entry: BackupEntry, first: Bucket, second: Bucket) -> None:
         """Copy everything that a recovery needs, except the entry."""
         claim = BackupStore(second, record.name, indexed=False).claim_copy(entry.date, record.uid)
+        # The claim of a copy has the cluster's uid in place of an attempt id.
         if claim.attempt_id != record.uid:
             raise _conflict_error(second, entry)
         copied_snapshot = second.head(entry.path)

@@ -38,7 +38,8 @@ def prove_deltas(
 ) -> DeltaProof:
     """Replay the deltas from `base` to `entry`, and compare all keys and values. Errors are results too.
 
-    log: of the drill of `entry`. replay: runs a drill of `base` with these changes. Both hash their keys.
+    log: the output of the drill of `entry`, which includes a hash of its keys and values.
+    replay: runs a drill of `base` with the given changes, and returns its result and such a log.
     """
     result = partial(DeltaProof, base=base.date)
     try:
@@ -66,8 +67,9 @@ def prove_deltas(
 
 
 def _check_coverage(store: TimelineStore, base: BackupEntry, entry: BackupEntry) -> DeltaProof | None:
-    """Return a result if the deltas between the snapshots are incomplete. Wait for those of a new one."""
+    """Return a failed proof if the deltas between the snapshots are incomplete; otherwise None."""
     timeline = store.load()
+    # If the snapshot was just taken, the delta with its revision may not be uploaded yet.
     while (
         not timeline.list_after(entry.history, entry.revision - 1)
         and abs(clock.now() - entry.uploaded_at) < _UPLOAD_DELAY
@@ -80,6 +82,7 @@ def _check_coverage(store: TimelineStore, base: BackupEntry, entry: BackupEntry)
     if reached >= entry.revision:
         return None
     damaged = (span for span in timeline.damaged if span.history == base.history)
-    is_damaged = any(span.overlaps(reached + 1, reached + 1) for span in damaged)
+    first_missing = reached + 1
+    is_damaged = any(span.overlaps(first_missing, first_missing) for span in damaged)
     outcome = ProofOutcome.DAMAGED if is_damaged else ProofOutcome.GAP
     return DeltaProof(base=base.date, outcome=outcome, reason=timeline.describe_gap(base.history, reached))

@@ -114,6 +114,7 @@ def check_object_size(bucket: Bucket, entry: BackupEntry) -> Verification | None
 
 
 def _choose_backup(index: BackupIndex, task: VerifyTask) -> BackupEntry:
+    """Return the requested backup, or else the cluster's newest. Raises InvalidInput if there is none."""
     name = task.cluster.name
     all_unreadable = index.not_understood and not index.entries
     if task.date in index.not_understood or all_unreadable:

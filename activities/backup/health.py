@@ -84,7 +84,7 @@ class BackupHealthChecks(ActivityGroup):
         _record_metrics(record.name, health)
         record_range_metrics(record.name, recording)
         action = schedule.schedule.action if schedule and not schedule.schedule.state.paused else None
-        # After a failed attempt, the schedule tries again.
+        # Start no extra backup if one is due anyway, or if the last one failed: the schedule retries that.
         is_idle = health.due is None and (attempt is None or attempt.status not in _UNSUCCESSFUL)
         if (
             isinstance(action, ScheduleActionStartWorkflow)
@@ -93,7 +93,7 @@ class BackupHealthChecks(ActivityGroup):
         ):
             await start_recording_backup(client, record, action.task_queue)
         if is_full(timeline):
-            # Without a new credential, the recorders stop.
+            # The deltas exceed their size limit. Let the recorders' credential expire, so that they stop.
             return health
         with suppress(TimeoutError):
             # A slow cloud must not make this check miss its deadline.

@@ -230,6 +230,7 @@ def is_paused_by_recovery(description: ScheduleDescription) -> bool:
 
 async def is_current(client: Client, description: ScheduleDescription, record: ClusterRecord) -> bool:
     """True if the schedule matches the policy, and has the request that this version would write."""
+    # The action's summary describes the policy. The SDK may return it as an encoded Payload.
     summary = getattr(description.schedule.action, "static_summary", None)
     decode = client.data_converter.decode
     notes = await decode([summary], [str]) if isinstance(summary, Payload) else [summary]
@@ -256,6 +257,7 @@ def _build_request(record: ClusterRecord) -> BackupRequest:
 
 
 def _recovery_note(task: RecoverTask) -> str:
+    """Return the note that shows which recovery has paused a schedule."""
     return _RECOVERY_NOTE_PREFIX + task.attempt_id
 
 

@@ -1,4 +1,4 @@
-"""The worker's care of a continuous backup: hashes, base snapshots and metrics."""
+"""Maintains a continuous backup: records the deltas' hashes, marks base snapshots and exports metrics."""
 
 import hashlib
 from collections.abc import Collection
@@ -32,6 +32,7 @@ def record_new_deltas(clients: Clients, record: ClusterRecord) -> None:
 
 def has_mixed_deltas(clients: Clients, record: ClusterRecord) -> bool:
     """True if a recording cluster's etcd is known to be split. Both sides then have the same history."""
+    # A memory that this version cannot read must not make the backup fail.
     with suppress(PermanentError):
         return bool(record.config.backup.continuous) and read_memory(clients, record.key).memory.split
     return False
@@ -88,6 +89,7 @@ def _open(clients: Clients, record: ClusterRecord, index: BackupIndex | None = N
 
 def _try_recording(store: TimelineStore, seconds: float) -> None:
     """Record hashes. A failure must not stop the retention or the check that follows."""
+    # Only the snapshots of a continuous backup have a history.
     if not any(entry.history for entry in store.index.entries):
         return
     try:

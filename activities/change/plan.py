@@ -64,7 +64,10 @@ class ChangePlanning(ActivityGroup):
 
 
 def _require_setups(clients: Clients, record: ClusterRecord, desired: NodeSetup, *, has_upload: bool) -> None:
-    """Raise InvalidInput for an unknown revision, unless `store_setups` will check it, or a missing name."""
+    """Raise InvalidInput if a set-up's content is unknown, or if a NodePool uses a removed set-up.
+
+    has_upload: the request comes with new content, which `store_setups` checks later.
+    """
     current = record.config.node_setup
     new_revisions = desired.revisions - current.revisions
     if new_revisions and not has_upload:
@@ -77,6 +80,7 @@ def _require_setups(clients: Clients, record: ClusterRecord, desired: NodeSetup,
 def _plan_forward(
     clients: Clients, record: ClusterRecord, request: ChangeRequest, machines: Sequence[MachineState]
 ) -> ChangePlan:
+    """Validate and plan an upgrade or a new configuration, and add the findings of the preflight checks."""
     provider, bucket = clients.provider(record.provider), clients.bucket(record.provider)
     notes: list[str] = []
     if (config := request.config) is not None:

@@ -125,6 +125,7 @@ def parse_inventory(version: str, encoded: str) -> ApiInventory:
         raise PermanentError(f"the sandbox's report about Kubernetes {version} is incomplete") from None
     inventory = ApiInventory(version)
     for line in text.split("\n"):
+        # Pad the lines that have fewer than three fields.
         kind, name, rest = [*line.split(" ", 2), "", ""][:3]
         match kind:
             case "component":
@@ -147,6 +148,7 @@ def parse_inventory(version: str, encoded: str) -> ApiInventory:
 def read_settings(api: ClusterApi, record: ClusterRecord, task: RehearsalTask) -> dict[str, str]:
     """Return the files for the sandbox's machine, by path relative to `/`. The new version gets what the
     upgrade would write into the ConfigMaps, users' edits included."""
+    # Build the records that a real upgrade would have. They are never stored.
     change = Change(id="", summary="", started=record.updated, stages=[], origin=record.template)
     old = record.model_copy(update={"change": change}).with_template(Template(software=task.backup.package))
     new = old.with_template(Template(config=task.request.config, software=task.request.package))

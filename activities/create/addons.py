@@ -50,7 +50,9 @@ class _Observation:
 
     problems: tuple[AddonProblem, ...]
     runs: frozenset[str]
+    """Identifies the current run of each container, so it changes with every restart."""
     steady_seconds: float
+    """How long `runs` must stay the same."""
     has_dns: bool
 
 
@@ -145,6 +147,7 @@ def check_services(clients: Clients, record: ClusterRecord) -> str:
         result = operations.parse_services_result(reply.output)
     except ValueError as error:
         return f"{master.instance_id}: {error}"
+    # `none` means that the cluster has no DNS to test.
     return "" if result == "ok" or result.startswith("none") else result
 
 

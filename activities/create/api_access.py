@@ -105,6 +105,7 @@ class ApiAccess(ActivityGroup):
             actual = slb.allowed_sources(balancer_id, names.API_PORT)
             if actual == desired:
                 return
+            # Extra entries are accepted, unless they are left over from the previous allow-list.
             extra = actual - desired if actual and desired and actual > desired else None
             if extra and extra.isdisjoint(self._read_previous_sources(record)):
                 # Users add an entry in the console to let in a worker whose address has changed.
@@ -143,6 +144,7 @@ class ApiAccess(ActivityGroup):
 
 
 def _await_access(record: ClusterRecord, target: str, find_problem: Callable[[], str]) -> None:
+    """Wait until `find_problem` returns no problem. Raises PermanentError shortly before the deadline."""
     remedy = _remedy(record)
 
     def gets_through() -> bool | Pending:

@@ -157,6 +157,7 @@ def check_zone(candidate: Candidate) -> Finding:
     iaas, clients, key = candidate.config.iaas, candidate.clients, candidate.provider.key
     clb_zones = clients.slb(key).zones()
     availability.require_zone_has("classic load balancers", iaas.zoneid, clb_zones, clb_zones)
+    # wdrip creates no NAT gateway in a user's VPC. An empty set means that the cloud did not report any zone.
     nat_zones = None if iaas.vpc else clients.vpc(key).nat_zones()
     if nat_zones:
         availability.require_zone_has("enhanced NAT gateways", iaas.zoneid, nat_zones, nat_zones & clb_zones)
@@ -324,6 +325,7 @@ def require_registries(config: ClusterConfig) -> None:
             field, remedy = f"runtime.registries[{index}].ca", "copy the whole file below `ca: |`"
             raise InvalidInput(field, "has a damaged certificate", remedy) from None
     try:
+        # This only builds the command, to check its size.
         launch(configure_registries(registries), LAUNCHER_SECONDS)
     except ValueError:
         raise InvalidInput(

@@ -84,11 +84,11 @@ class Manifests(ActivityGroup):
 def _apply_all(api: ClusterApi, manifests: list[Manifest]) -> list[str]:
     """Apply the objects in rounds, because some depend on others. Return a message for each failure."""
     rejected: list[str] = []
-    waiting = [(manifest, "") for manifest in manifests]
+    waiting = manifests
     last_progress = time.monotonic()
     while waiting:
         failed = []
-        for manifest, _ in waiting:
+        for manifest in waiting:
             try:
                 api.apply(manifest.content, _FIELD_MANAGER)
             except (NotFoundError, TemporaryError) as error:
@@ -101,9 +101,9 @@ def _apply_all(api: ClusterApi, manifests: list[Manifest]) -> list[str]:
         is_stalled = now - last_progress > MAX_STALL_SECONDS
         if failed and (is_stalled or datetime.now(UTC) >= deadline()):
             return [*rejected, *(f"{manifest.description}: {error_text}" for manifest, error_text in failed)]
-        waiting = failed
+        waiting = [manifest for manifest, _ in failed]
         if waiting:
-            manifest, error_text = waiting[0]
+            manifest, error_text = failed[0]
             activity.heartbeat(
                 Pending(seen=f"{len(waiting)} left, waiting for {manifest.description}: {error_text}")
             )

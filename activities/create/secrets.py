@@ -32,6 +32,7 @@ class Secrets(ActivityGroup):
         if task.token_reference:
             encrypted = bucket.get(task.token_reference)
             if encrypted is None and bucket.get(key) is not None:
+                # An earlier attempt has stored the secrets and deleted the token.
                 return
             if encrypted is None:
                 raise PermanentError(

@@ -60,7 +60,7 @@ class Validation(ActivityGroup):
             package=choice.package.name,
             software=choice.package,
             image=candidate.image_id if candidate.image_id != config.iaas.image else "",
-            # It is on unless the file turns it off. Off is stored as no key, as in earlier versions.
+            # Continuous backup is on by default. Off is stored as None, which is how older records read.
             continuous_backup=None if config.backup.continuous is False else True,
             notes=notes,
         )
@@ -103,6 +103,7 @@ def require_command_fits(config: ClusterConfig, kubernetes: str) -> None:
     # Test the recovery's command, which is longer than the create's: every cluster must be recoverable.
     operation = prepare_restored(init_config(settings), longest.node_name, settings.endpoint_name)
     try:
+        # This only builds the command, to check its size.
         launch(operation, LAUNCHER_SECONDS)
     except ValueError:
         raise InvalidInput(

@@ -1,7 +1,7 @@
 """Deletes a cluster's machines, security groups and stack, and its objects in the bucket except backups."""
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from temporalio import activity
@@ -128,15 +128,24 @@ def delete_sandbox_groups(ecs: EcsClient, tags: Mapping[str, str], pauses: Seque
     """
     remaining_pauses = iter(pauses)
     for group_id in _find_sandbox_groups(ecs, tags):
-        while True:
-            try:
-                ecs.security_groups.delete(group_id)
-                break
-            except (TemporaryError, PermanentError) as error:
-                if isinstance(error, PermanentError) or (seconds := next(remaining_pauses, None)) is None:
-                    activity.logger.warning("a sandbox's security group remains: %s", error)
-                    break
-                pause(seconds)
+        try:
+            _delete_group(ecs, group_id, remaining_pauses)
+        except (TemporaryError, PermanentError) as error:
+            activity.logger.warning("a sandbox's security group remains: %s", error)
+
+
+def _delete_group(ecs: EcsClient, group_id: str, pauses: Iterator[float]) -> None:
+    """Delete a security group. Retry after a temporary error until `pauses` is used up."""
+    while True:
+        try:
+            ecs.security_groups.delete(group_id)
+        except TemporaryError:
+            seconds = next(pauses, None)
+            if seconds is None:
+                raise
+            pause(seconds)
+        else:
+            return
 
 
 def _find_sandbox_groups(ecs: EcsClient, tags: Mapping[str, str]) -> list[str]:

@@ -69,13 +69,16 @@ class Batches:
         else:
             batch = self._unsent[receiver.name] = _Batch(list(items))
             batch.sending = asyncio.create_task(self._send_when_due(receiver, batch, language))
+            # Retrieve the error, or asyncio would log it if all callers have been cancelled.
             batch.sending.add_done_callback(lambda task: task.cancelled() or task.exception())
+        # A cancelled caller must not cancel the message, which has other callers' items too.
         await asyncio.shield(batch.sending)
 
     async def _send_when_due(self, receiver: Receiver, batch: _Batch, language: Language) -> None:
         try:
             await asyncio.sleep(self._next_send_at.get(receiver.name, 0) - time.monotonic())
         finally:
+            # From now on, new items go into the next batch.
             del self._unsent[receiver.name]
         self._next_send_at[receiver.name] = time.monotonic() + self._choose_gap(receiver)
         try:

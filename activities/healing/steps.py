@@ -70,7 +70,8 @@ class MachineSteps:
     @step_activity("drain")
     def drain(self, task: StepCall) -> StepResult:
         """Cordon the Node and evict its pods until the deadline. Remaining pods are only reported."""
-        if task.act.target.watched:
+        must_keep_workloads_ready = task.act.target.watched
+        if must_keep_workloads_ready:
             return run_attempt(task, partial(self._drain_working_master, task))
         name = self._node_name(task)
         if not name:
@@ -192,7 +193,7 @@ class MachineSteps:
             pool = api.node_pool(machine.node_pool)
         if pool is None:
             raise PermanentError(f"there is no node pool {machine.node_pool}")
-        # The join would treat the disks as those of a new machine. After this, it formats nothing.
+        # Mount the data disks first: the join would take them for a new machine's, and might format them.
         prepare_disks(self._clients, _node_task(task, machine), were_used=True)
         self.join_and_await(task, machine.instance_id, machine.node_pool, node_pool_state(pool).spec)
 
@@ -205,8 +206,10 @@ class MachineSteps:
         ecs, target = self._ecs(task), task.act.target
         machine = self._find_machine(task)
         if machine is None:
+            # It is out of service: either gone, or a former master that is held.
             return self._release_held(task)
         with cluster_api(self._clients, task.record) as api:
+            # The planner sets `held_for` if it already knows that the master must be held.
             if target.held_for:
                 return hold_master(ecs, api, machine, target.held_for)
             try:
@@ -249,6 +252,7 @@ class MachineSteps:
             )
         role = names.ROLE_WORKER if pool else names.ROLE_MASTER
         tags = {names.TAG_ROLE: role, **({names.TAG_NODE_POOL: pool} if pool else {})}
+        # The cluster and role tags are restored even if the memory cannot be read.
         with suppress(WdripError):
             known = read_memory(self._clients, task.cluster).memory.machines.get(instance_id)
             # Without this tag, an upgraded master and its backups would seem to have the original version.

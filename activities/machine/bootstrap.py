@@ -23,10 +23,11 @@ from activities.support.clients import Clients
 from activities.support.waiting import pause
 from activities.tasks import HandoverTask, NodeTask
 from wdrip import names
+from wdrip.clients.ecs import EcsClient, MachineDisk
 from wdrip.errors import PermanentError
 from wdrip.models.base import patterns
 from wdrip.models.change.template import Transition
-from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import AddonEntry, PackageEntry
 from wdrip.nodes import change_operations, operations
@@ -69,26 +70,31 @@ def prepare_disks(
     expected: the machine's pool has data disks.
     """
     machine = task.machine
-    known_uses = f"etcd|containers|{patterns.MOUNT_PATH}"
     has_etcd_disk = machine.role == names.ROLE_MASTER and task.record.config.iaas.etcd_disk is not None
     if not (machine.data_disks or were_used or expected or has_etcd_disk):
         return
     ecs = clients.ecs(task.record.provider)
+    disks = _await_data_disks(ecs, machine)
+    if not disks:
+        return
+    if were_used and not machine.data_disks:
+        # Restore the lost tag. The disks must be mounted even if ECS has no room for it.
+        with suppress(PermanentError):
+            ecs.tag_instances([machine.instance_id], {names.TAG_DATA_DISKS: str(len(disks))})
+    listed = [(disk.disk_id, disk.use, disk.encrypted and not were_used) for disk in disks]
+    run(clients, task, operations.prepare_disks(listed))
+
+
+def _await_data_disks(ecs: EcsClient, machine: MachineRecord) -> list[MachineDisk]:
+    """Return the machine's data disks once ECS lists all of them. Raises PermanentError if it does not."""
+    known_uses = f"etcd|containers|{patterns.MOUNT_PATH}"
     for seconds in DISK_PAUSES:
         pause(seconds)
         own = ecs.own_disks(machine.instance_id)
         disks = [disk for disk in own if re.fullmatch(known_uses, disk.use)]
         # A count of 0 may only mean that the tag was lost, so ECS's list decides.
-        if not own or machine.data_disks not in (0, len(disks)):
-            continue
-        if disks and were_used and not machine.data_disks:
-            # The disks must be mounted even if ECS has no room for the tag.
-            with suppress(PermanentError):
-                ecs.tag_instances([machine.instance_id], {names.TAG_DATA_DISKS: str(len(disks))})
-        if disks:
-            listed = [(disk.disk_id, disk.use, disk.encrypted and not were_used) for disk in disks]
-            run(clients, task, operations.prepare_disks(listed))
-        return
+        if own and machine.data_disks in (0, len(disks)):
+            return disks
     if not own:
         raise PermanentError(f"ECS lists no disk of {machine.instance_id}")
     raise PermanentError(
@@ -107,6 +113,7 @@ def install_package(clients: Clients, task: NodeTask, *, with_other_images: bool
     if registries := record.config.runtime.registries:
         run(clients, task, configure_registries(registries))
     bucket = clients.bucket(record.provider)
+    # During an upgrade, worker nodes may still get the previous version.
     older_package = record.worker_software if is_worker else None
     package = find_trusted_package(clients, record, older_package)
     archive = choose_worker_archive(clients, record, package) if is_worker else package

@@ -1,7 +1,7 @@
 """Draining a Node by evictions, round by round, as `wdrip/planning/pools/drain.py` decides."""
 
 import json
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -78,24 +78,40 @@ def drain(
         heartbeat = WaitHeartbeat(
             waiting_for=f"{node} to be empty", since=since, until=until, seen=round_.message
         )
-        rejected = {}
-        for pod in round_.evict:
-            # One eviction can block for as long as a hanging admission webhook.
-            activity.heartbeat(heartbeat)
-            if why := api.evict(pod.namespace, pod.name):
-                rejected[pod.full_name] = Rejection(why, find_refusal(why))
-            if datetime.now(UTC) >= until:
-                break
-        to_delete = round_.delete if round_.delete and may_override() else ()
-        for pod in to_delete:
-            activity.heartbeat(heartbeat)
-            try:
-                api.delete_pod(pod.namespace, pod.name)
-            except PermanentError as error:
-                rejected[pod.full_name] = Rejection(str(error), find_refusal(str(error)))
-        refusal_reported = refusal_reported or _report_refusal(api, node, rejected)
+        rejected = _evict_pods(api, round_.evict, heartbeat, until)
+        if round_.delete and may_override():
+            rejected |= _delete_pods(api, round_.delete, heartbeat)
+        if not refusal_reported:
+            refusal_reported = _report_refusal(api, node, rejected)
         activity.heartbeat(heartbeat)
         pause(ROUND_SECONDS)
+
+
+def _evict_pods(
+    api: ClusterApi, pods: Iterable[PodState], heartbeat: WaitHeartbeat, until: datetime
+) -> dict[str, Rejection]:
+    """Evict the pods until the deadline. Return the rejections by pod."""
+    rejected = {}
+    for pod in pods:
+        # One eviction can block for as long as a hanging admission webhook.
+        activity.heartbeat(heartbeat)
+        if why := api.evict(pod.namespace, pod.name):
+            rejected[pod.full_name] = Rejection(why, find_refusal(why))
+        if datetime.now(UTC) >= until:
+            break
+    return rejected
+
+
+def _delete_pods(api: ClusterApi, pods: Iterable[PodState], heartbeat: WaitHeartbeat) -> dict[str, Rejection]:
+    """Delete the pods in spite of their PodDisruptionBudgets. Return the rejections by pod."""
+    rejected = {}
+    for pod in pods:
+        activity.heartbeat(heartbeat)
+        try:
+            api.delete_pod(pod.namespace, pod.name)
+        except PermanentError as error:
+            rejected[pod.full_name] = Rejection(str(error), find_refusal(str(error)))
+    return rejected
 
 
 def _report_refusal(api: ClusterApi, node: str, rejected: Mapping[str, Rejection]) -> bool:
@@ -212,6 +228,7 @@ def record_ready_counts(api: ClusterApi, name: str, expected: Mapping[str, int])
         return expected
     stored = get_map(node, "metadata", "annotations").get(names.ANNOTATION_READY_BEFORE_DRAIN, "{}")
     if node_state(node).unschedulable:
+        # A damaged annotation is overwritten below.
         with suppress(ValidationError):
             expected = merge_ready_counts(expected, _READY_COUNTS.validate_json(stored))
     if (text := json.dumps(expected, sort_keys=True)) != stored:

@@ -120,11 +120,8 @@ def query_masters(
 
     asked_first = masters if at_once else masters[:1]
     answers = run_parallel([partial(query, machine) for machine in asked_first], MAX_PARALLEL_QUERIES)
-    quorum_holds = any(report and has_quorum(report) for report in answers)
-    listed = [member for report in answers for member in report or ()]
     once_joined = [machine for machine in masters if machine.instance_id in joined]
-    unlisted = [machine for machine in once_joined if not any(runs_on(member, machine) for member in listed)]
-    ask_all = not quorum_holds or len(unlisted) > 1 or any(several_leaders)
+    ask_all = not _is_conclusive(answers, once_joined) or any(several_leaders)
     others = [machine for machine in masters[len(asked_first) :] if ask_all or machine.instance_id in also]
     answers += run_parallel([partial(query, machine) for machine in others], MAX_PARALLEL_QUERIES)
     reports = dict(zip((machine.instance_id for machine in (*asked_first, *others)), answers, strict=True))
@@ -136,6 +133,16 @@ def query_masters(
     if members is not None:
         members = _mark_lost_data(ecs, members, masters)
     return MasterReports(members, responded, certificates, refused, describe_disagreement(reports))
+
+
+def _is_conclusive(
+    reports: Sequence[tuple[EtcdMember, ...] | None], once_joined: Sequence[MachineState]
+) -> bool:
+    """True if a report shows a quorum, and the unlisted masters are too few to have one of their own."""
+    quorum_holds = any(report and has_quorum(report) for report in reports)
+    listed = [member for report in reports for member in report or ()]
+    unlisted = [machine for machine in once_joined if not any(runs_on(member, machine) for member in listed)]
+    return quorum_holds and len(unlisted) <= 1
 
 
 def read_members(ecs: EcsClient, machines: Sequence[MachineState]) -> tuple[EtcdMember, ...] | None:

@@ -67,6 +67,7 @@ class NodeJoiner:
 
     def join_worker(self, node: NodeTask, pool: str, spec: NodePoolSpec) -> None:
         """Install the software, join the machine to the pool, and configure the pod network."""
+        # The machine may have lost the tag that counts its data disks, so that `prepare` would skip them.
         if spec.infra.data_disks and not node.machine.data_disks:
             bootstrap.prepare_disks(self._clients, node, expected=True)
         self.prepare(node)
@@ -90,6 +91,7 @@ class NodeJoiner:
         name, pod_cidr = node.machine.node_name, str(node.record.config.network.podcidr)
         early_network = operations.configure_pod_network(name, pod_cidr, deadline_seconds=0)
         run_parallel([partial(self.run, node, join), partial(self.run, node, early_network)], 2)
+        # The early call only starts the service. This one waits until the network is configured.
         self.run(node, operations.configure_pod_network(name, pod_cidr))
 
 

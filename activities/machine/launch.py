@@ -18,6 +18,7 @@ def read_outputs(clients: Clients, record: ClusterRecord) -> InfrastructureOutpu
 
     Raises PermanentError if the stack is gone.
     """
+    remedy = "check the stack's events in the ROS console"
 
     def read() -> InfrastructureOutputs | Pending:
         stack = clients.ros(record.provider).stack(record.stack_id)
@@ -29,7 +30,6 @@ def read_outputs(clients: Clients, record: ClusterRecord) -> InfrastructureOutpu
             raise PermanentError(f"stack {stack.name} is {stack.status} and has no outputs", remedy=remedy)
         return Pending(seen=stack.status)
 
-    remedy = "check the stack's events in the ROS console"
     return wait_for(f"the outputs of stack {record.stack_id}", read, remedy)
 
 

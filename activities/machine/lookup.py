@@ -192,6 +192,7 @@ def delete_and_await(ecs: EcsClient, record: ClusterRecord, instance_id: str) ->
         machine = find_machine(ecs, record, instance_id)
         if machine is None:
             return True
+        # The tags are checked only before the first request to delete the machine.
         if not (machine.is_confirmed or requested):
             raise PermanentError(f"machine {instance_id} has lost its tags, so it was not deleted")
         ecs.delete_instance(instance_id)
@@ -293,6 +294,7 @@ def _recorded_address(instance_id: str, record: ClusterRecord) -> str:
 
 
 def _with_role(machine: MachineState, roles: Mapping[str, str]) -> MachineState:
+    """Fill in the recorded role if the machine has lost its role tag. roles: by instance id."""
     role = machine.role or roles.get(machine.instance_id, "")
     return machine.model_copy(update={"role": role})
 

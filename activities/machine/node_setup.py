@@ -90,12 +90,14 @@ class MachineSetup:
         return hmac.new(self._bundle.etcd_ca.key.encode(), purpose, hashlib.sha256).hexdigest()
 
     def _read(self, field: str, setup: Setup) -> Setup:
+        """Return the set-up with its content from the cluster's secrets. The record has only its revision."""
         content = self._bundle.setups.get(setup.revision)
         if content is None:
             raise PermanentError(f"the cluster's secrets lack {field}; run `wdrip apply` with its content")
         return Setup.model_validate_json(content)
 
     def _run(self, operation: NodeOperation) -> None:
+        """Run a phase, and store its decrypted output as a log. Raises SetupFailedError if it fails."""
         instance_id = self.node.machine.instance_id
         log = ""
         output = bootstrap.run(self.clients, self.node, operation)

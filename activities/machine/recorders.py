@@ -42,6 +42,7 @@ class Recorders:
             machine.instance_id for machine in record.machines if machine.role == names.ROLE_MASTER
         }
         self._delivered: CredentialFacts | None = None
+        """The credential that `run_with_credential` has delivered, if any."""
 
     def run_with_credential(self, run: Callable[[NodeOperation], str], snapshot: NodeOperation) -> str:
         """Run the operation that takes a snapshot, with a new credential if possible. Return its output."""
@@ -90,6 +91,7 @@ class Recorders:
                 self._renew_if_due(state, secrets.choice(masters))
 
     def _install(self, state: RecorderState, masters: Collection[str]) -> None:
+        """Install the service on the masters that lack its current version, and note that in `state`."""
         operation = operations.install_recorder()
         missing = sorted(master for master in masters if state.installed.get(master) != operation.digest)
         outputs = run_parallel([partial(self._run, master, operation) for master in missing], len(missing))
@@ -106,6 +108,7 @@ class Recorders:
                 state.credential = facts
 
     def _sign(self) -> tuple[str, CredentialFacts]:
+        """Return a new credential for uploading deltas, and the facts about it that are safe to store."""
         folder = deltas_folder(self._record.name, self._record.uid)
         form = sign_upload_form(self._clients.provider(self._record.provider), folder, MAX_DELTA_BYTES)
         signer = hashlib.sha256(form.access_key_id.encode()).hexdigest()[:16]
@@ -130,6 +133,7 @@ class Recorders:
         """Yield the stored state, and store it again if the block has changed it."""
         bucket, key = self._clients.bucket(self._record.provider), recorder_key(self._record.name)
         state = RecorderState(cluster_uid=self._record.uid)
+        # If the state is missing, unreadable or another cluster's, start with an empty one.
         with suppress(NotUnderstoodError):
             stored = read_stored(RecorderState, bucket.get(key) or b"", key)
             state = stored if stored.cluster_uid == state.cluster_uid else state

@@ -113,16 +113,17 @@ def run_operation(
         if result.exit_code in (ExitCode.STILL_RUNNING, ExitCode.INTERRUPTED):
             _check_deadline(operation, instance_id, result.output)
             continue
-        if result.exit_code in _TRANSFERS:
-            what = _TRANSFERS[result.exit_code]
-            raise TemporaryError(
-                f"{operation.name} on {instance_id}: {what} failed: {log_tail(result.output)}"
-            )
-        problem = _EXPLANATIONS.get(result.exit_code, f"failed with exit code {result.exit_code}")
-        message = ": ".join(
-            filter(None, (f"{operation.name} on {instance_id}", problem, failure_reason(result.output)))
-        )
-        raise ScriptFailedError(with_stored_log(message, operation.name, result.output))
+        raise _script_error(operation, instance_id, result.exit_code, result.output)
+
+
+def _script_error(operation: NodeOperation, instance_id: str, exit_code: int, log: str) -> WdripError:
+    """Return the error for a failed script. If the failure is permanent, also store the log."""
+    subject = f"{operation.name} on {instance_id}"
+    if exit_code in _TRANSFERS:
+        return TemporaryError(f"{subject}: {_TRANSFERS[exit_code]} failed: {log_tail(log)}")
+    problem = _EXPLANATIONS.get(exit_code, f"failed with exit code {exit_code}")
+    message = ": ".join(filter(None, (subject, problem, failure_reason(log))))
+    return ScriptFailedError(with_stored_log(message, operation.name, log))
 
 
 def start_unattended(ecs: EcsClient, instance_id: str, operation: NodeOperation) -> None:
@@ -242,6 +243,7 @@ def failure_reason(log: str) -> str:
         return ""
     reason = truncate_bytes(lines.pop(), QUOTE_BYTES)
     if lines and _TRAP.match(reason):
+        # The trap only names the command, so leave most of the space for that command's last line.
         command = f" / {truncate_bytes(reason, _TRAP_BYTES)}"
         reason = truncate_bytes(lines.pop(), QUOTE_BYTES - len(command.encode())) + command
     while lines and len(f"{lines[-1]} / {reason}".encode()) <= _CONTEXT_BYTES:

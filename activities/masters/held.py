@@ -16,7 +16,10 @@ from wdrip.planning.workloads.volumes import describe_deleted, why_held
 
 
 def hold_master(ecs: EcsClient, api: ClusterApi, machine: MachineState, held_for: str = "") -> str:
-    """Take a master that has left etcd out of service without deleting it. Return a note for the history."""
+    """Take a master that has left etcd out of service without deleting it. Return a note for the history.
+
+    held_for: the value of the hold tag. By default, it lists the local volumes that the machine has now.
+    """
     if not machine.is_confirmed:
         raise PermanentError(f"machine {machine.instance_id} has lost its tags, so it was left unchanged")
     data = read_node_data(api, machine.node_name)

@@ -65,6 +65,7 @@ class MasterSteps:
         calls = [partial(self._launch, task, index, launch.zone_id) for index, launch in enumerate(launches)]
         attempts: dict[str, Attempt] = {}
         for attempt in run_parallel(calls, MAX_PARALLEL_JOINS):
+            # The subject is the zone, and a failure takes precedence over a success.
             if attempt.subject not in attempts or attempt.outcome is Outcome.FAILED:
                 attempts[attempt.subject] = attempt
         return StepResult(attempts=tuple(attempts.values()))
@@ -83,6 +84,7 @@ class MasterSteps:
         return note
 
     def _start_learner(self, task: StepCall, node: NodeTask) -> None:
+        """Add the machine to etcd as a learner, unless an earlier attempt has, and start its etcd."""
         ecs, members = self._read_etcd(task)
         name, ip = node.machine.node_name, node.machine.private_ip
         existing_member = members.member_on(node.machine.instance_id)
@@ -162,7 +164,8 @@ class MasterSteps:
             projected = project_change(members.members, MembershipChange(ChangeKind.REMOVE, member_id))
             if not projected.safe:
                 raise PermanentError(f"its etcd member was not removed: {projected.reason}")
-            if machine is not None and not target.zone_id:
+            was_planned_as_gone = not target.zone_id
+            if machine is not None and was_planned_as_gone:
                 raise PermanentError(
                     f"machine {target.instance_id} still exists, so its etcd member was not removed"
                 )
@@ -318,4 +321,5 @@ def _find_problems(ecs: EcsClient, record: ClusterRecord, instance_id: str) -> d
     )
     problems = change_operations.parse_master_problems(master_output)
     result = operations.parse_services_result(services_output)
+    # `none` means that the cluster has no DNS to test.
     return problems if result == "ok" or result.startswith("none") else {**problems, "services": result}

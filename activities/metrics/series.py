@@ -42,6 +42,7 @@ class Observations:
         """Replace all series of the cluster, and forget the clusters whose series have expired."""
         with self._lock:
             now = self._clock()
+            # Reinsert the entry to move it to the end. It has not expired, so the loop stops there.
             self._entries.pop(cluster, None)
             self._entries[cluster] = _Entry(uid, now + MAX_AGE_SECONDS, samples)
             while self._entries[oldest := next(iter(self._entries))].expires <= now:

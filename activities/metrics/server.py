@@ -87,6 +87,7 @@ class MetricsServer:
             raise InvalidInput(setting, f"`{address}` is not an address", "write one such as 0.0.0.0:9090")
         self._address = (host.strip("[]"), int(port))
         self._setting = setting
+        # Find a free port for the SDK's own server.
         with socket.create_server((_LOOPBACK, 0)) as free:
             self._sdk_port: int = free.getsockname()[1]
         metrics = PrometheusConfig(
@@ -132,6 +133,7 @@ class _Handler(BaseHTTPRequestHandler):
     timeout = _TIMEOUT_SECONDS
 
     def handle(self) -> None:
+        """Handle the request, without a traceback if the client disconnects."""
         with suppress(ConnectionError):
             super().handle()
 

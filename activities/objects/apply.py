@@ -20,6 +20,7 @@ from wdrip.models.objects.reports import (
     MAX_SAMPLES,
     Action,
     AppliedPlan,
+    ListedObject,
     Outcome,
     Readiness,
     RestoredObject,
@@ -31,6 +32,7 @@ from wdrip.planning.objects.content import truncate_before_values
 from wdrip.planning.objects.kinds import STATEFUL_SETS, Key, rank
 from wdrip.planning.objects.rules.rollouts import describe_missing_claim
 from wdrip.store.backups import BackupStore
+from wdrip.store.lists import StoredLists
 
 _PARALLEL_WRITES = 8
 _CHECK_SECONDS = 1.0
@@ -60,20 +62,12 @@ class Restores(ActivityGroup):
             lists.read(task.steps, RestoreStep), lists.read(task.results, RestoredObject), strict=True
         )
         steps = (step for step, result in pairs if result.outcome is not Outcome.REFUSED)
+        # The timeout counts from the first attempt, so that a retry does not extend it.
         waited = (datetime.now(UTC) - activity.info().scheduled_time).total_seconds()
         end = time.monotonic() + task.seconds - max(waited, 0)
         with open_cluster(self._clients, task.request) as cluster:
             workloads = Workloads(cluster, steps)
-            unready = []
-            while (started := time.monotonic()) < end:
-                first_unready = next(workloads.find_unready(explain=False), None)
-                if first_unready is None:
-                    break
-                activity.heartbeat(f"{first_unready.full_name} is not Ready")
-                # Pause for as long as the check took, to limit the load on the API server.
-                pause(max(_CHECK_SECONDS, time.monotonic() - started))
-            else:
-                unready = list(workloads.find_unready(explain=True))
+            unready = _await_ready(workloads, end)
         return Readiness(
             total=len(workloads),
             ready=len(workloads) - len(unready),
@@ -91,16 +85,8 @@ class Restores(ActivityGroup):
         written_prefix, result_prefix = run_prefix(request, "written"), run_prefix(request, "result")
         counts = Counter[Outcome]()
         refusals: list[str] = []
-        refused_claims: set[Key] = set()
         with open_cluster(self._clients, request) as cluster:
-            for part in parts:
-                if (earlier := lists.find_part(written_prefix, part, RestoredObject)) is not None:
-                    refused_claims |= _list_refused_claims(earlier)
-                else:
-                    read_running_cluster(self._clients, request.as_backup_request())
-                    activity.heartbeat(f"part {part + 1} of {len(parts)}")
-                    steps = lists.read_part(task.steps.prefix, part, RestoreStep)
-                    lists.write_part(written_prefix, part, _restore_part(cluster, steps, refused_claims))
+            self._write_objects(task, cluster, lists, written_prefix)
             for part in parts:
                 results = lists.find_part(result_prefix, part, RestoredObject)
                 if results is None:
@@ -120,6 +106,31 @@ class Restores(ActivityGroup):
             refusals=tuple(refusals),
             objects=StoredList(prefix=result_prefix, parts=len(parts)),
         )
+
+    def _write_objects(self, task: ApplyTask, cluster: LiveObjects, lists: StoredLists, prefix: str) -> None:
+        """Restore each part that no earlier attempt has finished, and store its results under `prefix`."""
+        refused_claims: set[Key] = set()
+        for part in range(task.steps.parts):
+            if (earlier := lists.find_part(prefix, part, RestoredObject)) is not None:
+                refused_claims |= _list_refused_claims(earlier)
+                continue
+            # This raises if the cluster is no longer Running, for example because a recovery has begun.
+            read_running_cluster(self._clients, task.request.as_backup_request())
+            activity.heartbeat(f"part {part + 1} of {task.steps.parts}")
+            steps = lists.read_part(task.steps.prefix, part, RestoreStep)
+            lists.write_part(prefix, part, _restore_part(cluster, steps, refused_claims))
+
+
+def _await_ready(workloads: Workloads, end: float) -> list[ListedObject]:
+    """Wait for the workloads until the monotonic time `end`. Return the unready ones, with the reasons."""
+    while (started := time.monotonic()) < end:
+        first_unready = next(workloads.find_unready(explain=False), None)
+        if first_unready is None:
+            return []
+        activity.heartbeat(f"{first_unready.full_name} is not Ready")
+        # Pause for as long as the check took, to limit the load on the API server.
+        pause(max(_CHECK_SECONDS, time.monotonic() - started))
+    return list(workloads.find_unready(explain=True))
 
 
 def _restore_part(cluster: LiveObjects, steps: list[RestoreStep], claims: set[Key]) -> list[RestoredObject]:

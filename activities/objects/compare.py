@@ -53,6 +53,7 @@ class _Differ:
         ]
 
     def compare(self) -> Iterator[ChangedObject]:
+        """Yield the differences. As they are consumed, `counts` and `unknown` are filled in."""
         resources = self._served | {resource.name: resource for resource in self._dump.resources}
         remaining = {
             name: resource
@@ -65,6 +66,7 @@ class _Differ:
             for _, item in objects:
                 comparison.remember(item)
             yield from self._finish(resource, comparison)
+        # The backup has no objects of these resources, but the cluster may.
         for resource in remaining.values():
             yield from self._finish(resource, Comparison(resource, self._namespace))
 
@@ -86,4 +88,5 @@ class _Differ:
                 return comparison.compare(live)
             except NotFoundError:
                 continue
+        # The cluster no longer serves this resource.
         return comparison.compare(())

@@ -58,11 +58,14 @@ def open_cluster(clients: Clients, request: DiffRequest) -> Iterator[LiveObjects
 
 
 class Workloads:
+    """The restored workloads that are expected to become Ready."""
+
     def __init__(self, cluster: LiveObjects, steps: Iterable[RestoreStep]) -> None:
         self._cluster = cluster
         self._by_namespace = defaultdict[str, list[tuple[RestoreStep, Expectation]]](list)
         for step in steps:
             if step.expected:
+                # Drop the object's content to save memory.
                 brief = RestoreStep(resource=step.resource, planned=step.planned, path=step.path)
                 self._by_namespace[step.planned.namespace].append((brief, step.expected))
 

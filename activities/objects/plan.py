@@ -99,6 +99,8 @@ class RestorePlans(ActivityGroup):
 
 
 class _PlanBuilder:
+    """Feeds the backup's objects and their live counterparts to the planner, and summarizes its steps."""
+
     def __init__(
         self, request: RestoreRequest, cluster: LiveObjects, dump: DumpReader, *, other_cluster: bool
     ) -> None:
@@ -120,6 +122,7 @@ class _PlanBuilder:
         )
         self.counts = Counter[Action]()
         self.samples: tuple[list[str], ...] = ([], [], [])
+        """Examples of overwritten objects, of objects with a message, and of all others."""
         self.warned: list[PlannedObject] = []
 
     def plan(self) -> Iterator[RestoreStep]:
@@ -132,6 +135,7 @@ class _PlanBuilder:
                     yield step
 
     def _plan_resource(self, resource: ApiResource, items: Iterator[Json]) -> Iterator[RestoreStep]:
+        # Read just enough items for `_read_live` to choose between single reads and a list.
         first_items = list(islice(items, _MAX_SINGLE_READS + 1))
         keys = [self.planner.target_key(resource, item) for item in first_items]
         result = self._cluster.try_read(partial(self._read_live, resource, keys))
@@ -142,6 +146,7 @@ class _PlanBuilder:
                 yield step
 
     def _read_live(self, resource: ApiResource, keys: list[Key]) -> dict[Key, LiveObject]:
+        """Read the live objects with these keys, or all objects of the resource if there are many keys."""
         if len(keys) > _MAX_SINGLE_READS:
             items = self._list(resource, self._request.target_namespace)
         else:
@@ -188,6 +193,7 @@ class _PlanBuilder:
         return {(target["kind"], (namespace, target["name"])) for namespace, target in targets}
 
     def _list_releases(self, scan: BackupScan) -> dict[Key, list[int]]:
+        """Return the revisions of each Helm release in the cluster."""
         releases: dict[Key, list[int]] = {}
         for resource in scan.release_resources:
             path = kinds.collection_path(self._served[resource], self._request.target_namespace)

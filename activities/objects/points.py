@@ -60,10 +60,11 @@ class ObjectPoints(ActivityGroup):
             return task.search.with_notes(f"only snapshots are searched: {error.problem}")
 
     def _add_time(self, task: PointTask, at: datetime) -> BackupSearch:
+        """Add the point at this time to the search, after waiting for its delta if the time is recent."""
         bucket, source = self._clients.bucket(task.request.provider), task.request.source_name
         index = BackupStore(bucket, source).index()
         record = bucket.get(names.cluster_key(source))
-        # Several deleted clusters can have had this name.
+        # Several deleted clusters can have had this name. Without a record, take the one that ran at `at`.
         earlier = [entry for entry in index.entries if entry.uploaded_at <= at] or index.entries[-1:]
         uid = parse_uid(record) if record else next((entry.cluster_uid for entry in earlier), "")
         store = TimelineStore(bucket, source, uid)
@@ -85,6 +86,7 @@ class ObjectPoints(ActivityGroup):
         store = TimelineStore(self._clients.bucket(request.provider), request.cluster, request.uid)
         found = _search(store, targets, _WINDOWS[:1])
         if found is None:
+            # The deletion is either older, or so recent that its delta is not uploaded yet.
             _await_deltas(store, now, UPLOAD_WAIT)
             found = _search(store, targets, _WINDOWS)
         if found is None:
@@ -137,12 +139,17 @@ def _await_deltas(store: TimelineStore, time: datetime, longest: timedelta) -> N
 def _search(
     store: TimelineStore, targets: Sequence[Pattern], windows: Sequence[timedelta | None]
 ) -> tuple[Chain, Deletion] | None:
-    """Search the chains of the present history, newest first. Only the window None reaches past a gap."""
+    """Find the targets' deletion in the deltas of the current etcd history.
+
+    windows: how far to look back from the end of a chain, tried in turn. None means the whole chain, and then
+    also the older chains, newest first.
+    """
     timeline = store.load()
     for chain in reversed(timeline.chains):
         if chain.history != timeline.snapshots[0].history:
             continue
         for window in windows:
+            # `since` is None if the window covers the whole chain. A longer one would find nothing more.
             since = chain.end - window if window and chain.end - window > chain.spans[0].end else None
             deletion = find_deletion(list_changes(_read_events(store, chain, since)), targets)
             if deletion and (since is None or deletion.is_certain(since)):

@@ -34,6 +34,9 @@ from wdrip.planning.sandbox.backups import choose_backup
 from wdrip.store.backups import BackupStore
 from wdrip.store.dumps import open_dump
 
+_HEALTH_ATTEMPTS = 4
+"""How often an unhealthy API server is tried before the waiting user gets an error."""
+
 
 class ObjectSearches(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
@@ -56,12 +59,12 @@ class ObjectSearches(ActivityGroup):
             raise InvalidInput("--backup", problem, f"to restore from that cluster, add -f {entry.name}")
 
     def _check_cluster(self, request: DiffRequest, namespace: str = "") -> bool:
-        """Check that the API server responds. Return True if `namespace` is Terminating."""
+        """Check the API server, and delete expired lists. Return True if `namespace` is Terminating."""
         with open_cluster(self._clients, request) as cluster:
             try:
                 cluster.check_health()
             except TemporaryError as error:
-                if activity.info().attempt < 4:
+                if activity.info().attempt < _HEALTH_ATTEMPTS:
                     raise
                 remedy = f"see `wdrip status {request.cluster}`; `wdrip backup export` needs no API server"
                 raise PermanentError(f"{error}; {remedy}") from None
@@ -79,6 +82,7 @@ class ObjectSearches(ActivityGroup):
         index = store.index()
         uid = parse_uid(record) if record else ""
         if request.at:
+            # `choose_point_in_time` selects the backup.
             dates, passed_over = list[str](), dict[str, str]()
         elif request.date:
             dates, passed_over = [choose_backup(index, source, uid, request.date).date], {}
@@ -93,6 +97,7 @@ class ObjectSearches(ActivityGroup):
         return BackupSearch(
             dates=tuple(dates[:MAX_SEARCHED_BACKUPS]),
             passed_over=dict(islice(passed_over.items(), MAX_SEARCHED_BACKUPS)),
+            # Only the first and the last date, to show the range.
             unsearched=tuple(sorted({*older[:1], *older[-1:]})),
             dump=DumpRequest(
                 **request.model_dump(include={"cluster", "source", "namespace", *ClusterRef.model_fields}),

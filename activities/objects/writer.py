@@ -99,6 +99,7 @@ class ObjectWriter:
                 raise
         if kinds.is_terminating(live):
             raise _NotRestoredError(Outcome.REFUSED, TERMINATING)
+        # Kubernetes creates this ServiceAccount in every new namespace, so it is not a user's object.
         if is_plain_default_account(step.resource, live):
             return self._api.replace(step.path, build_replacement(step.resource, step.content, live))
         if not _is_restored(step, live):
@@ -128,10 +129,11 @@ class ObjectWriter:
             self._api.replace(step.path, build_replacement(step.resource, step.content, live))
 
     def _await(self, path: str, is_done: Callable[[Json], bool]) -> Json | None:
-        """Poll the object until `is_done`, and return it. Return None on timeout, and skip later waits."""
+        """Poll the object until `is_done`, and return it. Return None on timeout."""
         started = time.monotonic()
         while not ((live := self._api.read(path)) and is_done(live)):
             if time.monotonic() - started >= self._controller_timeout:
+                # The controllers seem to be down, so the batch's other objects do not wait for them.
                 self._controller_timeout = 0
                 return None
             pause(_PAUSE_SECONDS / 3)
@@ -147,6 +149,7 @@ class ObjectWriter:
         write = partial(self._api.merge, f"{step.path}/status")
         patch = {"status": step.status}
         if not writers:
+            # The resourceVersion makes this write fail if an operator has already changed the object.
             with suppress(RejectedError):
                 write(patch | {"metadata": kinds.pick(created["metadata"], "resourceVersion")})
                 return []
@@ -165,13 +168,15 @@ class ObjectWriter:
             )
         content, compared = step.content, live
         if step.is_autoscaled:
+            # Keep the autoscaler's current replicas, and do not count them as a change since the plan.
             planned_replicas = content["spec"]["replicas"]
             content = kinds.with_replicas(content, live["spec"].get("replicas", planned_replicas))
             compared = kinds.with_replicas(live, planned_replicas)
         live_digest = digest(step.resource, clean(step.resource, compared))
         if live_digest == step.shown_digest:
             return self._send(self._api.replace, step, build_replacement(step.resource, content, live))
-        # Admission may have changed what an earlier attempt wrote.
+        # The object differs from the plan. That is fine if an earlier attempt wrote it, even if admission
+        # changed the content.
         is_written = activity.info().attempt > 1 and _last_writer(live) == FIELD_MANAGER
         if live_digest != digest(step.resource, step.content) and not is_written:
             raise _NotRestoredError(
@@ -202,6 +207,7 @@ class ObjectWriter:
         volume = Volume.of(manifest)
         if problem := describe_unavailable(volume, binding.storage, binding.old_claim, claim):
             raise _NotRestoredError(Outcome.REFUSED, f"{problem}; this changed after the plan was made")
+        # If the claim exists by now, the volume may already be bound to it.
         if (volume.was_bound or volume.claim != claim) and self._api.read(step.path) is None:
             self._api.merge(binding.path, reserve(manifest, claim))
 
@@ -235,12 +241,14 @@ class ObjectWriter:
             except UnreachableError:
                 raise
             except (RejectedError, WdripError) as error:
+                # Treat any other error like an internal server error.
                 rejected = error if isinstance(error, RejectedError) else RejectedError(500, "", str(error))
                 is_transient = rejected.status >= 500 or rejected.status in (409, 429)
                 may_retry = is_transient and tries < _MIN_TRIES and not find_refusal(rejected.message)
                 is_early = _is_dependency_pending(rejected) and time.monotonic() < self._settle_deadline
                 if not (may_retry or is_early):
                     if rejected.status >= 500:
+                        # This raises if the whole server is down, so that Temporal retries the activity.
                         self._cluster.check_health()
                     raise _NotRestoredError(Outcome.REFUSED, rejected.message) from None
             pause(_PAUSE_SECONDS * tries)

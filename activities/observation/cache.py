@@ -78,8 +78,9 @@ class PodWatch:
         self._used = monotonic()
         try:
             with reject_malformed():
-                items, text = api.list_unscheduled_pods()
-                listed, version = {pod.full_name: pod for pod in map(pod_state, items)}, int(text)
+                items, version_text = api.list_unscheduled_pods()
+                listed = {pod.full_name: pod for pod in map(pod_state, items)}
+                version = int(version_text)
         except WdripError:
             return None
 
@@ -115,10 +116,11 @@ class PodWatch:
                     await asyncio.sleep(REOPEN_SECONDS)
 
     async def _watch(self, stream: ClusterStream) -> None:
-        allowed = self.size + MIN_PODS
+        events_left = self.size + MIN_PODS
         async with aclosing(stream.watch(PODS, str(self._version))) as events:
             async for event in events:
-                if (allowed := allowed - 1) < 0:
+                events_left -= 1
+                if events_left < 0:
                     raise StreamError(StreamProblem.FLOODED, "the events cost more than a list")
                 with self._changed, reject_malformed():
                     if self._ended:
@@ -130,6 +132,7 @@ class PodWatch:
 
     def _apply(self, event: WatchedObject | str) -> None:
         if isinstance(event, str):
+            # A bookmark has only a resourceVersion.
             self._version = int(event)
             return
         if event.item is None:
@@ -144,7 +147,9 @@ class NodeCache:
 
     def __init__(self) -> None:
         self._known: dict[str, tuple[object, NodeCapacity]] = {}
+        """The `capacity_signature` and the capacity of each steady Node, by name."""
         self._listed: datetime | None = None
+        """When all Nodes were last read in full."""
 
     def read(self, api: ClusterApi, *, full: bool) -> tuple[Sequence[Json], tuple[NodeCapacity, ...]]:
         """Return the Nodes, as summaries unless `full` is set, and their capacities."""

@@ -74,25 +74,12 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     inventory = MachineInventory(
         at=clock.now(), record=record, memory=memory, listed=listed.found, nodes=None, members=None
     )
+    # The inventory already has the listed machines. Look up the other known ones, which may have lost tags.
     looked_up = replace(listed, found=()).merge(look_up(ecs, record, inventory.unlisted_ids()))
     machines = inventory.machines(looked_up)
-    unread = certificates_to_read(memory, machines, clock.now())
-    must_query = [machine.instance_id for machine in machines] if memory.split else unread
-    query_etcd = partial(query_masters, ecs, machines, must_query, memory.joined)
-    query_api = partial(_observe_api_with_time, clients, record, machines, memory)
-    confirmed = None
-    if must_query_masters(memory, clock.now()):
-        # In parallel, because each may wait for a response that never comes.
-        ((api, view, failure, _), at), etcd = run_both(query_api, query_etcd)
-    else:
-        (api, view, failure, _), at = query_api()
-        if view:
-            ready = view.ready_api_servers
-            confirmed = confirmed_members(memory, at, machines, view.nodes or (), view.master_set, ready)
-        if confirmed:
-            etcd = MasterReports(confirmed)
-        else:
-            etcd = query_etcd(at_once=_is_backend_unlisted(view, stack, machines))
+    (api, view, failure, _), at, etcd, members_read = _observe_api_and_etcd(
+        clients, ecs, record, memory, machines, stack
+    )
     # Nodes and etcd members may name machines that no other source knows.
     asked_ids = looked_up.foreign.union(inventory.unlisted_ids())
     nodes = view.nodes if view else None
@@ -110,7 +97,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         machines=inventory.machines(looked_up),
         nodes=nodes,
         members=etcd.members,
-        members_read=confirmed is None,
+        members_read=members_read,
         different_members=different,
         comparison_failed=must_compare and different is None,
         certificates=dict(etcd.certificates),
@@ -146,6 +133,38 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     return with_node_data(clients, record, memory, observed)
 
 
+def _observe_api_and_etcd(
+    clients: Clients,
+    ecs: EcsClient,
+    record: ClusterRecord,
+    memory: Memory,
+    machines: Sequence[MachineState],
+    stack: Stack | None,
+) -> tuple[ApiObservation, datetime, MasterReports, bool]:
+    """Return the API server's answer and its time, etcd's members, and whether the masters were queried.
+
+    The cloud limits the commands on machines, so remembered members are used if the API server confirms them.
+    """
+    unread = certificates_to_read(memory, machines, clock.now())
+    must_query = [machine.instance_id for machine in machines] if memory.split else unread
+    query_etcd = partial(query_masters, ecs, machines, must_query, memory.joined)
+    query_api = partial(_observe_api_with_time, clients, record, machines, memory)
+    if must_query_masters(memory, clock.now()):
+        # In parallel, because each may wait for a response that never comes.
+        (api, at), etcd = run_both(query_api, query_etcd)
+        return api, at, etcd, True
+    api, at = query_api()
+    view, confirmed = api.view, None
+    if view:
+        ready = view.ready_api_servers
+        confirmed = confirmed_members(memory, at, machines, view.nodes or (), view.master_set, ready)
+    if confirmed:
+        etcd = MasterReports(confirmed)
+    else:
+        etcd = query_etcd(at_once=_is_backend_unlisted(view, stack, machines))
+    return api, at, etcd, confirmed is None
+
+
 def _is_backend_unlisted(view: ApiView | None, stack: Stack | None, machines: Sequence[MachineState]) -> bool:
     """True if the API server of a master behind the load balancer has left the Service `kubernetes`."""
     listed = view.api_servers if view else None
@@ -159,7 +178,8 @@ def _observe_api_with_time(
     clients: Clients, record: ClusterRecord, machines: Sequence[MachineState], memory: Memory
 ) -> tuple[ApiObservation, datetime]:
     # Check the join configuration as often as the etcd members: every hour, and whenever anything is wrong.
-    check_joins = bool(memory.first_seen) or must_query_masters(memory, clock.now())
+    has_symptoms = bool(memory.first_seen)
+    check_joins = has_symptoms or must_query_masters(memory, clock.now())
     result = observe_api(clients, record, machines, find_failed_removals(memory), check_joins=check_joins)
     return result, clock.now()
 

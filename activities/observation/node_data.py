@@ -94,6 +94,7 @@ def _read_groups(
                 data[name] = locations.find_data(name, pods, mounted.get(name, ()))
             if not data[name].volumes and not data[name].unsafe_to_evict:
                 removable += 1
+    # For the remaining Nodes, use only node affinity and the claims that were seen mounted earlier.
     unread = {machine.node_name for group in groups for machine in group} - data.keys()
     return data | {name: locations.find_data(name, (), mounted.get(name, ())) for name in sorted(unread)}
 

@@ -1,6 +1,6 @@
 """Gathering facts about each pool (loads, instance type, Node size) and the workload for the autoscaler."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 
 from activities.machine.references import require_kms_keys
@@ -26,45 +26,66 @@ def observe_pools(
     ecs: EcsClient, record: ClusterRecord, memory: Memory, observation: ClusterObservation, view: ApiView
 ) -> tuple[dict[str, PoolObservation], Workload | None]:
     """Return the facts about each pool, and the cluster's workload if the autoscaler needs it."""
-    plane, now = ControlPlane(observation, memory, record.config, record), observation.at
+    plane = ControlPlane(observation, memory, record.config, record)
     nodes = view.capacities(
         {machine.node_name: machine.node_pool for machine in observation.machines if machine.node_pool}
     )
-    types = {machine.node_name: machine.instance_type for machine in observation.machines}
-    pods_readable = ApiRead.PODS.value not in observation.unreadable
-    pools, needs_workload = {}, False
-    for pool in view.node_pools or ():
-        previous = (memory.pools or {}).get(pool.name, PoolMemory())
-        type_id, gpus, refusal = _choose_instance_type(ecs, plane, pool, previous)
-        if previous.shape != pool.spec_digest:
-            # Machines of another spec may have another size, or come without the startup taint.
-            previous = PoolMemory()
-        names = {machine.node_name for machine in plane.machines_by_pool.get(pool.name, ())}
-        own = [node for node in nodes if node.pool == pool.name]
-        same_type = [node for node in own if node.ready and types[node.name] == type_id]
-        last_known = previous.measured if previous.instance_type == type_id else {}
-        setup_time = measure_setup_time(plane, pool.name)
-        allocatable = measure_allocatable(same_type, gpus or 0, last_known, now - setup_time)
-        autoscaled = pool.spec.autoscaling is not None
-        can_scale = autoscaled and pods_readable and not pool.deleting
-        needs_workload |= can_scale
-        estimate = (
-            estimate_type(ecs, record.config, pool, type_id, nodes) if can_scale and not allocatable else None
-        )
-        pools[pool.name] = PoolObservation(
-            loads=_find_loads(view, pool, names),
-            refusal=refusal,
-            instance_type=type_id,
-            gpus=gpus,
-            allocatable=allocatable,
-            estimated_allocatable=estimate,
-            spec_changed=_find_spec_change(memory, pool, now),
-            newest_schedulable=(
-                find_newest_schedulable(own, pool.spec.taints, previous.opened, now) if autoscaled else None
-            ),
-        )
+    type_by_node = {machine.node_name: machine.instance_type for machine in observation.machines}
+    pools = view.node_pools or ()
+    facts = {pool.name: _observe_pool(ecs, plane, view, pool, nodes, type_by_node) for pool in pools}
+    if not any(_can_autoscale(pool, observation) for pool in pools):
+        return facts, None
     workload = Workload(nodes=nodes, pods=view.pods, budgets=view.budgets, node_labels=_node_labels(record))
-    return pools, workload if needs_workload else None
+    return facts, workload
+
+
+def _observe_pool(
+    ecs: EcsClient,
+    plane: ControlPlane,
+    view: ApiView,
+    pool: NodePoolState,
+    nodes: Sequence[NodeCapacity],
+    type_by_node: Mapping[str, str],
+) -> PoolObservation:
+    """Return the facts about one pool. nodes: all Nodes of the cluster."""
+    now = plane.observation.at
+    previous = (plane.memory.pools or {}).get(pool.name, PoolMemory())
+    type_id, gpus, refusal = _choose_instance_type(ecs, plane, pool, previous)
+    has_new_spec = previous.shape != pool.spec_digest
+    if has_new_spec:
+        # Machines of another spec may have another size, or come without the startup taint.
+        previous = PoolMemory()
+    own_nodes = [node for node in nodes if node.pool == pool.name]
+
+    # The size of the next Node is measured on Nodes of the same type, or else estimated from ECS's data.
+    same_type = [node for node in own_nodes if node.ready and type_by_node[node.name] == type_id]
+    last_known = previous.measured if previous.instance_type == type_id else {}
+    setup_time = measure_setup_time(plane, pool.name)
+    allocatable = measure_allocatable(same_type, gpus or 0, last_known, now - setup_time)
+    estimate = None
+    if not allocatable and _can_autoscale(pool, plane.observation):
+        estimate = estimate_type(ecs, plane.config, pool, type_id, nodes)
+
+    newest_schedulable = None
+    if pool.spec.autoscaling is not None:
+        previous_newest = previous.opened
+        newest_schedulable = find_newest_schedulable(own_nodes, pool.spec.taints, previous_newest, now)
+    node_names = {machine.node_name for machine in plane.machines_by_pool.get(pool.name, ())}
+    return PoolObservation(
+        loads=_find_loads(view, pool, node_names),
+        refusal=refusal,
+        instance_type=type_id,
+        gpus=gpus,
+        allocatable=allocatable,
+        estimated_allocatable=estimate,
+        spec_changed=_find_spec_change(plane.memory, pool, now),
+        newest_schedulable=newest_schedulable,
+    )
+
+
+def _can_autoscale(pool: NodePoolState, observation: ClusterObservation) -> bool:
+    pods_readable = ApiRead.PODS.value not in observation.unreadable
+    return pool.spec.autoscaling is not None and pods_readable and not pool.deleting
 
 
 def list_suitable_types(ecs: EcsClient, config: ClusterConfig, pool: NodePoolState) -> tuple[TypeChoice, ...]:
@@ -89,13 +110,12 @@ def _find_spec_change(memory: Memory, pool: NodePoolState, now: datetime) -> dat
     previous = memory.pools.get(pool.name)
     if previous is None:
         return now
-    unchanged = (
-        previous.shape == pool.spec_digest if previous.shape else previous.generation == pool.generation
-    )
+    old_digest = previous.shape
+    unchanged = old_digest == pool.spec_digest if old_digest else previous.generation == pool.generation
     if not unchanged:
         return now
     # A time in the future, from a wrong clock, would hide all launch failures until then.
-    return previous.changed and min(previous.changed, now)
+    return min(previous.changed, now) if previous.changed else None
 
 
 def _choose_instance_type(
@@ -129,12 +149,14 @@ def estimate_type(
         return None
     if offer is None:
         return None
-    disk, max_pods = pool.spec.infra.disk or config.iaas.disk, nodes[0].allocatable.get(PODS, 0)
-    disk = next((data for data in pool.spec.infra.data_disks if data.container_storage), disk)
+    system_disk = pool.spec.infra.disk or config.iaas.disk
+    max_pods = nodes[0].allocatable.get(PODS, 0)
+    disk = next((data for data in pool.spec.infra.data_disks if data.container_storage), system_disk)
     return estimate_allocatable(pool.spec, offer.cpu, offer.memory, disk.gigabytes, max_pods, offer.gpus)
 
 
 def _node_labels(record: ClusterRecord) -> dict[str, str]:
+    """Return the labels that every new Node of the cluster has, whatever its pool."""
     platform = {"os": "linux", "arch": "arm64" if record.package.endswith("arm64") else "amd64"}
     labels = {
         f"{beta}kubernetes.io/{key}": value for key, value in platform.items() for beta in ("", "beta.")

@@ -70,6 +70,7 @@ class ApiReads:
         return self
 
     def __exit__(self, *error: object) -> None:
+        """Restore the request timeout, which `get` shortens after a slow failure."""
         self._api.request_seconds = REQUEST_SECONDS
 
     def get(self, name: ApiRead, read: Callable[[], _Result]) -> _Result | None:
@@ -165,27 +166,30 @@ def read_api(
         pools = reads.get(ApiRead.NODE_POOLS, lambda: _read_node_pools(api))
         # After the objects, so that objects that were deleted with their CRD are recognized as such.
         crds = reads.get(ApiRead.CRDS, lambda: read_crds(api))
-        node_pools = pools[1] if pools else None
+        raw_master_set, master_set = masters or (None, None)
+        raw_pools, node_pools = pools or (None, None)
         autoscaled = machines is not None and any(pool.spec.autoscaling for pool in node_pools or ())
         kubelet_starts, oom_killed = reads.get(ApiRead.EVENTS, lambda: _read_kubelet_events(api)) or ({}, {})
         pods = reads.get(ApiRead.PODS, lambda: cache.cached_pods(api)) if autoscaled else None
         # A launch is decided only with the Nodes' current resources and taints.
         may_launch = autoscaled and (pods is None or any(pod.unschedulable_since for pod in pods))
-        full = may_launch or any(is_crashing(times, max(times)) for times in kubelet_starts.values())
+        # The leases are not read yet, so assume that each kubelet's last start has just happened.
+        may_be_crashing = any(is_crashing(times, max(times)) for times in kubelet_starts.values())
+        full = may_launch or may_be_crashing
         read_nodes = partial(_read_nodes, api, cache.nodes if autoscaled else None, full=full)
         capacities, nodes = reads.get(ApiRead.NODES, read_nodes) or ((), None)
         view = ApiView(
             nodes=nodes,
-            master_set=masters[1] if masters else None,
+            master_set=master_set,
             node_pools=node_pools,
             crds=crds,
             node_capacities=capacities,
             ready_api_servers=reads.get(ApiRead.API_SERVERS, lambda: _read_api_servers(api)) or frozenset(),
             addons=reads.get(ApiRead.ADDONS, lambda: _read_addons(api)),
         )
-        if crds is not None and pools is not None:
-            stored = _objects_to_store(cluster_uid, crds, masters[0] if masters else None, pools[0])
-            view = replace(view, objects=stored, terminating_pools=_find_terminating_pools(crds, pools[0]))
+        if crds is not None and raw_pools is not None:
+            stored = _objects_to_store(cluster_uid, crds, raw_master_set, raw_pools)
+            view = replace(view, objects=stored, terminating_pools=_find_terminating_pools(crds, raw_pools))
         if autoscaled:
             pods = pods or reads.get(ApiRead.PODS, lambda: cache.list_pods(api))
             view = _with_pods(api, reads, view, pods or ())
@@ -335,6 +339,7 @@ def _objects_to_store(
     if master_set is None or not all(crd.is_usable for crd in crds):
         return None
     leftovers = [pool["metadata"]["name"] for pool in pools if was_deleted_with_earlier_crd(crds, pool)]
+    # An empty UID records that some of the CRD's objects must still be recreated.
     uids = {crd.name: "" if leftovers and crd.name == NODE_POOL_CRD else crd.uid for crd in crds}
     return StoredObjects.of(cluster_uid, datetime.now(UTC), master_set, pools, uids, leftovers)
 
@@ -360,6 +365,28 @@ def _read_loads(
     Nodes with the fewest pods. The other Nodes are assumed to have only bare pods. The cluster's pods are all
     listed only if too many Nodes are special, or too few can be removed without losing a pod.
     """
+    shrinking, special = _classify_shrinking_nodes(pools, machines, nodes, failed_removals)
+    if len(special) > MAX_EXAMINED:
+        return loads_by_node(map(pod_state, api.list_pods()))
+    counts = api.count_pods() if any(len(pool_nodes) > MAX_EXAMINED for pool_nodes in shrinking) else {}
+    loads = {name: _read_load(api, name) for name in special}
+    for pool_nodes in shrinking:
+        pool_nodes.sort(key=lambda name: counts.get(name, 0))
+        lightest, others = pool_nodes[:MAX_EXAMINED], pool_nodes[MAX_EXAMINED:]
+        loads |= {name: _read_load(api, name) for name in lightest}
+        if others and sum(not loads[name].bare for name in lightest) < MAX_REMOVALS:
+            return loads_by_node(map(pod_state, api.list_pods()))
+        loads |= {name: NodeLoad(pods=counts.get(name, 1), bare=counts.get(name, 1)) for name in others}
+    return loads
+
+
+def _classify_shrinking_nodes(
+    pools: Sequence[NodePoolState],
+    machines: Sequence[MachineState],
+    nodes: Sequence[NodeState],
+    failed_removals: Collection[str],
+) -> tuple[list[list[str]], set[str]]:
+    """Return the ordinary Nodes of each shrinking pool, newest first, and these pools' special Nodes."""
     with_machine = {machine.node_name for machine in machines}
     # A finalizer may block the deletion of a deleted machine's Node forever.
     relevant = {node.name for node in nodes if node.deleted is None or node.name in with_machine}
@@ -380,18 +407,7 @@ def _read_loads(
         if pool.deleting or len(pool_nodes) > pool.desired:
             shrinking.append([name for name in pool_nodes if name in ordinary])
             special |= relevant.intersection(pool_nodes) - ordinary
-    if len(special) > MAX_EXAMINED:
-        return loads_by_node(map(pod_state, api.list_pods()))
-    counts = api.count_pods() if any(len(pool_nodes) > MAX_EXAMINED for pool_nodes in shrinking) else {}
-    loads = {name: _read_load(api, name) for name in special}
-    for pool_nodes in shrinking:
-        pool_nodes.sort(key=lambda name: counts.get(name, 0))
-        lightest, others = pool_nodes[:MAX_EXAMINED], pool_nodes[MAX_EXAMINED:]
-        loads |= {name: _read_load(api, name) for name in lightest}
-        if others and sum(not loads[name].bare for name in lightest) < MAX_REMOVALS:
-            return loads_by_node(map(pod_state, api.list_pods()))
-        loads |= {name: NodeLoad(pods=counts.get(name, 1), bare=counts.get(name, 1)) for name in others}
-    return loads
+    return shrinking, special
 
 
 def _read_load(api: ClusterApi, node: str) -> NodeLoad:

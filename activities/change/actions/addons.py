@@ -129,10 +129,12 @@ def _await_rollout(clients: Clients, record: ClusterRecord, api: ClusterApi, kin
         if workload is None or rollout is None:
             return ""
         updated_pods, unfinished = rollout
+        # An unavailable pod on a held Node can block the rollout, so wdrip evicts the others itself.
         if unfinished and held_nodes and kind == "DaemonSet" and daemon_set_addon(workload).observed:
             updated_pods, unfinished = _replace_next_pod(api, workload, held_nodes)
         now = monotonic()
-        stalled = now - count_reached_at.setdefault(updated_pods, now) > STALL_SECONDS
+        last_progress = count_reached_at.setdefault(updated_pods, now)
+        stalled = now - last_progress > STALL_SECONDS
         if unfinished and not stalled:
             return Pending(seen=unfinished)
         health = watch.poll()
@@ -155,7 +157,7 @@ def _list_held_nodes(clients: Clients, record: ClusterRecord, api: ClusterApi) -
 def _replace_next_pod(api: ClusterApi, daemon_set: Json, held_nodes: set[str]) -> tuple[int, str]:
     """Evict the DaemonSet's next outdated pod. Return the number of updated pods, and the progress."""
     generation = get_map(daemon_set, "metadata", "annotations").get(TEMPLATE_GENERATION, "")
-    pods = [addon_pod(next_pod) for next_pod in api.list_system_pods()]
+    pods = [addon_pod(pod) for pod in api.list_system_pods()]
     updated, progress, next_pod = plan_rollout_without(
         held_nodes, daemon_set_addon(daemon_set), generation, pods
     )
@@ -195,6 +197,13 @@ def _remove(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: Opt
             notes.append(f"{describe_object(manifest)} was not deleted, because wdrip did not create it")
     if addon != NETWORK_POLICY or notes:
         return notes
+    return _lift_network_policies(clients, record, api, addon)
+
+
+def _lift_network_policies(
+    clients: Clients, record: ClusterRecord, api: ClusterApi, addon: OptionalAddon
+) -> list[str]:
+    """Wait until the add-on's pods are gone, then remove the rules that they have left on the machines."""
     held = _list_held_nodes(clients, record, api)
 
     def pods_are_gone() -> bool | Pending:

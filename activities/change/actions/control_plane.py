@@ -39,6 +39,7 @@ _CHECK = "wdrip-upgrade-check"
 _REMEDY = "check the log of kube-controller-manager with `wdrip logs`"
 
 _NO_MACHINE = MachineRecord(instance_id="", private_ip="", zone_id="", role=names.ROLE_MASTER)
+"""A placeholder for rendering the configurations that all machines share."""
 
 
 def write_config(clients: Clients, record: ClusterRecord) -> list[str]:
@@ -82,6 +83,7 @@ def finish_control_plane(clients: Clients, record: ClusterRecord) -> list[str]:
             return Pending(seen=f"CertificateSigningRequest {_CHECK} has no certificate")
 
         try:
+            # An earlier attempt may have left its request behind.
             objects.delete(manifest)
             objects.add(manifest)
             wait_for("the controller manager to issue a kubelet certificate", is_signed, _REMEDY)

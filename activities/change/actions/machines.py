@@ -127,6 +127,7 @@ def _try_on_machine(
         try:
             call(NodeTask(record=record, machine=machine.record))
         except (ThrottledError, CredentialsError):
+            # These affect every machine, so they are not reported as a problem of this one.
             raise
         except TemporaryError as error:
             problem = str(error)
@@ -161,6 +162,7 @@ def _retag_machines(ecs: EcsClient, record: ClusterRecord, former: Mapping[str, 
         if is_retagged:
             continue
         raise_if_cancelled()
+        # The machine may have been deleted meanwhile.
         with suppress(NotFoundError):
             disk_ids = [disk.disk_id for disk in ecs.own_disks(machine.instance_id)]
             ecs.change_tags("disk", disk_ids, tags, removed)

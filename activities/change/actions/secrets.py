@@ -37,6 +37,7 @@ def complete_bundle(clients: Clients, record: ClusterRecord) -> None:
     def complete(bundle: SecretsBundle) -> SecretsBundle:
         if record.reads_encrypted:
             bundle = bundle.for_encryption(True)
+        # A cluster that has no pinned hashes does not get any.
         if not bundle.packages:
             return bundle
         hashes = [package_hash(find_trusted_package(clients, record))]

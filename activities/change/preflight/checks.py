@@ -29,8 +29,7 @@ from wdrip.store.keys.package_hashes import require_trusted
 
 def require_valid_target(clients: Clients, scope: Scope) -> None:
     """Raise InvalidInput if a create would reject a changed field. Unchanged fields are not checked."""
-    record = scope.record
-    old, new = record.config, scope.target
+    old, new = scope.record.config, scope.target
     candidate = _candidate(clients, scope)
     if new.iaas != old.iaas:
         checklist.check_machine(candidate)
@@ -39,9 +38,13 @@ def require_valid_target(clients: Clients, scope: Scope) -> None:
     changes_access = new.api_endpoint != old.api_endpoint or new.runtime.registries != old.runtime.registries
     if new.iaas != old.iaas or changes_access:
         checklist.check_network(candidate)
-    if not scope.packages and (new.kubernetes, new.addons) == (old.kubernetes, old.addons):
-        return
-    bucket = candidate.bucket
+    if scope.packages or (new.kubernetes, new.addons) != (old.kubernetes, old.addons):
+        _require_packages(candidate, scope)
+
+
+def _require_packages(candidate: checklist.Candidate, scope: Scope) -> None:
+    """Raise InvalidInput unless the change's packages exist, are trusted and accept the new arguments."""
+    record, new, bucket = scope.record, scope.target, candidate.bucket
     # New masters also need the add-on images of the currently running versions.
     running_packages = (record.software, record.worker_software) if scope.packages else ()
     for package in (*scope.packages, *filter(None, running_packages)):
@@ -53,7 +56,7 @@ def require_valid_target(clients: Clients, scope: Scope) -> None:
     index = read_package_index(bucket)
     require_addons(new, scope.version, [addon.name for addon in index.addons])
     addons = [index.addon(addon.package) for addon in enabled_addons(new.addons)]
-    pinned = read_pinned_hashes(clients, record) or ()
+    pinned = read_pinned_hashes(candidate.clients, record) or ()
     require_trusted(candidate.provider, bucket, [*scope.packages, *addons], pinned, record.software)
     for package in scope.packages or [record.software or index.named(record.package)]:
         checklist.require_arguments(new, bucket, package)
@@ -160,11 +163,13 @@ def check_served_certificates(reads: Reads) -> Iterator[Finding]:
 
 
 def _require_metrics(reads: Reads) -> None:
+    """Raise TemporaryError if a master's metrics are missing. Findings that were yielded before are kept."""
     if silent := [master for master, metrics in reads.metrics().items() if metrics is None]:
         raise TemporaryError(f"master {abbreviate_list(silent)} has not returned its API server's metrics")
 
 
 def check_alpha_objects(reads: Reads) -> Iterable[Finding]:
+    """Find the objects of built-in alpha APIs, which the new version may no longer read."""
     crd_names = {crd["metadata"]["name"] for crd in reads.crds()}
     names_by_resource = {
         resource: [
@@ -179,6 +184,7 @@ def check_alpha_objects(reads: Reads) -> Iterable[Finding]:
 
 def check_crds(reads: Reads) -> Iterator[Finding]:
     for crd in map(objects.crd_facts, reads.crds()):
+        # The backends of an ExternalName Service are unknown (None), and are assumed to work.
         can_convert = crd.converter is None or reads.backends(*crd.converter) != []
         yield from webhooks.check_crd(crd, can_convert)
 

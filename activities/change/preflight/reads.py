@@ -66,6 +66,7 @@ def _once(read: _Read) -> _Read:
         new_future = Future[Any]()
         with self.lock:
             future = self.results.setdefault((read.__name__, *arguments), new_future)
+        # Only the first caller reads. The others wait for its result.
         if future is new_future:
             try:
                 new_future.set_result(read(self, *arguments))
@@ -215,6 +216,7 @@ class Reads(ExitStack):
         configured = objects.configured_arguments(self.record.config, self.record.transition)
         old = {item.setting for item in configured}
         new = {item.setting for item in objects.configured_arguments(self.scope.target)}
+        # The change overwrites every argument that it adds, removes or sets to another value.
         rewritten = {(component, name) for component, name, _ in old ^ new}
         live = objects.kubeadm_arguments(self.cluster_configuration())
         return [

@@ -154,7 +154,7 @@ CACHED_WORKFLOWS = 5000
 GRACE = timedelta(seconds=20)
 """How long running activities may continue after SIGTERM."""
 
-_VERSION_SECONDS = (1, 60)
+_UNSETTLED_SECONDS, _SETTLED_SECONDS = 1, 60
 """The pause between version checks: until the deployment has a current version, and afterwards."""
 
 _log = logging.getLogger("wdrip.worker")
@@ -318,7 +318,7 @@ async def watch_versions(client: Client, build: str) -> None:
             if problem not in logged:
                 _log.warning("%s", problem)
         logged = {decision.message, *problems}
-        await asyncio.sleep(_VERSION_SECONDS[decision.settled])
+        await asyncio.sleep(_SETTLED_SECONDS if decision.settled else _UNSETTLED_SECONDS)
 
 
 async def check_versions(client: Client, build: str) -> tuple[StartupDecision, list[str]]:
@@ -364,6 +364,7 @@ async def serve(config: WdripConfig, environment: Mapping[str, str]) -> None:
         await stop.wait()
         versions.cancel()
         heartbeats.cancel()
+        # `cancel` returns False if the key checks have already ended, and so have stopped the worker.
         failure = None if key_checks.cancel() else key_checks.exception()
         _log.info("stopping: running activities have %s s", int(GRACE.total_seconds()))
     if failure is not None:

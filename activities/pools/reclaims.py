@@ -55,7 +55,8 @@ class ReclaimSteps(ActivityGroup):
         """Drain the machines in parallel, and return what is lost with each, by instance id."""
         record = read_record(self._clients, task.cluster)
         calls = [partial(self._drain, record, instance_id) for instance_id in task.machines]
-        return dict(zip(task.machines, map(truncate, run_parallel(calls, len(calls))), strict=True))
+        losses = [truncate(loss) for loss in run_parallel(calls, len(calls))]
+        return dict(zip(task.machines, losses, strict=True))
 
     @activity.defn(no_thread_cancel_exception=True)
     def replace_reclaimed(self, task: ReclaimTask) -> StepResult:
@@ -68,12 +69,15 @@ class ReclaimSteps(ActivityGroup):
         plane = ControlPlane(observation, memory, record.config, record)
         named = [machine for machine in machines if machine.instance_id in task.machines]
         reclaimed = [machine for machine in named if machine.is_reclaimed]
+        # No attempt id is needed: a replacement's name derives from the machine that it replaces.
         step = StepCall(task.cluster, record, _grow_step(()), attempt_id="")
         existing = {instance.name for instance in ecs.instances(tags=cluster_tags(record))}
         launches: list[Launch] = []
         with cluster_api(self._clients, record) as api:
             for name in sorted({machine.node_pool for machine in reclaimed}):
-                if (raw := api.node_pool(name)) is None or _is_refused(plane, pool := node_pool_state(raw)):
+                raw = api.node_pool(name)
+                pool = None if raw is None else node_pool_state(raw)
+                if pool is None or _is_refused(plane, pool):
                     continue
                 in_pool = [machine for machine in reclaimed if machine.node_pool == name]
                 wanted = _plan_launches(api, record, pool, in_pool)
@@ -111,6 +115,7 @@ def _drain_node(api: ClusterApi, machine: MachineState) -> str:
     if node.paused:
         return "it was not drained, because its Node is paused"
     api.set_unschedulable(node.name, True)
+    # The machine ends in minutes, so neither of the next two failures may prevent the drain.
     with suppress(WdripError):
         leave_load_balancers(api, node.name)
     policy = DrainPolicy()

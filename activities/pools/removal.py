@@ -126,6 +126,8 @@ def keep_for_workloads(task: StepCall, instance_id: str, why: str) -> Attempt:
 
 @dataclass(frozen=True)
 class _Removal:
+    """The drain and deletion of one machine of a batch."""
+
     clients: Clients
     task: StepCall
     api: ClusterApi
@@ -158,13 +160,15 @@ class _Removal:
         return check_local_volumes(self.api, self.machine, user_requested=user_requested)
 
     def _drain(self, should_stop: Callable[[], bool]) -> DrainRound:
+        """Check that the pods can move, prepare the Node, and drain it. Return the drain's last round."""
         api, target = self.api, self.task.act.target
         node = api.node(self.machine.node_name) if self.machine.private_ip else None
         if node is None:
             return DrainRound(DrainOutcome.EMPTY)
         if target.rollout and node.is_ready:
             _require_movable_pods(api, node.name)
-        if target.desired is not None and (unsafe := _cordon_and_check_pods(api, node.name)):
+        is_scale_down = target.desired is not None
+        if is_scale_down and (unsafe := _cordon_and_check_pods(api, node.name)):
             return DrainRound(DrainOutcome.GAVE_UP, message=f"it was not removed: {unsafe}")
         if self._replacement:
             carry_over(api, node.name, self._replacement)
@@ -223,6 +227,7 @@ class _Removal:
     def _delete(self, last_round: DrainRound, volumes_before: str) -> Attempt:
         api, machine, record = self.api, self.machine, self.task.record
         ecs = self.clients.ecs(record.provider)
+        # Zonal volumes need the later replacement in the same zone. Read them while the Node exists.
         is_vacated = (
             self.task.act.target.rollout
             and not self._replacement
@@ -233,6 +238,7 @@ class _Removal:
         try:
             delete_and_await(ecs, record, machine.instance_id)
         except PermanentError:
+            # If the machine is still running, return its Node to service.
             remaining = find_machine(ecs, record, machine.instance_id)
             if remaining is not None and remaining.status == "Running":
                 _uncordon(api, machine)
@@ -301,8 +307,10 @@ def _cordon_and_check_pods(api: ClusterApi, node: str) -> str:
     pods = read_pods(api, node)
     if isinstance(pods, str):
         return pods
-    if (why_unsafe := why_unsafe_to_evict(pods)) or not any(map(needs_eviction, pods)):
+    if why_unsafe := why_unsafe_to_evict(pods):
         return why_unsafe
+    if not any(map(needs_eviction, pods)):
+        return ""
     return next((pod.describe() for pod in assess_removal(read_workload(api), [node]).stranded), "")
 
 
@@ -352,8 +360,11 @@ def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: 
             replicated=pool.spec.drain.delete_local_volumes,
         )
 
-    batch = plan(node for old_id, node in nodes.items() if target.rollout and old_id not in replacements)
+    # In a rollout, a Node without a replacement gets one after its deletion.
+    without_replacement = [node for old_id, node in nodes.items() if old_id not in replacements]
+    batch = plan(without_replacement if target.rollout else ())
     if batch.blocked and replacements and can_grow_back(workload, pool):
+        # The existing replacements are not enough, but the autoscaler can launch each Node again.
         return plan(nodes.values())
     return batch
 

@@ -47,7 +47,7 @@ from wdrip.errors import PermanentError, SetupFailedError
 from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.cluster.digests import tag_with_new_disk, worker_tag
 from wdrip.models.cluster.record import InfrastructureOutputs
-from wdrip.models.observation.cluster import NodePoolState
+from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.reconcile.decision import Launch
 from wdrip.models.reconcile.memory import Attempt, Outcome, Resize, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
@@ -107,28 +107,18 @@ class PoolSteps:
             # An earlier try wrote the size. Record that, or it would look like another writer's change.
             resize = Resize(before=size + len(target.instance_ids), after=size)
         try:
+            # Only a `watched` removal waits for its evicted pods to become Ready elsewhere.
             batch = begin_batch(self._clients, task, pool) if target.watched and pool else Batch()
         except PermanentError as error:
             kept = (keep_for_workloads(task, instance_id, str(error)) for instance_id in target.instance_ids)
             return StepResult(attempts=tuple(kept))
-        finished = list[Attempt]()
-
-        def should_stop() -> bool:
-            return bool(finished) and clock.now() >= activity.info().scheduled_time + SHARED_DRAIN_TIMEOUT
-
-        def remove(instance_id: str) -> Attempt | None:
-            result = remove_machine(self._clients, task, instance_id, pool, batch, should_stop)
-            if result is not None:
-                finished.append(result)
-            return result
-
-        calls: list[Callable[[], Attempt | None]] = [partial(remove, id_) for id_ in target.instance_ids]
-        attempts = [result for result in run_parallel(calls, MAX_REMOVALS) if result is not None]
+        attempts = self._remove_machines(task, pool, batch)
         end_batch(self._clients, task, batch)
         staying = sum(attempt.outcome is Outcome.FAILED for attempt in attempts)
         if resize is not None and staying:
             resize = self._restore_size(task, resize, resize.after + staying)
         if attempts:
+            # The size changed once for the whole step, so only one attempt records it.
             attempts[0] = attempts[0].model_copy(update={"resize": resize})
         return StepResult(attempts=tuple(attempts))
 
@@ -159,6 +149,23 @@ class PoolSteps:
 
         return run_attempt(task, release)
 
+    def _remove_machines(self, task: StepCall, pool: NodePoolState | None, batch: Batch) -> list[Attempt]:
+        """Remove the step's machines in parallel, and return an attempt for each removal that has ended."""
+        finished = list[Attempt]()
+
+        def should_stop() -> bool:
+            return bool(finished) and clock.now() >= activity.info().scheduled_time + SHARED_DRAIN_TIMEOUT
+
+        def remove(instance_id: str) -> Attempt | None:
+            result = remove_machine(self._clients, task, instance_id, pool, batch, should_stop)
+            if result is not None:
+                finished.append(result)
+            return result
+
+        instance_ids = task.act.target.instance_ids
+        calls: list[Callable[[], Attempt | None]] = [partial(remove, id_) for id_ in instance_ids]
+        return [result for result in run_parallel(calls, MAX_REMOVALS) if result is not None]
+
     def _add_machine(
         self, task: StepCall, launch: Launch, number: int, pool: NodePoolState, outputs: InfrastructureOutputs
     ) -> Attempt:
@@ -174,6 +181,7 @@ class PoolSteps:
             if launch.rollout:
                 check_services(ecs, task.record, subject)
         except PermanentError as error:
+            required_zone_failed = launch.only_here and subject == launch.zone_id
             return make_attempt(
                 task,
                 Outcome.FAILED,
@@ -182,7 +190,7 @@ class PoolSteps:
                 group=group,
                 over_quota=isinstance(error, QuotaExceededError),
                 in_setup=isinstance(error, SetupFailedError),
-                only_in=launch.zone_id if launch.only_here and subject == launch.zone_id else "",
+                only_in=launch.zone_id if required_zone_failed else "",
                 rollout=launch.rollout,
                 replaces=launch.replaces,
             )
@@ -192,16 +200,10 @@ class PoolSteps:
 
     def _join(self, task: StepCall, launch: Launch, instance_id: str, pool: NodePoolState) -> None:
         record, ecs = task.record, self._clients.ecs(task.record.provider)
+        # Only a resumed launch has an instance id.
         machine = find_machine(ecs, record, instance_id) if launch.instance_id else None
-        # A Ready Node only finishes the set-up that it has. The cluster's may have changed since.
-        if machine is not None and (launch.rollout or record.config.node_setup.revisions):
-            with cluster_api(self._clients, record) as api:
-                if (node := api.node(machine.node_name)) is not None and node.is_ready:
-                    joined = NodeTask(record=record, machine=machine.record)
-                    MachineSetup(self._clients, joined, pool.spec.setup or "").run_after_join()
-                    if not (launch.rollout or node.last_applied) and (pool.spec.labels or pool.spec.taints):
-                        record_registration(api, node.name, pool.spec.marks)
-                    return
+        if machine is not None and self._finish_if_joined(task, launch, machine, pool):
+            return
         if machine is not None and machine.spec:
             # The join installs the current package, which may have changed since the launch.
             tag = tag_with_new_disk(record, machine.spec, master=False)
@@ -211,6 +213,25 @@ class PoolSteps:
         if pool.spec.labels or pool.spec.taints:
             with cluster_api(self._clients, record) as api:
                 record_registration(api, require_machine(ecs, record, instance_id).node_name, pool.spec.marks)
+
+    def _finish_if_joined(
+        self, task: StepCall, launch: Launch, machine: MachineState, pool: NodePoolState
+    ) -> bool:
+        """Finish a resumed launch whose Node is already Ready. Return False if the whole join must run.
+
+        A Ready Node only finishes the set-up that it has. The cluster's may have changed since.
+        """
+        if not (launch.rollout or task.record.config.node_setup.revisions):
+            return False
+        with cluster_api(self._clients, task.record) as api:
+            node = api.node(machine.node_name)
+            if node is None or not node.is_ready:
+                return False
+            joined = NodeTask(record=task.record, machine=machine.record)
+            MachineSetup(self._clients, joined, pool.spec.setup or "").run_after_join()
+            if not (launch.rollout or node.last_applied) and (pool.spec.labels or pool.spec.taints):
+                record_registration(api, node.name, pool.spec.marks)
+        return True
 
     def _write_size(self, task: StepCall, before: int | None, after: int) -> Attempt:
         def write() -> None:
@@ -309,6 +330,7 @@ def _list_offers(
     launches = task.act.target.launches
     if pool.spec.infra.spot is None:
         return list_offers(choices, launches[number])
+    # Leave out this step's own machines, so that the choice does not depend on which launch ran first.
     launching = {name_machine(task, launch, index) for index, launch in enumerate(launches)}
     in_pool = [instance for instance in instances if instance.tags.get(names.TAG_NODE_POOL) == pool.name]
     used_types = [

@@ -155,13 +155,7 @@ class PassContext:
         except WdripError as error:
             self.notes.append(f"the index could not be updated: {error}")
             return None
-        before = {master.instance_id: master for master in record.without_workers.machines}
-        after = {master.instance_id: master for master in new.without_workers.machines}
-        return RecordChange(
-            updated=new.updated,
-            added=tuple(master for key, master in after.items() if before.get(key) != master),
-            removed=tuple(key for key in before if key not in after),
-        )
+        return _compare_masters(record, new)
 
     def save_memory(self, scaling: Mapping[str, ScalingDecision]) -> int | None:
         """Save the memory if it has changed. Return its version, or None if the bucket does not have it."""
@@ -179,6 +173,16 @@ class PassContext:
         return version
 
 
+def _compare_masters(old: ClusterRecord, new: ClusterRecord) -> RecordChange:
+    before = {master.instance_id: master for master in old.without_workers.machines}
+    after = {master.instance_id: master for master in new.without_workers.machines}
+    return RecordChange(
+        updated=new.updated,
+        added=tuple(master for key, master in after.items() if before.get(key) != master),
+        removed=tuple(key for key in before if key not in after),
+    )
+
+
 def begin_pass(access: Access, task: Task) -> PassContext:
     """Load the documents, observe the cluster, and update the bucket's copy of MasterSet and NodePools."""
     notes: list[str] = []
@@ -189,18 +193,7 @@ def begin_pass(access: Access, task: Task) -> PassContext:
     if not loaded.fresh:
         observation = observation.model_copy(update={"bucket_reachable": False})
         observed = observed.model_copy(update={"observation": observation})
-    memory = refresh_memory(previous, observation, observed.pools, record.config.node_setup.extra_time)
-    if task.unwritten:
-        # The MasterSet still has the backup's size, so the recovery's size would look like a scale-up.
-        memory = memory.model_copy(update={"masters_reached": 0})
-    memory = record_pauses(memory, observation, task.pause)
-    memory = record_held(ControlPlane(observation, memory, record.config, record))
-    # Failed writes are reported until the next status is written.
-    failed_writes = select_write_blockers(previous.obstacles) if observation.api is Health.HEALTHY else ()
-    blockers = (*find_problems(observation, memory), *observed_blockers(observation), *failed_writes)
-    blockers += (*recovery_blockers(task.addons), *pause_blockers(memory, observation))
-    blockers += tuple(cloud_blockers(memory, observation))
-    memory = memory.model_copy(update={"obstacles": blockers})
+    memory = _update_memory(previous, observed, record, task)
     objects, stored = _store_objects(access, record, observed, task, notes)
     record_observation(record, observation, memory, objects)
     return PassContext(access, task, record, loaded, previous, observed, memory, objects, stored, notes)
@@ -228,6 +221,23 @@ def _prepare_memory(loaded: LoadedMemory, task: Task, notes: list[str]) -> Memor
     return memory.record_new(task.attempts)
 
 
+def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, task: Task) -> Memory:
+    """Return the memory with the observation's symptoms, pauses, held machines and blockers."""
+    observation = observed.observation
+    memory = refresh_memory(previous, observation, observed.pools, record.config.node_setup.extra_time)
+    if task.unwritten:
+        # The MasterSet still has the backup's size, so the recovery's size would look like a scale-up.
+        memory = memory.model_copy(update={"masters_reached": 0})
+    memory = record_pauses(memory, observation, task.pause)
+    memory = record_held(ControlPlane(observation, memory, record.config, record))
+    # Failed writes are reported until the next status is written.
+    failed_writes = select_write_blockers(previous.obstacles) if observation.api is Health.HEALTHY else ()
+    blockers = (*find_problems(observation, memory), *observed_blockers(observation), *failed_writes)
+    blockers += (*recovery_blockers(task.addons), *pause_blockers(memory, observation))
+    blockers += tuple(cloud_blockers(memory, observation))
+    return memory.model_copy(update={"obstacles": blockers})
+
+
 def _store_objects(
     access: Access, record: ClusterRecord, observed: Observed, task: Task, notes: list[str]
 ) -> tuple[StoredObjects | None, bool]:
@@ -238,6 +248,7 @@ def _store_objects(
         notes.append(f"the copy of MasterSet and NodePools could not be read: {error}")
         return None, False
     if task.unwritten:
+        # The cluster still has a backup's sizes. Only the copy has the requested ones, so keep it.
         return old, in_bucket
     new = observed.objects or old
     # A recovery replaces the CRDs too, so objects that are missing after it were not deleted with a CRD.

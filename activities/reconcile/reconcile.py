@@ -153,6 +153,7 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
     """Decide on the next step, and record in the memory which steps are being repeated."""
     last = task.last_step
     context.memory = count_repeat(context.memory, last.key, last.repeated, context.observed.observation.at)
+    # The last step is held back until its effect shows. After the backoff, it may run again.
     released_key = last.key if is_backoff_over(context.memory, last.key, last.quiet) else ""
     plan = _decide(context, released_key, ignore_specs=bool(task.unwritten))
     if plan.pending is not None:
@@ -160,6 +161,7 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
     blockers = (*context.memory.obstacles, *plan.deferred)
     context.memory = context.memory.model_copy(update={"obstacles": blockers})
     if task.unwritten and not isinstance(plan.chosen, Act | QuorumLost):
+        # The cluster must not look settled while it still has a backup's sizes.
         wait = Wait(message=task.unwritten, reason_code=Reason.SIZES_NOT_WRITTEN)
         return replace(plan, chosen=wait, masters=wait)
     return plan
@@ -226,9 +228,11 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
         context.access.write_status(status)
     except WdripError as error:
         context.notes.append(f"the status could not be written: {error}")
+        # No status has this digest, so the next pass writes again.
         status_digest = ""
         errors = error.errors if isinstance(error, IncompleteStatusError) else []
-    blockers = (*(other for other in memory.obstacles if other not in failed_writes), *write_blockers(errors))
+    other_blockers = [blocker for blocker in memory.obstacles if blocker not in failed_writes]
+    blockers = (*other_blockers, *write_blockers(errors))
     context.memory = memory.model_copy(update={"reported": status_digest, "obstacles": blockers})
     return bool(status_digest)
 

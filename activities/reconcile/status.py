@@ -262,19 +262,25 @@ def _write_node_pool(api: ClusterApi, writes: _ApiWrites, task: StatusTask, raw:
     pool = next((pool for pool in plane.observation.node_pools or () if pool.name == name), None)
     if pool is None:
         return
-    earlier_errors = len(writes.errors)
-    finalizers = raw["metadata"].get("finalizers") or []
-    if "deletionTimestamp" not in raw["metadata"] and POOL_FINALIZER not in finalizers:
-        writes.attempt("nodepools", partial(api.set_finalizers, raw, [*finalizers, POOL_FINALIZER]))
-    refused = next((failed.message for failed in writes.errors[earlier_errors:] if failed.refusal), "")
+    refused = _add_finalizer(api, writes, raw)
     facts, scaling = task.observed.pools.get(name, PoolObservation()), task.scaling.get(name)
     if facts.workloads_ready and not task.draining:
+        # The workloads of the last drain are Ready again, so stop tracking them.
         writes.attempt("nodepools", partial(write_evicted, api, name, None))
     blocked = _read_blocked_pods(api, task, name)
     decision = guard_step(plane, plan_pool(plane, pool, facts, task.record.config.iaas.all_zones, scaling))
     decision = hold_if_paused(plane.memory, decision)
     status = pool_status(plane, pool, decision, facts, _parse_conditions(raw), blocked, refused, scaling)
     writes.attempt("nodepools/status", partial(_write_if_changed, api, NODE_POOLS, raw, status))
+
+
+def _add_finalizer(api: ClusterApi, writes: _ApiWrites, raw: Json) -> str:
+    """Add wdrip's finalizer to a NodePool that lacks it. Return the refusal's message, if there is one."""
+    earlier_errors = len(writes.errors)
+    finalizers = raw["metadata"].get("finalizers") or []
+    if "deletionTimestamp" not in raw["metadata"] and POOL_FINALIZER not in finalizers:
+        writes.attempt("nodepools", partial(api.set_finalizers, raw, [*finalizers, POOL_FINALIZER]))
+    return next((failed.message for failed in writes.errors[earlier_errors:] if failed.refusal), "")
 
 
 def _read_blocked_pods(api: ClusterApi, task: StatusTask, pool: str) -> list[BlockedPod]:
@@ -336,6 +342,7 @@ def _build_object_event(event: Event, pool: str, uids: Mapping[tuple[str, str], 
     if uid := uids.get((kind, name)):
         involved["uid"] = uid
     metadata = {"name": f"{name}.{_hash(event.model_dump_json())}", "namespace": "default"}
+    # Kubernetes writes an Event's reason in UpperCamelCase.
     words = event.reason.split("-") if event.kind.is_operation else [event.kind.value]
     reason = "".join(word[:1].upper() + word[1:] for word in words)
     event_type = "Normal" if event.is_good else "Warning"

@@ -63,6 +63,7 @@ def find_newest_point(
         if (failure := bucket.get(_failure_key(base))) is not None:
             return _without_deltas(base, failure.decode(errors="replace"))
         store = _TimeLimitedStore(bucket, base, index)
+        # If the deltas cannot be verified now, offer them unverified: the replay verifies them anyway.
         with suppress(TemporaryError):
             return store.resolve_newest(base)
         return resolve_newest(store.load(), base)
@@ -88,6 +89,8 @@ def falling_back(bucket: Bucket, plan: RecoveryPlan, point: PointInTime) -> Iter
         message = f"the changes after backup {base.date} cannot be replayed: {error}"
         if plan.at is not None:
             raise PermanentError(f"{message}; `--backup {base.date}` restores the snapshot alone") from error
+        # The next offer must not repeat the failure. `publish_changes` has marked a damaged delta; any other
+        # failure is stored here, for `find_newest_point`.
         folder = deltas_folder(base.name, base.cluster_uid)
         is_marked = isinstance(error, DamagedDeltaError) and error.delta.key.startswith(folder)
         if not is_marked:

@@ -95,6 +95,7 @@ class RecoveryMasters(ActivityGroup):
         )
         output = self._run(task, operation)
         if point is not None:
+            # The deltas are in the provider's bucket, even if the snapshot came from its second copy.
             bucket = self._clients.bucket(task.record.provider)
             with (
                 falling_back(bucket, task.plan, point),
@@ -130,7 +131,8 @@ class RecoveryMasters(ActivityGroup):
         nodes = operations.parse_node_names(self._run(task, operations.list_nodes()))
         live = {machine.instance_id: machine.private_ip} | self._find_live_machines(task, nodes)
         retired = self._find_retired(task, nodes) if task.automatic else {}
-        stopped = [node for node in nodes if (old := retired.get(instance_of(node))) and not old.hold]
+        not_held = {instance_id for instance_id, old in retired.items() if not old.hold}
+        stopped = [node for node in nodes if instance_of(node) in not_held]
         gone = sorted(node for node in nodes if is_orphaned(node, live) and instance_of(node) not in retired)
         # The cleanup runs at least once, even if no Node is gone.
         for start in range(0, max(len(gone), 1), _NODES_PER_COMMAND):

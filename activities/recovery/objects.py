@@ -79,7 +79,8 @@ class RecoverySizes(ActivityGroup):
         machines = self._count_workers(record)
         with fail_on_refusal(), cluster_api(self._clients, record) as api:
             # If a CRD was terminating at the backup, wait until it is gone, or it would delete new objects.
-            await_crds(api, stored and stored.with_terminating(_list_backup_only_pools(api, stored)))
+            releasable = stored.with_terminating(_list_backup_only_pools(api, stored)) if stored else None
+            await_crds(api, releasable)
             _update_crds(api)
             changes = plan_sizes(
                 api.master_set(), api.node_pools(), stored, machines, task.masters, in_place=task.in_place

@@ -93,6 +93,7 @@ class RecoveryOffers(ActivityGroup):
         point = None
         if request.at and index.entries:
             lost = {entry.date for entry in index.entries if entry.describe_mismatch(sizes.get(entry.path))}
+            # A deleted source has no index entry, so take the uid from its backups.
             uid = uid or index.entries[0].cluster_uid
             point = TimelineStore(bucket, source.name, uid, index.without(lost)).resolve_time(request.at, now)
             require_usable_base(point, source, target, index, sizes)
@@ -107,6 +108,7 @@ class RecoveryOffers(ActivityGroup):
             sizes_choice=request.sizes,
             only_while_lost=task.only_while_lost,
         )
+        # If the user chose neither a time nor a backup, replay all usable deltas.
         if point is None and request.date is None:
             split = plan.in_place and has_mixed_deltas(self._clients, record)
             point = find_newest_point(bucket, plan.backup, index, split=split)
@@ -156,23 +158,27 @@ class RecoveryOffers(ActivityGroup):
             return plan
         has_key = bool(secrets.secretbox_key)
         encrypted = was_encrypting(source, has_key=has_key)
-        packages: list[str] = []
-        if set(source.addon_packages) - set(record.addon_packages):
-            index = read_package_index(self._clients.bucket(record.provider))
-            packages = [package.name for package in index.addons]
+        packages = self._list_addon_packages(record, source)
         chosen = self._choose_software(plan, record)
         settings = plan_settings(record, chosen, source, has_key=has_key, packages=packages)
-        is_needed = settings.template or settings.follow_up or settings.applied_to(record) != record
+        settings_matter = settings.template or settings.follow_up or settings.applied_to(record) != record
         versions = list_version_differences(record, chosen, plan.backup) if record.change else ()
         has_other_source = not plan.in_place and not plan.earlier
         return plan.model_copy(
             update={
-                "settings": settings if is_needed else None,
+                "settings": settings if settings_matter else None,
                 "has_setup": settings.applied_to(record).config.node_setup.all is not None,
                 "differences": (*versions, *list_differences(record, source, settings, encrypted=encrypted)),
                 "source_answers": has_other_source and is_responding(self._clients, source, secrets),
             }
         )
+
+    def _list_addon_packages(self, record: ClusterRecord, source: ClusterRecord) -> list[str]:
+        """Return the bucket's add-on packages; empty if the target already has all of the source's."""
+        if set(source.addon_packages) <= set(record.addon_packages):
+            return []
+        index = read_package_index(self._clients.bucket(record.provider))
+        return [package.name for package in index.addons]
 
     def _choose_software(self, plan: RecoveryPlan, record: ClusterRecord) -> ClusterRecord:
         if not plan.in_place:
@@ -214,6 +220,7 @@ class RecoveryOffers(ActivityGroup):
         """Raise InvalidInput unless another cluster's backup can be restored onto this cluster."""
         free = max(0, record.config.iaas.disk.gigabytes - SYSTEM_GIGABYTES) * 1024**3
         require_transfer_target(record.name, str(record.phase), free_bytes=free, snapshot_bytes=backup.size)
+        # Called only for its check that the backup's networks do not overlap the target's VPC.
         with_network_of(record, read_backup_record(self._clients, record.provider, backup))
 
 

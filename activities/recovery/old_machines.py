@@ -61,24 +61,10 @@ class OldMachines(ActivityGroup):
             _require_quorum_lost(self._clients, record)
         if not ids:
             return ()
-        taggable = [machine for machine in old if not _lacks_tag_room(machine)]
-        roles = {machine.instance_id: machine.tags.get(names.TAG_ROLE, "") for machine in taggable}
-        for role in sorted(set(roles.values()) - {names.ROLE_COMING, names.ROLE_RETIRED}):
-            tags = {names.TAG_RECOVERY: task.attempt_id, names.TAG_FORMER_ROLE: role}
-            ecs.tag_instances([instance_id for instance_id in roles if roles[instance_id] == role], tags)
+        _tag_former_roles(ecs, old, task.attempt_id)
         # Missing tags are restored here; otherwise the machine would neither be stopped nor deleted later.
         ecs.tag_instances(ids, {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED})
-
-        def stop_remaining() -> bool | Pending:
-            instances = ecs.instances(ids=ids, tags=cluster_tags(record))
-            remaining = [machine for machine in instances if machine.status != "Stopped"]
-            for machine in remaining:
-                if machine.status == "Running":
-                    # Without `keep_capacity`, a rollback might find the zone out of stock.
-                    ecs.stop_instance(machine.instance_id, force=True, keep_capacity=True)
-            return not remaining or Pending(seen=describe_instances(remaining))
-
-        wait_for("the old machines to be stopped", stop_remaining, _REMEDY)
+        _stop_machines(ecs, record, ids)
         return tuple(ids)
 
     @stage_activity("take_old_back")
@@ -93,6 +79,7 @@ class OldMachines(ActivityGroup):
             machine
             for machine in others
             if machine.tags.get(names.TAG_RECOVERY) == task.attempt_id
+            # Such a worker node was retired without the recovery's tags.
             or (_lacks_tag_room(machine) and not task.plan.in_place)
         ]
         for machine in retired:
@@ -101,23 +88,7 @@ class OldMachines(ActivityGroup):
                 role = names.ROLE_WORKER if _lacks_tag_room(machine) else former
                 ecs.tag_instances([machine.instance_id], {names.TAG_ROLE: role})
         ids = [machine.instance_id for machine in retired]
-        failures: dict[str, str] = {}
-
-        def start_remaining() -> bool | Pending:
-            instances = ecs.instances(ids=ids, tags=cluster_tags(record))
-            remaining = [machine for machine in instances if machine.status != "Running"]
-            for machine in remaining:
-                if machine.status == "Stopped" and machine.instance_id not in failures:
-                    try:
-                        ecs.start_instance(machine.instance_id)
-                    except PermanentError as error:
-                        failures[machine.instance_id] = str(error)
-            remaining = [machine for machine in remaining if machine.instance_id not in failures]
-            return not remaining or Pending(seen=describe_instances(remaining))
-
-        wait_for("the old machines to run again", start_remaining, _REMEDY)
-        if failures:
-            raise PermanentError("; ".join(failures.values()))
+        _start_machines(ecs, record, ids)
 
     @activity.defn(no_thread_cancel_exception=True)
     def retire_old_machines(self, task: RetireTask) -> None:
@@ -138,6 +109,7 @@ class OldMachines(ActivityGroup):
             return
         with cluster_api(self._clients, record) as api:
             old = [
+                # A missing Node counts as deleted by a user, unless the backup never had it.
                 hold_if_needed(ecs, api, machine, user_requested=not _is_newer_than_backup(api, machine))
                 for machine in find_retired(ecs, record, task.instance_ids)
             ]
@@ -157,6 +129,51 @@ def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
         return machine.tags.get(tag) == names.ROLE_MASTER
 
     return [machine for machine in _list_other_machines(ecs, task) if was_master(machine)]
+
+
+def _tag_former_roles(ecs: EcsClient, old: list[Instance], attempt_id: str) -> None:
+    """Save each machine's role in a tag, from which a rollback restores it."""
+    taggable = [machine for machine in old if not _lacks_tag_room(machine)]
+    roles = {machine.instance_id: machine.tags.get(names.TAG_ROLE, "") for machine in taggable}
+    for role in sorted(set(roles.values()) - {names.ROLE_COMING, names.ROLE_RETIRED}):
+        tags = {names.TAG_RECOVERY: attempt_id, names.TAG_FORMER_ROLE: role}
+        ecs.tag_instances([instance_id for instance_id in roles if roles[instance_id] == role], tags)
+
+
+def _stop_machines(ecs: EcsClient, record: ClusterRecord, ids: list[str]) -> None:
+    """Stop the machines, and wait until all are stopped."""
+
+    def stop_remaining() -> bool | Pending:
+        instances = ecs.instances(ids=ids, tags=cluster_tags(record))
+        remaining = [machine for machine in instances if machine.status != "Stopped"]
+        for machine in remaining:
+            if machine.status == "Running":
+                # Without `keep_capacity`, a rollback might find the zone out of stock.
+                ecs.stop_instance(machine.instance_id, force=True, keep_capacity=True)
+        return not remaining or Pending(seen=describe_instances(remaining))
+
+    wait_for("the old machines to be stopped", stop_remaining, _REMEDY)
+
+
+def _start_machines(ecs: EcsClient, record: ClusterRecord, ids: list[str]) -> None:
+    """Start the machines and wait for them. If some fail, raise PermanentError once the others run."""
+    failures: dict[str, str] = {}
+
+    def start_remaining() -> bool | Pending:
+        instances = ecs.instances(ids=ids, tags=cluster_tags(record))
+        remaining = [machine for machine in instances if machine.status != "Running"]
+        for machine in remaining:
+            if machine.status == "Stopped" and machine.instance_id not in failures:
+                try:
+                    ecs.start_instance(machine.instance_id)
+                except PermanentError as error:
+                    failures[machine.instance_id] = str(error)
+        remaining = [machine for machine in remaining if machine.instance_id not in failures]
+        return not remaining or Pending(seen=describe_instances(remaining))
+
+    wait_for("the old machines to run again", start_remaining, _REMEDY)
+    if failures:
+        raise PermanentError("; ".join(failures.values()))
 
 
 def _require_quorum_lost(clients: Clients, record: ClusterRecord) -> None:

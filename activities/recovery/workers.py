@@ -49,6 +49,7 @@ class RecoveryWorkers(ActivityGroup):
         # Restart first: this also connects the workers' pods, including webhooks, to the new master.
         failures = self._run_on(task, running, restart_services())
         if not self._replace_pods(task):
+            # The pods cannot be recreated, so restart their containers on the machines instead.
             reached = [worker for worker in running if worker.instance_id not in failures]
             components = (PROXY,) if _bumps_revision(task.record) else (PROXY, DNS)
             failures |= self._run_on(task, reached, restart_watchers(components))
@@ -112,6 +113,7 @@ class RecoveryWorkers(ActivityGroup):
 
         def run(instance_id: str) -> tuple[str, str]:
             # An unresponsive machine must not delay the other workers or the new masters.
+            # `start_within` counts from when the activity was scheduled, so add the time since then.
             within = datetime.now(UTC) - activity.info().scheduled_time + DELIVERY_TIMEOUT
             try:
                 run_operation(ecs, instance_id, operation, start_within=within)

@@ -80,7 +80,8 @@ def _require_recent_decision() -> None:
     StalledError if earlier tries have failed, and otherwise OutdatedError."""
     info = activity.info()
     age = info.started_time - info.scheduled_time
-    if age <= MAX_DECISION_AGE or info.heartbeat_details:
+    has_begun = bool(info.heartbeat_details)
+    if age <= MAX_DECISION_AGE or has_begun:
         return
     if info.attempt > 1:
         raise StalledError(f"no try succeeded in {age.total_seconds():.0f} s; the worker's log says why")

@@ -103,6 +103,7 @@ def _require_point(bucket: Bucket, base: BackupEntry, point: PointInTime) -> Non
         problem = f"revision {point.revision} of history {point.history} does not follow backup {base.date}"
         raise InvalidInput("point", problem, "name an earlier backup of that history")
     timeline = TimelineStore(bucket, base.name, base.cluster_uid)
+    # Called only for its check that no delta is missing.
     timeline.list_deltas(base.history, base.revision, point.revision)
 
 

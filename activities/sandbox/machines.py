@@ -68,6 +68,7 @@ class SandboxMachines(ActivityGroup):
     def release_sandbox(self, task: SandboxTask) -> None:
         """Delete the machine and its security group. They are found by tags, even after a failed launch."""
         cluster, ecs = task.cluster, self._clients.ecs(task.cluster.provider)
+        # Fall back to the id, because listing by tags is eventually consistent.
         ids = [task.instance_id] if task.instance_id else []
         delete_instances(
             ecs, "the sandbox's machine", lambda: ecs.instances(tags=_tags(task)) or ecs.instances(ids=ids)

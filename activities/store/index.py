@@ -37,10 +37,11 @@ class Index:
         bucket = self._clients.bucket(record.provider)
         key = names.cluster_key(record.name)
         if bucket.create(key, _serialize(record)):
+            # Old logs that cannot be deleted must not fail the create.
             with suppress(WdripError):
                 remove_logs(bucket, record.name)
         elif not is_own_entry(bucket, record):
-            # An earlier attempt of this activity may have taken the name.
+            # The entry is another cluster's, and not from an earlier attempt of this activity.
             raise InvalidInput(
                 "clusterid",
                 f"cluster {record.name} already exists in bucket {bucket.name}",

@@ -146,5 +146,7 @@ _bucket = lru_cache(256)(Bucket)
 
 
 class ActivityGroup:
+    """The base of classes whose methods are activities, and that need only the clients."""
+
     def __init__(self, clients: Clients) -> None:
         self._clients = clients

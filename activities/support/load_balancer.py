@@ -61,12 +61,8 @@ def update_stack(
     Raises PermanentError if ROS rejects the update, if it fails, or if it has no effect.
     """
     stack = _wait_until_idle(ros, record)
-    tags = None
+    tags = None if former_tags is None else _other_tags(stack, former_tags) | record.config.iaas.tags
     wanted = {**_current_parameters(stack, record), **parameters}
-    if former_tags is not None:
-        # Tags that begin with `acs:` are the cloud's own, and cannot be sent.
-        kept = [key for key in stack.tags if key not in former_tags and not key.startswith("acs:")]
-        tags = {key: stack.tags[key] for key in kept} | record.config.iaas.tags
     token = names.client_token(record.uid, attempt_id)
     started = True
     try:
@@ -77,7 +73,8 @@ def update_stack(
         pause(seconds)
         stack = _wait_until_idle(ros, record)
         # If nothing had to change, a completed rollback is that of an earlier update.
-        if find_incomplete_update(stack) or (started and not stack.created):
+        was_rolled_back = started and not stack.created
+        if find_incomplete_update(stack) or was_rolled_back:
             reasons = "; ".join(ros.failures(record.stack_id)) or stack.reason
             raise PermanentError(f"stack {stack.name}: {stack.status}: {reasons}", remedy=_REMEDY)
         stale = [key for key, value in wanted.items() if stack.parameters.get(key, "") != value]
@@ -88,6 +85,12 @@ def update_stack(
         raise PermanentError(f"stack {stack.name}: ROS did not change its tags", remedy=_REMEDY)
     problem = f"ROS accepted the update, but {stale[0]} is still {stack.parameters.get(stale[0], '')!r}"
     raise PermanentError(f"stack {stack.name}: {problem}", remedy=_REMEDY)
+
+
+def _other_tags(stack: Stack, former_tags: Mapping[str, str]) -> dict[str, str]:
+    """Return the stack's tags without `former_tags`, and without the cloud's own, which cannot be sent."""
+    kept = [key for key in stack.tags if key not in former_tags and not key.startswith("acs:")]
+    return {key: stack.tags[key] for key in kept}
 
 
 def _current_parameters(stack: Stack, record: ClusterRecord) -> dict[str, str]:

@@ -88,6 +88,7 @@ class Fingerprint:
         parts = [
             (kind.path, *item) for kind in needed - {UNASSIGNED_PODS} for item in self._known[kind].items()
         ]
+        # Of the pods, only the latest that has been pending long enough counts. See PODS_SECONDS.
         if newest := max((at for at in self._pod_due_times() if at <= now), default=None):
             parts.append(("pods", "", f"{newest.timestamp() // PODS_SECONDS:.0f}"))
         return sha256(repr(sorted(parts)).encode()).hexdigest()

@@ -41,6 +41,7 @@ class ReclaimWatch:
         self._polls = defaultdict[str, _Poll](_Poll)
         """Each provider's copy of its shared poll, so that not every cluster reads the configuration."""
         self._shared_poll = lru_cache(256)(lambda _account: _Poll())
+        """Returns the same poll for the same region, endpoint and credentials."""
 
     @activity.defn
     async def await_reclaims(self, task: ReclaimTask) -> dict[str, str]:

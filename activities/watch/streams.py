@@ -104,11 +104,13 @@ class LivenessMonitor:
                 if error.problem is StreamProblem.THROTTLED:
                     return
                 continue
-            self._lost = (self._servers - servers) or (self._lost - servers)
+            newly_lost, still_lost = self._servers - servers, self._lost - servers
+            self._lost = newly_lost or still_lost
             self._servers = servers
             return
 
     async def _read_leader(self, stream: ClusterStream, name: str) -> None:
+        """Mark the lease as stalled if it has not been renewed since the previous read."""
         with suppress(StreamError):
             result = await stream.get(f"{LEADERS}/{name}")
             with reject_malformed():
@@ -184,10 +186,10 @@ class ClusterStreams:
                     await stream.check_health()
                     failures = 0
                     self.fingerprint.clear()
-                    self._record_outcome(None, None)
+                    self._record_outcome(kind=None, problem=None)
                     await self._follow_all(stream)
             except StreamError as error:
-                self._record_outcome(None, error)
+                self._record_outcome(kind=None, problem=error)
                 failures += 1
                 await _back_off(failures, error.retry_after)
 
@@ -231,6 +233,7 @@ class ClusterStreams:
                 while True:
                     version = await self._watch(stream, kind, version)
                     failures = 0
+                    # A server that ends each watch at once must not cause a busy loop.
                     await _back_off(1)
             except StreamError as error:
                 if error.problem is StreamProblem.NOT_SERVED:
@@ -246,6 +249,7 @@ class ClusterStreams:
         second, events_in_second = 0, 0
         async with aclosing(stream.watch(kind, version)) as changes:
             async for event in changes:
+                # A string is a bookmark: a resource version without a change.
                 version = event if isinstance(event, str) else event.version
                 if not isinstance(event, str) and self.fingerprint.update(kind, event):
                     self._notify()
@@ -311,6 +315,7 @@ class StreamCache:
                 streams, opened_at = await stack.enter_async_context(ClusterStreams(connect)), loop.time()
             yield streams
             if key not in self._cache and loop.time() - opened_at < MAX_AGE_SECONDS:
+                # Keep the streams open when the `with` block ends.
                 stack.pop_all()
                 self._cache[key] = streams, opened_at, loop.call_later(IDLE_SECONDS, self._close, key)
 

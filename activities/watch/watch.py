@@ -105,11 +105,13 @@ async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> Change:
         now = datetime.now(UTC)
         down_at = cluster.last_response + timedelta(seconds=DOWN_AFTER_SECONDS)
         digest = API_DOWN if now >= down_at else cluster.digest(now)
+        # The digest is empty until the first lists are read. Without `task.seen`, they are the baseline.
         baseline = baseline or digest
         allowed_at = _next_report_time(cluster.reported, now)
         if digest not in ("", baseline) and now >= allowed_at:
-            cluster.reported = [*cluster.reported[1 - MAX_CHANGES :], now]
+            cluster.reported = [*cluster.reported, now][-MAX_CHANGES:]
             return Change(seen=digest, changed=True)
+        # Even if the time is up, wait for the first lists or their failure: the caller needs a baseline.
         if now >= until and (digest or cluster.problem):
             return Change(seen=baseline)
         message = cluster.problem or ("no change" if digest else "the first lists are being read")

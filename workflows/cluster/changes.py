@@ -61,12 +61,13 @@ _MAX_STARTS = 60
 
 
 def validate_request(cluster: ManagedCluster, request: ChangeRequest) -> None:
+    """Reject a change while another one is active, unless it is a rollback."""
     validators.require_same_cluster(cluster, request)
     validators.require_running(cluster)
     name, change = cluster.name, cluster.record.change
     if change is not None and change.is_active and not request.back:
         remedy = f"follow it with `wdrip watch {name}`, or end it with `wdrip upgrade {name} --stop`"
-        if change.message:
+        if _is_stopping(change):
             resume = f"`wdrip resume {name}` and " if cluster.record.pause else ""
             remedy = f"the change is being stopped; follow it with {resume}`wdrip watch {name}`"
         raise invalid_request("name", f"a change of {name} is running ({change.describe()})", remedy)
@@ -113,6 +114,7 @@ async def apply(cluster: ManagedCluster, request: ChangeRequest) -> Accepted:
             await _store_setups(cluster, request)
     finally:
         cluster.run.applying = False
+    # Validate again, because other updates and steps may have run during the awaits.
     validate_request(cluster, request)
     reject_if(approved.find_refusal(request))
     if before != (cluster.record.template, cluster.record.change):
@@ -135,7 +137,12 @@ def enforce_deadline(cluster: ManagedCluster, decision: Decision) -> Decision:
     state, change, now = cluster.state.reconcile, cluster.record.change, workflow.now()
     gap = now - (cluster.run.last_pass or now)
     cluster.run.last_pass = now
-    if change is None or change.phase is not ChangePhase.RUNNING or change.message or cluster.record.pause:
+    if (
+        change is None
+        or change.phase is not ChangePhase.RUNNING
+        or _is_stopping(change)
+        or cluster.record.pause
+    ):
         state.stalled_seconds = 0
         return decision
     state.stalled_seconds += min(gap, _MAX_COUNTED_GAP).total_seconds()
@@ -183,6 +190,7 @@ async def is_pass_stale(cluster: ManagedCluster, before: Change | None, *, decid
     """True if the pass's decision must be discarded, because the cluster's change may have moved on.
 
     before: the change when the pass began.
+    decided: True if the record was saved before the pass, and the pass succeeded.
     """
     if cluster.run.applying and cluster.record.stage_kind is not None:
         # No step may begin: the plan that replaces the running change must still hold when it is accepted.
@@ -207,6 +215,7 @@ def store(cluster: ManagedCluster, record: ClusterRecord) -> None:
     """Replace the workflow's record, which the loop writes before its next pass. Log the end of a change."""
     before, change = cluster.record.change, record.change
     cluster.state.record, cluster.state.record_unsaved = record, True
+    # Restart the backoff between passes.
     cluster.state.reconcile.quiet = 0
     if before is None or change is None or before.position != change.position:
         cluster.state.reconcile.stalled_seconds = 0
@@ -222,7 +231,7 @@ def ensure_rehearsal(cluster: ManagedCluster) -> None:
     """Start the rehearsal if its stage is due. It runs in the background, so that it delays no healing."""
     record = cluster.record
     is_due = record.stage_kind is StageKind.REHEARSE and record.pause is None
-    if is_due and record.change and not record.change.message and not cluster.run.is_rehearsing:
+    if is_due and record.change and not _is_stopping(record.change) and not cluster.run.is_rehearsing:
         cluster.run.rehearsal = asyncio.create_task(_rehearse(cluster, record.change))
 
 
@@ -300,6 +309,11 @@ async def change_allow_list(cluster: ManagedCluster) -> None:
     store(cluster, AllowListChange(record=cluster.record, sources=sources).changed_record)
 
 
+def _is_stopping(change: Change) -> bool:
+    """True if this running change was asked to stop: only then does it have a message."""
+    return bool(change.message)
+
+
 def _ask_to_stop(cluster: ManagedCluster, why: str) -> None:
     """Store a stop request in the running change, and wake the loop so that a pass handles it."""
     if (change := cluster.record.change) and change.phase is ChangePhase.RUNNING:
@@ -326,6 +340,7 @@ def _apply_plan(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRe
     record = cluster.record
     if approved.config is not None:
         record = record.model_copy(update={"config": approved.config})
+        # Make the check of the backups due, which applies a new policy to their schedule.
         cluster.state.reconcile.backups_seen = None
     store(cluster, record.model_copy(update={"way_back": None}) if approved.finalize else record)
     if approved.stages:
@@ -333,6 +348,7 @@ def _apply_plan(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRe
             cluster, approved.summary, approved.stages, by, approved.template, ignores_nodes=ignores_nodes
         )
     cluster.state.begin(RECONCILE)
+    # Waiting clients must not return before a pass has seen the change.
     cluster.state.progress.condition = Reason.NOT_SEEN_YET
     cluster.wakeup.wake()
 

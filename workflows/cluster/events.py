@@ -43,6 +43,7 @@ class EventPublisher:
         self._stream = state.events
         self._task: asyncio.Task[None] | None = None
         self._changed = False
+        """Wakes `_run`, so that it computes its next time again."""
         self._due: datetime | None = None
         """When to publish next; None if nothing is queued."""
         self._failures = 0
@@ -53,6 +54,7 @@ class EventPublisher:
         """True while a notification may be in flight. Continuing as new then would send it twice."""
 
     def start(self) -> None:
+        """Start publishing in the background, beginning with what the previous run left queued."""
         if not workflow.patched("events"):
             return
         stream = self._stream
@@ -96,6 +98,7 @@ class EventPublisher:
     def observe_failure(self, message: str, reason: Reason) -> Wait:
         """Record a failed pass as a problem, keep the other problems open, and return a wait."""
         wait = Wait(message=message, reason_code=reason)
+        # Announced alerts stay open because every kind is passed as unknown. Repeat the others.
         known = [alert.problem for alert in self._stream.alerts.open if not alert.announced]
         failure = Problem(kind=EventKind.UNHEALTHY, reason=reason, message=message)
         self._observe([*known, failure], tuple(EventKind), wait)
@@ -135,6 +138,7 @@ class EventPublisher:
 
     def _record(self, events: Iterable[Event], *, notify: bool = True) -> None:
         for event in events:
+            # A step gets its Kubernetes Events from its attempts, so it is not reported again.
             dropped = self._stream.add(event, report=event.reason not in _STEPS, notify=notify)
             if not workflow.unsafe.is_replaying():
                 log_event(self._state.cluster, event)
@@ -171,6 +175,7 @@ class EventPublisher:
     async def _publish(self) -> None:
         """Store and send the queued events, and set the time of the next attempt."""
         record, stream = self._state.record, self._stream
+        # An event that is recorded during the await sets this again.
         self._due = None
         if record is None or not (stream.unstored or stream.unsent or self._erase):
             return
@@ -186,16 +191,24 @@ class EventPublisher:
         self.is_sending = False
         stream.errors = result.errors
         self._failures = 0 if result.stored else self._failures + 1
-        # The worker's clock may be behind, and must not cause a busy loop.
-        times = [self._due, result.next_at and max(result.next_at, workflow.now() + _MIN_PAUSE)]
+        self._due = self._next_due(result)
+        is_out_of_time = self._end is not None and workflow.now() > self._end
+        # `task.last` is False if `finish` was called during this attempt, which then needs one more.
+        if is_out_of_time and task.last:
+            self._due = None
+
+    def _next_due(self, result: Published) -> datetime | None:
+        """Return when to publish again after this result; None if nothing is left."""
+        times = [self._due] if self._due else []
+        if result.next_at:
+            # The worker's clock may be behind, and must not cause a busy loop.
+            times.append(max(result.next_at, workflow.now() + _MIN_PAUSE))
         if self._failures:
             pause = _RETRY_SECONDS[min(self._failures, len(_RETRY_SECONDS)) - 1]
             times.append(workflow.now() + timedelta(seconds=pause))
-        elif stream.unstored:
+        elif self._stream.unstored:
             times.append(workflow.now())
-        self._due = min(filter(None, times), default=None)
-        if self._end is not None and task.last and workflow.now() > self._end:
-            self._due = None
+        return min(times, default=None)
 
 
 async def _run_publish(task: PublishTask) -> Published:

@@ -158,7 +158,7 @@ class ManagedCluster:
             if failure_type(error) == TAKEN_OVER:
                 self.state.taken_over = describe_failure(error)
             if record.change is not None and self.record.updated == record.updated:
-                # Healing continues on the stored record, which activities would otherwise reject.
+                # Restore the timestamp, or activities would reject the stored record and healing would stop.
                 self.state.record = self.record.model_copy(update={"updated": stored_at})
             return f"the index could not be updated: {describe_failure(error)}"
         # An update may have changed the record during the write.
@@ -179,6 +179,15 @@ def explain_cancellation(cluster: str) -> str:
 
 def _show_cluster(state: ClusterState, run: RunState, tracker: ProgressTracker) -> None:
     """Set the current details, and the search attributes that have changed."""
+    _show_details(state, run, tracker)
+    if state.record is not None and not run.memo_written:
+        # With the uid in the memo, a client that lists workflows need not query each of them.
+        run.memo_written = True
+        workflow.upsert_memo({names.MEMO_CLUSTER_UID: state.record.uid})
+    _upsert_search_attributes(state, run)
+
+
+def _show_details(state: ClusterState, run: RunState, tracker: ProgressTracker) -> None:
     progress, backups = state.progress, state.reconcile.backups
     warnings = [
         f"{health.reason}: {health.message}"
@@ -199,10 +208,11 @@ def _show_cluster(state: ClusterState, run: RunState, tracker: ProgressTracker) 
     if change is None and last_change is not None and last_change.phase is ChangePhase.STOPPED:
         warnings.append(f"the last change did not complete: {last_change.describe()}")
     workflow.set_current_details(render_details(tracker, status, warnings, change))
-    if state.record is not None and not run.memo_written:
-        # With the uid in the memo, a client that lists workflows need not query each of them.
-        run.memo_written = True
-        workflow.upsert_memo({names.MEMO_CLUSTER_UID: state.record.uid})
+
+
+def _upsert_search_attributes(state: ClusterState, run: RunState) -> None:
+    progress, backups = state.progress, state.reconcile.backups
+    pause = state.record.pause if state.record else None
     label = run.reconcile_label or (Reason.PAUSED.value if pause else "")
     desired = {
         names.SEARCH_CLUSTER: state.cluster,

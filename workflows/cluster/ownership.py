@@ -70,7 +70,7 @@ async def wait_for_adoption(cluster: ManagedCluster) -> str | None:
             timeout=FIRST_REQUEST_TIMEOUT + _ACQUIRE_DEADLINE,
         )
     except TimeoutError:
-        return "this run accepted no request"
+        return f"the workflow ended because it accepted no request for cluster {cluster.name} in time"
     if not _is_adopted(cluster):
         # Another update may still succeed.
         await workflow.wait_condition(lambda: _is_adopted(cluster) or workflow.all_handlers_finished())
@@ -106,6 +106,7 @@ async def release(cluster: ManagedCluster) -> str:
 
 
 def _is_adopted(cluster: ManagedCluster) -> bool:
+    """True once this workflow manages the cluster. One that starts from an index entry is Pending."""
     return cluster.state.progress.phase is not Phase.PENDING
 
 

@@ -45,7 +45,9 @@ class Reclaims:
         self._task: asyncio.Task[None] | None = None
         self._uses_spot = False
         self._queued: dict[str, str] = {}
+        """The pool of each machine that waits for a batch, by instance id."""
         self._batches: dict[tuple[str, ...], asyncio.Task[None]] = {}
+        """The running batches, by their instance ids."""
         self.begun = 0
         """How many batches this run has begun."""
 
@@ -79,7 +81,7 @@ class Reclaims:
         handled = {
             attempt.subject for attempt in self._cluster.state.reconcile.attempts if attempt.is_reclaim
         }
-        handled.update(*self._batches)
+        handled |= {instance_id for batch in self._batches for instance_id in batch}
         self._queued |= {machine: pool for machine, pool in machines.items() if machine not in handled}
 
     async def _run(self) -> None:
@@ -136,7 +138,7 @@ class Reclaims:
         """Drain and replace the machines, and record the outcome. A later pass retries a failed launch."""
         cluster, started = self._cluster, workflow.now()
         # The loop may be writing a newer record just now, which these activities must not insist on.
-        task = ReclaimTask(cluster=cluster.record.key.model_copy(update={"as_of": None}), machines=machines)
+        task = ReclaimTask(cluster=cluster.record.key.any_copy, machines=machines)
         losses: dict[str, str] = {}
         launches: list[Attempt] = []
         errors: list[str] = []

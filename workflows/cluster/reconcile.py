@@ -75,12 +75,15 @@ class Reconciler:
             self._show(cluster.events.observe_failure(save_failure, Reason.RECORD_NOT_WRITTEN))
             await cluster.wakeup.wait(None, settled=False, interrupted=interrupted)
             return
+
         await cluster.wakeup.ensure_watch(cluster.record.key)
         sizes_failure = await follow_up.write_sizes(cluster)
+        # A requested scale waits for the recovery's sizes, which would overwrite it.
         if not sizes_failure:
             await self._write_requested_replicas()
         await health_checks.check_backups_during_change(cluster)
         changes.ensure_rehearsal(cluster)
+
         change_before, reclaims_before = cluster.record.change, self.reclaims.begun
         result, decision = await self._run_pass(sizes_failure, save_failure)
         decision = changes.enforce_deadline(cluster, decision)
@@ -95,6 +98,8 @@ class Reconciler:
             if not interrupted() and cluster.record.pause is None and not has_new_notice:
                 await self._steps.run(decision, result, sizes_failure)
             return
+
+        # There is no step to run, so do the housekeeping, and then wait.
         await ensure_owner_recorded(cluster)
         health_changed = await health_checks.run_due_checks(cluster)
         if result and result.reported and health_changed:
@@ -201,10 +206,8 @@ class Reconciler:
         self._cluster.run.reconcile_label = label
         progress.condition = label if isinstance(decision, Wait) and scale is None else ""
         progress.settled = workflow.now() if decision.kind == "settled" and scale is None else None
-        if scale is not None and (refusal := find_refusal(self._scale_failure)):
-            message = refusal.describe(f"the MasterSet to accept {scale.target} replicas: ")
-        elif scale is not None:
-            message = f"the API server, to set {scale.target} masters; {message}".removesuffix("; ")
+        if scale is not None:
+            message = self._describe_scale_wait(scale.target, message)
         # A failed operation remains visible under its own name until another one begins.
         if (label or message) and not progress.failure:
             progress.operation = RECONCILE
@@ -216,6 +219,12 @@ class Reconciler:
             self._cluster.tracker.show_wait(message, until, "the pause ends")
         else:
             self._cluster.tracker.show_wait(message, until, "wdrip checks again")
+
+    def _describe_scale_wait(self, replicas: int, other_wait: str) -> str:
+        """Complete "waiting for …" while the requested number of masters is not written yet."""
+        if refusal := find_refusal(self._scale_failure):
+            return refusal.describe(f"the MasterSet to accept {replicas} replicas: ")
+        return f"the API server, to set {replicas} masters; {other_wait}".removesuffix("; ")
 
 
 def _hold_unless_harmless(result: Pass, change: Change | None, save_failure: str) -> Pass:

@@ -52,6 +52,7 @@ STATE_FORMAT = 2
 _DISPENSABLE = (("reconcile",), ("progress",), ("events",))
 """A run that cannot read something below these paths starts without it; the next pass observes it again."""
 _REQUIRED = (("reconcile", "scale"), ("reconcile", "forget"), ("progress", "phase"))
+"""The exceptions to `_DISPENSABLE`, which no pass can observe again."""
 _LISTS = ("attempts", "operations", "unreported", "steps", "unstored", "unsent")
 
 MAX_ATTEMPTS = 50
@@ -65,7 +66,7 @@ _LATE_WRITE_WINDOW = timedelta(minutes=5)
 
 
 def _drop_workers(record: ClusterRecord | None) -> ClusterRecord | None:
-    return record and record.without_workers
+    return record.without_workers if record else None
 
 
 def _drop_unknown_offer(offer: Any, validate: ValidatorFunctionWrapHandler) -> Offer | None:
@@ -117,6 +118,7 @@ class ReconcileState(BaseModel):
     backups: BackupHealth | None = None
     """The health of the backups, from the last check; None before the first."""
     backups_seen: AwareDatetime | None = None
+    """When the backups were last checked. Setting it to None makes a check due."""
     addons: AddonHealth | None = None
     """The health of the add-ons, which is checked only after a recovery and until they are healthy."""
     addons_seen: AwareDatetime | None = None
@@ -148,6 +150,7 @@ class ReconcileState(BaseModel):
         """Update the state from the result of a pass."""
         self.looked = found.looked
         if found.memory_version is not None:
+            # The pass has saved the memory, so drop what the workflow kept only until then.
             self.memory_version = max(self.memory_version, found.memory_version)
             self.forget, self.seed = Forget.NOTHING, None
             if self.attempts_at is None or now - self.attempts_at > _LATE_WRITE_WINDOW:
@@ -168,6 +171,7 @@ class ReconcileState(BaseModel):
             memory_version=self.memory_version,
             forget=Forget.MASTERS if in_place else Forget.ALL,
         )
+        # Reset in place, because other parts of the workflow hold this object.
         for name in type(self).model_fields:
             setattr(self, name, getattr(fresh, name))
 
@@ -238,7 +242,7 @@ class ClusterState(BaseModel):
     @field_serializer("unwritten", mode="wrap")
     def _add_record(self, sizes: SizesTask | None, write: SerializerFunctionWrapHandler) -> Any:
         """Add the cluster's record, which 0.3.0 needs after a rollback."""
-        return sizes and {**write(sizes), "record": self.record}
+        return {**write(sizes), "record": self.record} if sizes else None
 
     def begin(self, operation: str, phase: Phase | None = None) -> None:
         """Begin an operation, and clear the previous result so that `wdrip watch` does not report it."""
@@ -266,6 +270,7 @@ class ClusterState(BaseModel):
             if excess <= 0:
                 break
             items = getattr(self.reconcile, name)
+            # Drop the fewest items whose bytes, each with its comma, cover the excess.
             totals = list(accumulate(len(item.model_dump_json().encode()) + 1 for item in items))
             dropped = next((count for count, size in enumerate(totals, 1) if size >= excess), len(items))
             reconcile = state.reconcile.model_copy(update={name: items[dropped:]})

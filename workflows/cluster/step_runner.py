@@ -82,6 +82,7 @@ class StepRunner:
         """Run the step and watch the cluster in parallel. sizes_failure: see `PassTask.unwritten`."""
         self._cluster.state.begin(RECONCILE)
         if step.step in (StepKind.FINISH_STAGE, StepKind.STOP_CHANGE):
+            # These steps only change the record, so they have no activity.
             changes.complete_step(self._cluster, step)
             return
         self._cluster.tracker.trim_steps(_MAX_SHOWN_STEPS - 1)
@@ -118,13 +119,8 @@ class StepRunner:
             failure = _describe_failures(attempts)
             if step.step is StepKind.BACK_UP:
                 on_new_backup(self._cluster)
-            elif step.step is StepKind.RUN_STAGE:
-                note = "".join(attempt.detail for attempt in attempts)
-            elif step.step.traits.destructive and step.step.traits.needs_bucket:
-                # The history must say which local volumes were deleted.
-                done = (attempt for attempt in attempts if attempt.outcome is Outcome.DONE)
-                note = "; ".join(attempt.detail for attempt in done if attempt.detail)
-                note = note if attempts else "drained; the deletion waits until the evicted pods are Ready"
+            else:
+                note = _make_note(step, attempts)
         what, subject = step.step.value, steps.describe_subject(step)
         self._cluster.log_operation(what, subject, step.reason, started, failure, note=note, notify=notify)
         if step.step is StepKind.RUN_STAGE and not failure:
@@ -138,6 +134,7 @@ class StepRunner:
     async def _attempt(self, step: Act, info: steps.DecidedStep, task: _StepTask) -> tuple[Attempt, ...]:
         """Run the step and return its attempts. A failure of the activity becomes failed attempts."""
         started = workflow.now()
+        # The count is stored again only if this try stalls too.
         stalls = self._stalls.pop(step.key, 0) + 1
         try:
             async with self._cluster.tracker.step(info) as shown:
@@ -173,6 +170,7 @@ class StepRunner:
         except TimeoutError:
             pass
         else:
+            # The step has ended before it needed a watch.
             return
         watch = workflow.start_activity_method(
             Reconcile.watch_step,
@@ -209,6 +207,19 @@ class StepRunner:
         else:
             # The step continues; the pass after it observes the cluster anyway.
             workflow.logger.warning("the step's progress could not be observed: %s", describe_failure(error))
+
+
+def _make_note(step: Act, attempts: tuple[Attempt, ...]) -> str:
+    """Return what the cluster's history says about the step besides its outcome."""
+    if step.step is StepKind.RUN_STAGE:
+        return "".join(attempt.detail for attempt in attempts)
+    if not (step.step.traits.destructive and step.step.traits.needs_bucket):
+        return ""
+    if not attempts:
+        return "drained; the deletion waits until the evicted pods are Ready"
+    # The history must say which local volumes were deleted.
+    done = (attempt for attempt in attempts if attempt.outcome is Outcome.DONE)
+    return "; ".join(attempt.detail for attempt in done if attempt.detail)
 
 
 def _describe_failures(attempts: tuple[Attempt, ...]) -> str:

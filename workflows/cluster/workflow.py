@@ -6,9 +6,10 @@ Temporal then assigns to the cluster, which is the current or the ramping one.
 
 import asyncio
 from collections.abc import Coroutine, Sequence
-from typing import Any
+from typing import Any, NoReturn
 
 from temporalio import workflow
+from temporalio.workflow import ContinueAsNewVersioningBehavior
 
 with workflow.unsafe.imports_passed_through():
     from wdrip.models.api.conditions import Reason
@@ -29,11 +30,6 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.settings import ConfigureRequest
     from wdrip.models.reconcile.master_replicas import check_replicas
     from wdrip.models.recovery.plan import ApproveRequest, OfferResponse, RecoverRequest, WithdrawRequest
-from typing import NoReturn
-
-from temporalio import workflow
-from temporalio.workflow import ContinueAsNewVersioningBehavior
-
 from workflows.cluster import changes, health_checks, ownership, pause, validators
 from workflows.cluster.managed import ManagedCluster, describe_requester, explain_cancellation
 from workflows.cluster.operations.base import LongOperation
@@ -112,6 +108,7 @@ class Cluster:
         record, settings = self._cluster.record, request.settings
         self._state.record = record.model_copy(update={"config": settings.apply_to(record.config)})
         self._state.record_unsaved = True
+        # Make the check of the backups due, which applies a new policy to their schedule.
         self._state.reconcile.backups_seen = None
         why = describe_requester(request.requested_by)
         self._cluster.log_operation(
@@ -256,7 +253,8 @@ class Cluster:
     def full_progress(self) -> Progress:
         record = self._state.record
         change = ChangeProgress.recent(record.change if record else None, workflow.now())
-        return self.progress().model_copy(update={"pause": record and record.pause, "change": change})
+        current_pause = record.pause if record else None
+        return self.progress().model_copy(update={"pause": current_pause, "change": change})
 
     @workflow.query(description="The workflow's copy of the index entry; null until a create is accepted")
     def record(self) -> ClusterRecord | None:
@@ -291,6 +289,7 @@ class Cluster:
         return await run_shielded(self._loop(), self._on_cancellation)
 
     async def _loop(self) -> str:
+        """Run operations and reconcile passes, one at a time, until the workflow has a result."""
         self._cluster.show()
         self._cluster.events.start()
         if self._state.record is None:
@@ -321,6 +320,7 @@ class Cluster:
         return [operation for operation in self._operations if operation.is_queued]
 
     def _has_work(self) -> bool:
+        """True if the loop has something to do that comes before reconciling."""
         return bool(self._queued()) or _is_new_run_due(self._cluster)
 
     async def _run_interruptible(self, work: Coroutine[Any, Any, str | None]) -> str | None:

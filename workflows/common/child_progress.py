@@ -34,6 +34,7 @@ class ReportingTracker(ProgressTracker):
         try:
             yield
         except (Exception, asyncio.CancelledError):
+            # Not `finally`, which also runs when a stopped worker discards this coroutine.
             await self._flush()
             raise
         await self._flush()

@@ -57,6 +57,7 @@ class ProgressTracker:
         self._running: dict[str, StepInfo] = {}
         self._child: Progress | None = None
         self._wait: tuple[str, datetime, datetime | None, str] | None = None
+        """The wait between steps: for what, since when, until when, and what happens then."""
         if progress.waiting_for and progress.waiting_since:
             # The wait began in the previous run.
             self._wait = progress.waiting_for, progress.waiting_since, progress.waiting_until, progress.then
@@ -122,6 +123,7 @@ class ProgressTracker:
 
     def show_wait(self, waiting_for: str, until: datetime | None, then: str) -> None:
         """Show a wait between steps. Without `until`, it lasts until something changes."""
+        # A wait for the same thing keeps its start time.
         since = self._wait[1] if self._wait and self._wait[0] == waiting_for else workflow.now()
         self._wait = (waiting_for, since, until, then)
         self.show()

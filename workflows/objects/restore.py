@@ -64,6 +64,7 @@ class RestoreObjects:
         self._request = request
         self._run = ObjectsRun()
         self._approved: bool | None = True if request.consented else None
+        """None until the plan is approved or withdrawn."""
         self._by = request.requested_by
 
     @workflow.run
@@ -144,6 +145,7 @@ class RestoreObjects:
         if request.dry_run:
             return RestoreResult(plan=plan)
         if not plan.changes:
+            # Nothing will be written, so no approval or history entry is needed.
             return await self._apply(stored)
         reject_if(plan.check_sharing(allowed=request.allow_shared_resources))
         if not await self._await_approval():
@@ -173,6 +175,7 @@ class RestoreObjects:
             self._run.show(f"the plan to be approved, until {deadline:%H:%M} UTC", needs_approval=True)
             with suppress(TimeoutError):
                 await workflow.wait_condition(lambda: self._approved is not None, timeout=APPROVAL_DEADLINE)
+            # After a timeout, withdraw the plan. This has no effect if the user has decided.
             self._decide(approved=False)
         return bool(self._approved)
 

@@ -83,13 +83,12 @@ class ObjectsRun:
                     raise
                 why_unusable = "the snapshot is bad"
             if not why_unusable:
-                others = sorted((search.passed_over | problems).items(), reverse=True)
-                unused = (f"backup {date} is not used: {why}" for date, why in others if date > wanted.date)
-                notes = search.notes if wanted.point == search.point else ()
-                return FoundBackup(dump=dump, notes=(*unused, *notes, *inspection.notes))
+                notes = _explain_choice(search, wanted, problems)
+                return FoundBackup(dump=dump, notes=(*notes, *inspection.notes))
             if wanted.point is None:
                 problems[wanted.date] = why_unusable
             elif request.at:
+                # A time that the user chose has no substitute.
                 remedy = f"`wdrip backup log {request.source_name}` shows when objects existed"
                 problem = f"{why_unusable} in {origin} of {request.source_name}"
                 field = blame_field(request, [why_unusable])
@@ -122,6 +121,14 @@ async def close_sandbox(cluster: str) -> None:
     """Close the cluster's sandbox now. A failure is ignored, because ECS releases the machine anyway."""
     with suppress(FailureError):
         await run_activity(SandboxRequests.close_sandbox, cluster, "Close the sandbox", _CLOSE_DEADLINE)
+
+
+def _explain_choice(search: BackupSearch, chosen: DumpRequest, problems: dict[str, str]) -> tuple[str, ...]:
+    """Return why each newer backup is not used, and the search's notes if they are about this state."""
+    others = sorted((search.passed_over | problems).items(), reverse=True)
+    unused = (f"backup {date} is not used: {why}" for date, why in others if date > chosen.date)
+    notes = search.notes if chosen.point == search.point else ()
+    return (*unused, *notes)
 
 
 async def _inspect(

@@ -43,6 +43,7 @@ class Recover:
         self._done: set[Stage] = set()
         self._rollbacks: list[Rollback] = []
         self._old: tuple[str, ...] = ()
+        """The instance ids of the machines that the recovery has stopped."""
         self._notes: list[str] = []
         self._unfinished: list[Stage] = []
         self._addons: AddonHealth | None = None
@@ -93,6 +94,7 @@ class Recover:
         cancelled = False
         for stage in steps[steps.index(Stage.SWITCH_ENDPOINT) + 1 :]:
             if TRAITS[stage].later:
+                # The `Cluster` workflow does the rest.
                 return
             spec = STAGE_SPECS[stage]
             if cancelled and spec.skipped_if_cancelled:
@@ -126,6 +128,7 @@ class Recover:
             raise ApplicationError(message, type=PERMANENT, non_retryable=True)
         spec, plan, info = STAGE_SPECS[stage], self._task.plan, describe_stage(stage)
         if spec.rollback is not None and Stage.SWITCH_ENDPOINT not in self._done:
+            # Register the rollback first, because the stage may fail halfway.
             self._rollbacks.append(spec.rollback)
         summary = spec.summary.format(source=plan.source, target=plan.target, date=plan.backup.date)
         async with self._tracker.step(info) as shown:

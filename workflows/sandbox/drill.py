@@ -77,7 +77,7 @@ class FullDrill:
         return result
 
     async def _drill(self, backup: ChosenBackup) -> FullDrillResult:
-        await self._report(None, "")
+        await self._report(result=None, problem="")
         began = workflow.now()
         task = await self._resources.provide_machine(backup)
         for stage in STAGES:
@@ -135,6 +135,7 @@ class FullDrill:
             raise unwrap(error) from error
 
     async def _report(self, result: FullDrillResult | None, problem: str) -> None:
+        """Store the drill's state in the bucket. Without a result or a problem, this records its start."""
         report = DrillReport(
             cluster=self._resources.cluster, started=self._started, result=result, problem=problem
         )

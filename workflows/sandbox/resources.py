@@ -39,6 +39,7 @@ class SandboxResources:
         self.machine: MachineRecord | None = None
         self._purpose = purpose
         self._launch: SandboxTask | None = None
+        """Set before the launch, so that the machine of a failed launch is released too."""
 
     async def choose(self, request: DumpRequest) -> ChosenBackup:
         """Validate the request, choose its backup, and protect the backup from retention."""

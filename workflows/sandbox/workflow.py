@@ -165,6 +165,7 @@ class Sandbox:
             raise ApplicationError(problem, type=PERMANENT, non_retryable=True)
 
     async def _remove_leftovers(self, cluster: str, leftovers: Leftovers) -> None:
+        """Clean up the bucket: later if there are dumps that a user may still read, and otherwise now."""
         if self._dumps:
             await workflow.start_child_workflow(
                 ExpireDumps.run,

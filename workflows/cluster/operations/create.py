@@ -113,6 +113,7 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
             )
         except TimeoutError:
             return "this run got no request"
+        # Without a request, only a cancellation can have ended the wait.
         if not run.validating_create:
             raise asyncio.CancelledError
         await workflow.wait_condition(lambda: not run.validating_create)
@@ -251,6 +252,7 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
             self.cluster.add_notes(*await self.tracker.run(steps.MANIFESTS, Manifests.apply_manifests, task))
 
     async def _abandon(self, failure: str) -> None:
+        """Mark the create as failed, and delete the request's temporary objects."""
         self.state.fail(failure)
         self.tracker.skip_pending()
         await delete_temporary_objects(self._request)

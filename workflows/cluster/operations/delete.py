@@ -88,6 +88,7 @@ class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
         if queued_create:
             await delete_temporary_objects(queued_create)
         await self._mark_deleting()
+        # The removals run in reverse order: the backups go after the cluster, and the index entry last.
         entry, *others = teardown.EVERYTHING
         backups = [teardown.BACKUPS] if self.state.delete and self.state.delete.delete_backups else []
         problems = await teardown.tear_down(self.tracker, cluster.record, [entry, *backups, *others])

@@ -178,6 +178,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
             # If the quorum is still lost, offer again at once, and restart the policy's waiting time.
             self.state.lost_since = self._offers.next_automatic_offer = None
             if self._is_automatic:
+                # A recovery that was rolled back does not count as the policy's last one.
                 self.state.recovered_by_itself = None
         await self._save_phase(Phase.RUNNING, "Record that the recovery failed")
         self.state.fail(failure, Phase.RUNNING)

@@ -164,6 +164,7 @@ class Offers:
         except ActivityError as error:
             if failure_type(error) in (PERMANENT, INVALID_INPUT):
                 raise unwrap(error) from error
+            # If the change has moved on, the shown plan may name the wrong package.
             if shown.change != self._change_position:
                 raise unwrap(error) from error
             # A slow bucket must not block a recovery. Each stage checks what it needs.

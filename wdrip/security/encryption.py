@@ -84,7 +84,7 @@ def decrypt_object(encrypted: bytes, key: MasterKey, purpose: str) -> bytes:
     try:
         plain_data_key = _decrypt(key.key, data_key, associated)
         return _decrypt(plain_data_key, content, associated)
-    except InvalidTag as error:
+    except (InvalidTag, ValueError) as error:
         raise PermanentError(f"{purpose} is damaged, or was encrypted for another location") from error
 
 

@@ -55,6 +55,13 @@ def test_invalid_envelope_is_rejected(damaged: bytes) -> None:
         decrypt_object(damaged, KEY, "a")
 
 
+@pytest.mark.parametrize("part", ["dataKey", "content"])
+def test_part_that_is_shorter_than_its_nonce_is_damaged(part: str) -> None:
+    envelope = json.loads(encrypt_object(b"content", KEY, "a")) | {part: "AAAA"}
+    with pytest.raises(PermanentError, match="a is damaged"):
+        decrypt_object(json.dumps(envelope).encode(), KEY, "a")
+
+
 def test_newer_format_is_rejected() -> None:
     envelope = {**json.loads(encrypt_object(b"x", KEY, "a")), "version": 2}
     with pytest.raises(PermanentError, match="newer version of wdrip"):

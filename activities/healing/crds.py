@@ -93,8 +93,9 @@ def _establish_crds(api: ClusterApi) -> bool | Pending:
 def release_pool(api: ClusterApi, name: str) -> None:
     """Remove wdrip's finalizer from a terminating NodePool, and wait until it is gone."""
 
-    def is_gone() -> bool | Pending:
+    def remove_finalizer() -> bool | Pending:
         pool = api.node_pool(name)
+        # A pool that is not terminating is a new one with the same name.
         if pool is None or "deletionTimestamp" not in pool["metadata"]:
             return True
         finalizers = pool["metadata"].get("finalizers") or []
@@ -104,7 +105,7 @@ def release_pool(api: ClusterApi, name: str) -> None:
             seen=f"deletion blocked by {', '.join(remaining)}" if remaining else "it is being deleted"
         )
 
-    wait_for(f"node pool {name} to be gone", is_gone, "remove the finalizers with kubectl")
+    wait_for(f"node pool {name} to be gone", remove_finalizer, "remove the finalizers with kubectl")
 
 
 def _recreate_objects(api: ClusterApi, stored: StoredObjects) -> None:

@@ -182,9 +182,9 @@ class _PlanBuilder:
             if resource := self._served.get(ref.resource):
                 namespace = request.target_namespace if ref.namespace == request.namespace else ref.namespace
                 path = kinds.object_path(resource, (namespace, ref.name))
-                result = self._cluster.try_read(partial(self._cluster.api.read, path))
-                if not isinstance(result, str):
-                    yield ref, result
+                item_or_error = self._cluster.try_read(partial(self._cluster.api.read, path))
+                if not isinstance(item_or_error, str):
+                    yield ref, item_or_error
 
     def _list_autoscaled(self) -> set[tuple[str, Key]]:
         """Return the workloads that HorizontalPodAutoscalers target; empty unless the restore overwrites."""

@@ -194,7 +194,8 @@ def _is_summary(node: Json) -> bool:
 def _is_steady(node: NodeCapacity, now: datetime) -> bool:
     """True if the Node is in service, and neither its startup taints nor its GPUs are about to change."""
     started = node.ready_since is not None and node.ready_since + STARTUP_DEADLINE < now
-    return node.ready and started and not node.unschedulable and node.allocatable.get(GPU) != 0
+    awaits_gpus = node.allocatable.get(GPU) == 0
+    return node.ready and started and not node.unschedulable and not awaits_gpus
 
 
 _caches: dict[str, tuple[PodWatch, NodeCache]] = {}

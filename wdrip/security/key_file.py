@@ -126,7 +126,7 @@ def is_missing(path: Path) -> bool:
 
 def missing_file_error(path: Path, detail: str = "", field: str = FIELD) -> InvalidInput:
     """Return the error for a key file that does not exist. `detail` is appended to the remedy."""
-    remedy = f"restore it from a copy, e.g. of the worker's machine: {LOSS}{detail}"
+    remedy = f"restore it from a copy, such as the worker's key file: {LOSS}{detail}"
     return InvalidInput(field, f"{path} is missing", remedy if field == FIELD else "name the saved copy")
 
 

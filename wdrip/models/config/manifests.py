@@ -158,8 +158,9 @@ def _lines(source: Source, line: int) -> Lines:
 
 def _is_public(key: str, parent: str) -> bool:
     """True unless the value may be an environment variable's, or the data of a Secret or ConfigMap."""
-    is_stray_value = key == ITEM and parent in ("env", "name")
-    return key != "value" and parent not in ("data", "stringData", "value") and not is_stray_value
+    is_variable = "value" in (key, parent) or (key == ITEM and parent in ("env", "name"))
+    is_data = parent in ("data", "stringData")
+    return not (is_variable or is_data)
 
 
 def _find_lookalike_node(node: Node) -> tuple[int, Cause] | None:

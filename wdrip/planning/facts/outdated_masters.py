@@ -141,6 +141,7 @@ class OutdatedMasters:
         """True if healing has begun to replace the new master. Steps before it joined etcd do not count."""
         joins = self._attempts(instance_id, StepKind.JOIN_ETCD)
         if not joins and instance_id in self.memory.joined:
+            # Its join is no longer on record, so later steps cannot be told from earlier ones.
             return False
         since = joins[0].finished if joins else self._rollout_started
         return any(attempt.group == MASTERS for attempt in self.memory.tried(instance_id, _REMOVALS, since))

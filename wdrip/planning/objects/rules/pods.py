@@ -68,6 +68,7 @@ class Pod(Workload):
         content["spec"] = _clean_pod_spec(content["spec"])
 
     def describe_controller(self, item: Json) -> str:
+        # The kubelet recreates the mirror pod of a static pod.
         return "Kubernetes" if "kubernetes.io/config.mirror" in kinds.annotations_of(item) else ""
 
     def describe_exclusion(self, item: Json, *, is_named: bool) -> str:

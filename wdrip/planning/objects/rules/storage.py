@@ -63,6 +63,7 @@ class Claim(Rule):
             draft.warnings.append("it gets an empty volume")
 
     def _can_be_provisioned(self, item: Json, context: Context) -> bool:
+        """True if the claim asks for a new volume, from a class that is in the backup or the cluster."""
         if item["spec"].get("selector") or item["spec"].get("storageClassName") == "":
             return False
         classes = self.list_needs(item, context.backup)

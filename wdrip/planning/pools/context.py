@@ -9,6 +9,7 @@ from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Act, StepKind, Target
 from wdrip.models.reconcile.memory import PoolMemory, pool_group
+from wdrip.planning.create.images import why_pool_image_fails
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.machines import PoolMachines
 from wdrip.planning.pools.outdated import Rollout
@@ -27,13 +28,19 @@ class PoolContext:
 
     @property
     def limits(self) -> tuple[int, int]:
-        """Return maxSurge and maxUnavailable. After a failed launch, no machine may be unavailable.
+        """Return maxSurge and maxUnavailable. If launches fail or are refused, none may be unavailable.
 
         A new machine must then work before the next drain. The pool's size alone does not ensure that,
         because the autoscaler lowers a size that it cannot reach.
         """
         surge, unavailable = (self.pool.spec.strategy or Strategy()).limits(self.pool.desired)
-        return (max(surge, 1), 0) if self.rollout.launch_failed else (surge, unavailable)
+        return (max(surge, 1), 0) if self.rollout.launch_failed or self.refusal else (surge, unavailable)
+
+    @property
+    def refusal(self) -> str:
+        """Why no machine can be launched from the pool's spec, e.g. an unknown KMS key; empty if one can."""
+        image_id = self.pool.spec.infra.image_id
+        return self.facts.refusal or str(why_pool_image_fails(self.plane.config, image_id) or "")
 
     @property
     def surplus(self) -> int:

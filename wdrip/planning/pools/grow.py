@@ -7,7 +7,6 @@ from dataclasses import replace
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.decision import Act, Decision, Launch, StepKind, Target, Wait, first_of
-from wdrip.planning.create.images import why_pool_image_fails
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.pools.backoff import (
     MAX_IDENTICAL_FAILURES,
@@ -30,8 +29,8 @@ def plan_growth(context: PoolContext, replaced: Sequence[MachineState] = ()) -> 
     replaced: the machines for which the new ones are launched.
     """
     plane, pool, machines = context.plane, context.pool, context.machines
-    if refusal := context.facts.refusal or why_pool_image_fails(plane.config, pool.spec.infra.image_id):
-        return Wait(message=str(refusal), reason_code=Reason.REFUSED)
+    if refusal := context.refusal:
+        return Wait(message=refusal, reason_code=Reason.REFUSED)
     failures = find_launch_failures(pool.name, plane.memory, context.facts.spec_changed)
     if wait := _launch_backoff(context, failures):
         return wait

@@ -121,11 +121,12 @@ def check_network(candidate: Candidate) -> Finding:
     )
 
 
-def check_references(candidate: Candidate) -> Finding:
+def check_references(candidate: Candidate, own_vpc_id: str = "") -> Finding:
+    """Check the file's keys and groups. own_vpc_id: the cluster's VPC, if the cluster already exists."""
     iaas = candidate.config.iaas
     if not has_references(iaas):
         return Finding.passed("the file names no key pair, KMS key or group")
-    notes = require_references(candidate.ecs, iaas, iaas.vpc.id if iaas.vpc else "")
+    notes = require_references(candidate.ecs, iaas, iaas.vpc.id if iaas.vpc else own_vpc_id)
     return Finding.passed(
         "some keys or groups could not be looked up" if notes else "the file's keys and groups exist", notes
     )

@@ -13,11 +13,12 @@ from activities.create.checklist import (
     NotCheckedError,
     check_limits,
     check_name,
+    check_references,
     check_zone,
 )
 from activities.support.clients import ConfiguredClients
 from starters.client.doctor import billing, cloud
-from starters.client.session import open_bucket
+from starters.client.session import find_record, open_bucket
 from starters.client.temporal import no_worker_error, translate_rpc_errors
 from starters.runtime.logging import log_verbose
 from wdrip.clients.temporal import requirements
@@ -118,6 +119,8 @@ def _run_cluster_checks(report: Report, candidate: Candidate) -> None:
     for check in CREATE_CHECKS:
         if check.run is check_name:
             report.run("name", partial(_check_name, report, candidate), check.needs)
+        elif check.run is check_references:
+            report.run("references", partial(_check_references, report, candidate), check.needs)
         elif check.run is check_zone:
             report.run("zone", partial(_check_zone, candidate), check.needs)
         else:
@@ -129,8 +132,7 @@ def _run_cluster_checks(report: Report, candidate: Candidate) -> None:
         )
     report.run("api-access", partial(_check_api_access, config))
     report.run("metadata", partial(_check_metadata, config))
-    # `_check_name` warns if the cluster exists.
-    exists = report.findings["name"].status is Status.WARNING
+    exists = _cluster_exists(report)
     report.run("price", partial(billing.check_price, candidate, exists=exists), needs="machine")
 
 
@@ -146,6 +148,18 @@ def _check_name(report: Report, candidate: Candidate) -> Finding:
     return Finding.passed(
         f"cluster {candidate.config.clusterid} exists", ["a new one needs another `clusterid`"]
     )
+
+
+def _cluster_exists(report: Report) -> bool:
+    """True if `_check_name` has warned that the cluster exists."""
+    return report.findings["name"].status is Status.WARNING
+
+
+def _check_references(report: Report, candidate: Candidate) -> Finding:
+    """Check the keys and groups. An existing cluster can use groups of the VPC that wdrip created for it."""
+    needs_vpc = candidate.config.iaas.security_group_ids and _cluster_exists(report)
+    record = find_record(candidate.bucket, candidate.config.clusterid) if needs_vpc else None
+    return check_references(candidate, record.vpc_id if record else "")
 
 
 def _check_zone(candidate: Candidate) -> Finding:

@@ -322,6 +322,17 @@ def test_wrong_credentials_fail_once_and_are_not_printed(account):
     assert "not-the-secret" not in json.dumps(checks)
 
 
+def test_security_groups_of_an_existing_cluster_are_looked_up_in_its_own_vpc(account):
+    account.prepare()
+    record = add_running_cluster(World(), example_config(account.name), "alibaba.worker").record
+    record = record.model_copy(update={"vpc_id": "vpc-own"})
+    account.bucket.put(names.cluster_key(account.name), record.model_dump_json(by_alias=True).encode())
+    checks = account.check(
+        "--config", account.file(iaas={"securityGroupIds": ["sg-1"]}), fails=["references"]
+    )
+    assert checks["references"]["remedy"] == "choose a basic security group of vpc-own"
+
+
 def test_a_busy_cloud_is_no_failure(account):
     account.admin.add_fault(
         "ecs", "DescribeAccountAttributes", "error", status=503, code="ServiceUnavailable", count=2

@@ -6,6 +6,7 @@
 import argparse
 import json
 import logging
+import re
 import shutil
 import tempfile
 import threading
@@ -113,6 +114,11 @@ def select_scenes(captures: Sequence[Capture]) -> dict[str, list[Capture]]:
 def render(folder: Path) -> None:
     """Write the recording, the tutorial's output in both languages, and the last screenshot of a recovery."""
     captures = read_captures(folder / _CAST)
+    for captured in captures:
+        # The tutorial ran in a temporary home folder.
+        captured.pieces = [
+            (at, re.sub(rf"/\S+/{FOLDER}", f"~/{FOLDER}", text)) for at, text in captured.pieces
+        ]
     _IMAGES.mkdir(exist_ok=True)
     (_IMAGES / "demo.svg").write_text(draw(select_scenes(captures)), encoding="utf-8")
     page = write_output(PAGE.read_text(encoding="utf-8"), captures)

@@ -83,7 +83,6 @@ def write_output(page: str, captures: Sequence[Capture]) -> str:
         if _missing_lines(block, capture):
             lines = capture.lines
             text = "\n".join(lines if len(lines) <= 16 else [*lines[:6], _OMISSION, *lines[-9:]])
-            text = re.sub(rf"/\S+/{FOLDER}", f"~/{FOLDER}", text)
             page = f"{page[: block.end(1)]}\n```text\n{text}\n```\n{page[block.end() :]}"
     return page
 

@@ -59,6 +59,13 @@ nav:
       - get-started/install.md
       - get-started/*
   - Tasks:
+      - tasks/back-up.md
+      - tasks/undo-a-deletion.md
+      - tasks/recover.md
+      - tasks/scale.md
+      - tasks/upgrading-kubernetes.md
+      - tasks/running.md
+      - tasks/upgrading-wdrip.md
       - tasks/*
       # Installed alerts link to this path.
       - operations/runbook.md
@@ -73,7 +80,7 @@ nav:
       - Clusters: [reference/clusters/create.md, reference/clusters/*, reference/clusters/delete.md]
       - Node pools: [reference/pools/node-pools.md, reference/pools/*]
       - Machines: [reference/machines/*]
-      - Changes and upgrades: [reference/changes/changing-a-cluster.md, reference/changes/*]
+      - Changes and upgrades: [reference/changes/changing-a-cluster.md, reference/changes/upgrades.md, reference/changes/*]
       - Healing: [reference/healing/healing.md, reference/healing/*]
       - Backup and recovery: [reference/backup/backup.md, reference/backup/*]
       - Troubleshooting: [reference/troubleshooting/status.md, reference/troubleshooting/*]

@@ -8,7 +8,7 @@
 # mounted read-only, as the user ${WDRIP_UID}: only the owner can read these files.
 # Leave encryptionKeyFile at its default, or write it as ~/.wdrip/NAME: no other path is in the container.
 # If you ran wdrip 0.3.0 with WDRIP_UID=0, the only key may be in the worker's container, which `up` replaces.
-# Copy it out first, as docs/reference/backup/encryption-key.md says.
+# Copy it out first, as docs/tasks/upgrading-wdrip.md says.
 #
 # The first worker makes its version the current one. Upgrade as docs/tasks/upgrading-wdrip.md says, with
 # the new version's worker (`worker-next`) beside the old one: a worker that is merely replaced leaves the

@@ -117,6 +117,9 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
     # `nodeSetup` cannot be compared: the record has revisions where the file has content.
     stored = record.config.model_dump(by_alias=True, exclude={"node_setup"})
     wanted = file.config.without_token().model_dump(by_alias=True, exclude={"node_setup"})
+    # An omitted `continuous` means unchanged, and a record omits it when it is off.
+    is_continuous = stored["backup"].setdefault("continuous", False)
+    wanted["backup"].setdefault("continuous", is_continuous)
     if changed := sorted(key for key in stored | wanted if stored.get(key) != wanted.get(key)):
         log(f"warning: the cluster differs from the file in {', '.join(changed)}; bootstrap changes nothing")
 

@@ -1,7 +1,7 @@
 """Appends changes to a snapshot file, on a computer that has no etcd to replay them.
 
 A snapshot is a bbolt database followed by its sha256. Its bucket `key` is a B+ tree that is sorted by
-revision, so later changes are new leaves at the right end. The branches above the leaves are written anew.
+revision, so later changes are new leaves at the right end. The branches above the leaves are rewritten.
 etcd stores no list of free pages, and finds the replaced ones when it opens the file.
 """
 

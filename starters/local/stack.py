@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 import json
+import math
 import shutil
 import subprocess
 import sys
@@ -41,6 +42,10 @@ _STOP_SECONDS = 20
 _MODULES = ("aiohttp", "dns", "localcloud")
 """Modules of the `local` extra, and the local cloud itself."""
 _CLEAN_SECONDS = 180
+_EVICTION_PERCENT = 15
+"""The kubelet's default for `imagefs.available`."""
+_MACHINES_BYTES = 10 * 10**9
+"""Disk space for about six machines."""
 
 Report = Callable[[str], None]
 
@@ -88,6 +93,8 @@ class LocalStack:
         )
         if missing := describe_missing_prerequisites():
             report(f"machines      cannot start yet, they need {missing}")
+        if shortage := describe_disk_shortage(self.state_dir):
+            report(f"machines      {shortage}")
         started = self._start_worker(address, web)
         report(f"worker        {_describe_start(started)}  log {self._worker.log}")
         for line in asyncio.run(_deploy_version(address, self._worker.pid())):
@@ -259,6 +266,20 @@ def describe_missing_prerequisites() -> str:
     command = [sys.executable, "-m", "localcloud.images", "check"]
     result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_CLOUD_SECONDS)
     return result.stdout.strip()
+
+
+def describe_disk_shortage(state_dir: Path) -> str:
+    """Return a warning if machines in this directory would soon be under disk pressure; empty if not."""
+    disk = shutil.disk_usage(state_dir)
+    needed = disk.total * _EVICTION_PERCENT // 100 + _MACHINES_BYTES
+    if disk.free >= needed:
+        return ""
+    return (
+        f"the disk of {state_dir} has {disk.free // 10**9} GB free, "
+        f"but needs {math.ceil(needed / 10**9)} GB: "
+        f"kubelets evict pods when less than {_EVICTION_PERCENT} % of it is free. "
+        "Free some space, or choose another disk with --state"
+    )
 
 
 async def _deploy_version(address: str, pid: int | None) -> list[str]:

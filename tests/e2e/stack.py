@@ -14,6 +14,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from localcloud.client import AdminClient
+from starters.local.stack import describe_disk_shortage
 from wdrip.models.config.provider import Provider, WdripConfig
 from wdrip.package import OLDEST_VERSION
 
@@ -135,7 +136,9 @@ class Stack:
             asked = time.monotonic()
             if _true(holds):
                 return
-            assert time.monotonic() < deadline, f"waited {seconds} s for {what}"
+            assert time.monotonic() < deadline, (
+                f"waited {seconds} s for {what}\n{describe_disk_shortage(self.home)}"
+            )
             # Polling with a command and no pause would take a core from the machines.
             time.sleep(min(5.0, max(0.2, 8 * (time.monotonic() - asked))))
 

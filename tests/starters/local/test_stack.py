@@ -7,6 +7,7 @@ import signal
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -17,7 +18,7 @@ from temporalio.service import RPCError, RPCStatusCode, _BridgeServiceClient
 from starters import down, get, rollout, up
 from starters.local.access import write_access
 from starters.local.processes import is_listening, load_or_assign_ports
-from starters.local.stack import LocalStack
+from starters.local.stack import LocalStack, describe_disk_shortage
 from tests.abandoned import if_killed
 from tests.localcloud.running import RunningCloud, running_cloud, wait_until
 from tests.starters.terminal import in_terminal
@@ -75,6 +76,20 @@ def _lose_first_replies(patch: pytest.MonkeyPatch) -> set[str]:
     return lost
 
 
+def _fake_disk(patch, total_gb, free_gb):
+    patch.setattr(
+        "shutil.disk_usage", lambda _: SimpleNamespace(total=total_gb * 10**9, free=free_gb * 10**9)
+    )
+
+
+@pytest.mark.parametrize(
+    ("total", "free", "warns"), [(1000, 159, True), (1000, 160, False), (100, 25, False)]
+)
+def test_a_larger_disk_needs_more_free_space_to_avoid_evictions(monkeypatch, tmp_path, total, free, warns):
+    _fake_disk(monkeypatch, total, free)
+    assert bool(describe_disk_shortage(tmp_path)) == warns
+
+
 @pytest.mark.slow
 def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing(
     stack: LocalStack, capsys: Output, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
@@ -96,7 +111,10 @@ def test_up_is_idempotent_restarts_and_promotes_and_down_asks_and_leaves_nothing
     # It starts a process each time, and was checked above.
     monkeypatch.setattr("starters.local.stack.describe_missing_prerequisites", lambda: "")
 
-    assert up.main(["--state", str(stack.state_dir)]) == 0
+    with monkeypatch.context() as patch:
+        _fake_disk(patch, 1000, 100)
+        assert up.main(["--state", str(stack.state_dir)]) == 0
+    assert "has 100 GB free, but needs 160 GB" in capsys.readouterr().out
     assert _pids(stack) == first
 
     os.kill(first["worker"], signal.SIGKILL)

@@ -79,6 +79,8 @@ class Recorders:
         """Install the service on a new master, so that it can take over before the next snapshot."""
         if self._enabled:
             with self._logging_failure(), self._updating_state() as state:
+                # A master keeps its id when its system disk is replaced.
+                state.installed.pop(instance_id, None)
                 self._install(state, [instance_id])
 
     def renew(self) -> None:

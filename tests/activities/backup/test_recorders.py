@@ -70,6 +70,16 @@ def test_a_failed_installation_leaves_the_backup_good_and_is_repeated(recorded):
     assert recorder_commands(recorded) == ["install-recorder"] * 4
 
 
+@pytest.mark.parametrize(("refused", "installations"), [("", 1), ("install-recorder", 2)])
+def test_a_master_that_joins_with_a_new_disk_gets_the_recorder_again(recorded, refused, installations):
+    recorded.take("first")
+    recorded.cloud.machines.refused = refused
+    recorded.run(Recorders(recorded.cloud.clients(), recorded.record).install, "i-m1")
+    recorded.cloud.machines.refused = ""
+    recorded.take("second")
+    assert recorder_commands(recorded)[2:] == ["install-recorder"] * installations
+
+
 def test_an_old_credential_is_renewed_once_between_snapshots(recorded):
     recorded.take("first")
     state = RecorderState.model_validate_json(recorded.objects[recorder_key("c1")])

@@ -4,10 +4,12 @@ Revisions decide the order of changes, and whether any are missing. Times only s
 clock can make a time unavailable, but never loses a change.
 """
 
-from collections.abc import Iterable, Sequence
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
+from heapq import heappop, heappush
 from itertools import groupby
 
 from wdrip.errors import InvalidInput
@@ -190,7 +192,7 @@ def place_deltas(
     Revisions that are recorded already are left out, so a new delta can never replace them.
     """
     spans = []
-    for delta in sorted(deltas, key=lambda delta: (delta.first_revision, delta.ended_at)):
+    for delta in _order_deltas(deltas, previous.last_revision if previous else 0):
         first = max(delta.first_revision, previous.last_revision + 1 if previous else 0)
         last = min(delta.last_revision, following.first_revision - 1) if following else delta.last_revision
         if first > last:
@@ -203,6 +205,24 @@ def place_deltas(
         previous = Span(delta.key, delta.history, first, last, start, end, delta.size, timed)
         spans.append(previous)
     return spans
+
+
+def _order_deltas(deltas: Iterable[Delta], revision: int) -> Iterator[Delta]:
+    """Yield the deltas from this revision on. Of those that leave no gap, the one that ended first is next.
+
+    A recorder that takes over repeats several deltas of the previous one, with later times.
+    """
+    waiting = deque(sorted(deltas, key=lambda delta: delta.first_revision))
+    candidates: list[tuple[datetime, str, Delta]] = []
+    while waiting or candidates:
+        if not candidates:
+            revision = max(revision, waiting[0].first_revision - 1)
+        while waiting and waiting[0].first_revision <= revision + 1:
+            delta = waiting.popleft()
+            heappush(candidates, (delta.ended_at, delta.key, delta))
+        _, _, delta = heappop(candidates)
+        revision = max(revision, delta.last_revision)
+        yield delta
 
 
 def _is_clock_right(delta: Delta, previous: Span | None, snapshots: Sequence[BackupEntry]) -> bool:

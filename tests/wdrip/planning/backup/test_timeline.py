@@ -134,6 +134,18 @@ def test_overlapping_deltas_give_each_change_once(cluster, maybe_record):
     assert found == [(103, at(90)), (104, at(120)), (105, at(125)), (105, at(125))]
 
 
+@pytest.mark.parametrize(("lost", "revision"), [(False, 106), (True, 102)])
+def test_changes_keep_their_times_when_another_master_repeats_them(cluster, maybe_record, lost, revision):
+    second = cluster.record(3, seconds=4)[1]
+    if lost:
+        cluster.bucket.delete(second.key)
+    cluster.bucket.now = at(25)
+    cluster.write([put(repeated, at(25), "/key") for repeated in range(103, 108)])
+    maybe_record()
+    assert resolve(cluster, 13).revision == revision
+    assert [event.revision for event in cluster.store().events(HISTORY, 100, 107)] == list(range(101, 108))
+
+
 def test_a_late_delta_closes_its_gap(cluster):
     key = cluster.record(3)[1].key
     content = cluster.bucket.objects.pop(key)

@@ -78,6 +78,18 @@ def test_a_mismatch_is_retained_until_a_drill_matches(cluster, record):
     assert failed.date not in [entry.date for entry in entries]
 
 
+@pytest.mark.parametrize("ended_by", ["recovery", "drill"])
+def test_a_time_during_a_split_has_a_warning_for_as_long_as_it_is_offered(cluster, record, ended_by):
+    split = run_hours(cluster, record, 1, during_split=True)[0]
+    healed = run_hours(cluster, record, 2)[0]
+    if ended_by == "recovery":
+        cluster.history = "f" * 16
+    run_hours(cluster, record, 1, delta_proof=DeltaProof(base=healed.date, outcome="match"))
+    run_hours(cluster, record, 22)
+    assert "etcd was split" in cluster.store().resolve_time(at(HOUR / 2), cluster.now).warning
+    assert split.date not in [entry.date for entry in run_hours(cluster, record, 3)]
+
+
 def test_an_abandoned_history_expires_with_the_window(cluster, record):
     run_hours(cluster, record, 2)
     abandoned, cluster.history = cluster.history, "f" * 16

@@ -154,7 +154,11 @@ def plan_delta_retention(
 
 def _list_wanted_dates(timeline: Timeline, cutoff: datetime, window: timedelta) -> set[str]:
     """Return the dates of the snapshots that would be retained if there were no limits."""
-    wanted = {base.date for base in _select_bases(timeline, cutoff, window)}
+    bases = list(_select_bases(timeline, cutoff, window))
+    wanted = {base.date for base in bases}
+    # The newest snapshot with a doubt carries the warning for the times of its history's earlier bases.
+    doubts = {entry.history: entry.date for entry in reversed(timeline.snapshots) if entry.delta_doubt}
+    wanted |= {doubts[base.history] for base in bases if base.date < doubts.get(base.history, "")}
     recent = [entry for entry in timeline.snapshots if entry.uploaded_at > cutoff]
     # A snapshot that is already a base stays one, even if a listing of the bucket omits its deltas.
     wanted |= {entry.date for entry in recent if entry.base_only}

@@ -46,19 +46,23 @@ class _TimeLimitedStore(TimelineStore):
 
 
 def find_newest_point(
-    bucket: Bucket, base: BackupEntry, index: BackupIndex, *, split: bool = False
+    bucket: Bucket, base: BackupEntry, index: BackupIndex, *, split: bool = False, upgraded: bool = False
 ) -> PointInTime | None:
     """Return the newest state after the snapshot; None if nothing was recorded after it.
 
     If the deltas cannot be used, this is the snapshot's own state, with a warning.
     split: True if etcd is split now.
+    upgraded: True if versions that the target cannot read wrote some of the deltas.
     """
     if not base.history:
         return None
     doubted = find_doubt(index.of_cluster(base.cluster_uid).entries, base.history)
+    reason = "they span an upgrade; `--at TIME` selects a time before it" if upgraded else ""
     if doubted or split:
         doubt = doubted.delta_doubt if doubted else "etcd is split, so the deltas of both sides may be mixed"
-        return _without_deltas(base, f"{doubt}; `--at TIME` replays them anyway")
+        reason = f"{doubt}; `--at TIME` replays them anyway"
+    if reason:
+        return _without_deltas(base, reason)
     try:
         if (failure := bucket.get(_failure_key(base))) is not None:
             return _without_deltas(base, failure.decode(errors="replace"))

@@ -32,6 +32,7 @@ from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.recovery.approval import decide_auto_approval
 from wdrip.planning.recovery.plan import (
+    has_unreadable_deltas,
     plan_recovery,
     require_transfer_target,
     require_usable_base,
@@ -111,7 +112,8 @@ class RecoveryOffers(ActivityGroup):
         # If the user chose neither a time nor a backup, replay all usable deltas.
         if point is None and request.date is None:
             split = plan.in_place and has_mixed_deltas(self._clients, record)
-            point = find_newest_point(bucket, plan.backup, index, split=split)
+            upgraded = has_unreadable_deltas(plan.backup, source, target, index)
+            point = find_newest_point(bucket, plan.backup, index, split=split, upgraded=upgraded)
         return with_deltas(plan.model_copy(update={"at": request.at}), point, now, task.last_revision)
 
     def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:

@@ -114,6 +114,15 @@ def test_a_time_whose_snapshot_has_another_version_is_rejected(recovery, keys):
         make_offer(recovery, at=after(15))
 
 
+@pytest.mark.parametrize("upgrade", [{"kubernetes_version": "v1.99.0"}, {"etcd_version": "3.99.0"}])
+def test_deltas_of_a_version_that_the_target_cannot_read_are_not_replayed(recovery, upgrade):
+    record_edits(recovery, recovery.old)
+    recovery.back_up(NEWEST, of=recovery.old, history=HISTORY, revision=102, **upgrade)
+    plan = make_offer(recovery, OLD)
+    assert (plan.backup.date, plan.point) == (OLDER, None)
+    assert "the deltas are not used" in plan.refused[0]
+
+
 def test_the_offer_ends_before_a_damaged_delta(recovery, keys):
     recovery.objects[keys[1]] = b"truncated"
     plan = make_offer(recovery)

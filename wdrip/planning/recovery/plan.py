@@ -147,12 +147,7 @@ def describe_unusable(
 ) -> str:
     """Return why the backup cannot be used; empty if it can."""
     mismatch = entry.describe_mismatch(sizes.get(entry.path))
-    runs = f"and {target.name}'s machines run {target.kubernetes_version}"
-    # Only a changed cluster's own backups may be of another minor version of Kubernetes.
-    may_differ = target.was_changed and source.name == target.name and not source.earlier
-    has_package = may_differ and Minors.of_backup(entry) in target.upgrade
-    same_minor = minor(entry.kubernetes_version) == minor(target.kubernetes_version)
-    upgradable = may_differ and can_read(target.kubernetes_version, entry.kubernetes_version)
+    version_problem = _describe_unreadable_version(entry, source, target)
     problems = (
         (entry.name != source.name, f"it belongs to cluster {entry.name}"),
         (
@@ -166,16 +161,32 @@ def describe_unusable(
             and entry.key_id not in {source.key_id, *source.usable_key_ids},
             "its secrets were encrypted with a key other than the configured one",
         ),
-        (
-            not (has_package or same_minor or upgradable),
-            f"it is from Kubernetes {entry.kubernetes_version}, {runs}",
-        ),
-        (
-            not (has_package or can_read(target.etcd_version, entry.etcd_version)),
-            f"it is from etcd {entry.etcd_version}, which etcd {target.etcd_version} does not read",
-        ),
+        (bool(version_problem), version_problem),
     )
     return next((message for applies, message in problems if applies), "")
+
+
+def _describe_unreadable_version(entry: BackupEntry, source: RecoverySource, target: RecoveryTarget) -> str:
+    """Return why the target's versions cannot read the backup; empty if they can."""
+    runs = f"and {target.name}'s machines run {target.kubernetes_version}"
+    # Only a changed cluster's own backups may be of another minor version of Kubernetes.
+    may_differ = target.was_changed and source.name == target.name and not source.earlier
+    has_package = may_differ and Minors.of_backup(entry) in target.upgrade
+    same_minor = minor(entry.kubernetes_version) == minor(target.kubernetes_version)
+    upgradable = may_differ and can_read(target.kubernetes_version, entry.kubernetes_version)
+    if not (has_package or same_minor or upgradable):
+        return f"it is from Kubernetes {entry.kubernetes_version}, {runs}"
+    if not (has_package or can_read(target.etcd_version, entry.etcd_version)):
+        return f"it is from etcd {entry.etcd_version}, which etcd {target.etcd_version} does not read"
+    return ""
+
+
+def has_unreadable_deltas(
+    base: BackupEntry, source: RecoverySource, target: RecoveryTarget, index: BackupIndex
+) -> bool:
+    """True if the deltas after the snapshot span an upgrade to versions that the target cannot read."""
+    later = (entry for entry in index.entries if entry.history == base.history and entry.date > base.date)
+    return any(_describe_unreadable_version(entry, source, target) for entry in later)
 
 
 def require_usable_base(

@@ -93,9 +93,13 @@ class ObjectSearches(ActivityGroup):
                 entry for entry in entries if names.backup_hold_key(source, entry.date, OVERWRITTEN) in keys
             ]
             dates, passed_over = choose_dates(source, entries, held)
-        older = dates[MAX_SEARCHED_BACKUPS:]
+        # Base snapshots do not count towards the limit: they would displace the backups of the tiers.
+        bases = {entry.date for entry in index.entries if entry.base_only}
+        surplus = [date for date in dates if date not in bases][MAX_SEARCHED_BACKUPS:]
+        count = dates.index(surplus[0]) if surplus else len(dates)
+        older = dates[count:]
         return BackupSearch(
-            dates=tuple(dates[:MAX_SEARCHED_BACKUPS]),
+            dates=tuple(dates[:count]),
             passed_over=dict(islice(passed_over.items(), MAX_SEARCHED_BACKUPS)),
             # Only the first and the last date, to show the range.
             unsearched=tuple(sorted({*older[:1], *older[-1:]})),

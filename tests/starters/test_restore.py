@@ -116,6 +116,13 @@ def test_the_search_is_bounded(cluster):
     assert f"older backups were not searched ({dates[0]} to {dates[1]})" in error
 
 
+def test_base_snapshots_do_not_push_other_backups_out_of_the_search(cluster, monkeypatch):
+    monkeypatch.setattr("activities.objects.search.MAX_SEARCHED_BACKUPS", 2)
+    dates = [cluster.back_up(base_only=base_only) for base_only in (False, False, True, False)]
+    cluster.restore("--namespace", "other", "--yes", fails=2)
+    assert cluster.opened == dates[:0:-1]
+
+
 def test_what_cannot_work_is_refused_before_a_machine_is_bought(cluster, api):
     assert_invalid(cluster.restore(*SHOP, "--yes", fails=2).error, "--backup", "has no good backup")
     good, bad = cluster.back_up(), cluster.back_up(Quality.BAD)

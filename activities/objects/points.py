@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
+from time import monotonic
 
 from temporalio import activity
 
@@ -39,6 +40,9 @@ _IDLE_WAIT = timedelta(seconds=HEARTBEAT_SECONDS) + UPLOAD_WAIT
 
 _WINDOWS = (2 * LOOKBACK, timedelta(hours=3), None)
 """The periods that are searched in turn; None is all. Most deletions are undone within minutes."""
+
+SEARCH_SECONDS = 600
+"""How long one search reads deltas. Two searches must end before the activity's deadline."""
 
 _NAMESPACES = kinds.core_resource(kinds.NAMESPACES, "Namespace", namespaced=False)
 
@@ -142,16 +146,16 @@ def _search(
     """Find the targets' deletion in the deltas of the current etcd history.
 
     windows: how far to look back from the end of a chain, tried in turn. None means the whole chain, and then
-    also the older chains, newest first.
+    also the older chains, newest first. Raises PermanentError after SEARCH_SECONDS.
     """
-    timeline = store.load()
+    timeline, deadline = store.load(), monotonic() + SEARCH_SECONDS
     for chain in reversed(timeline.chains):
         if chain.history != timeline.snapshots[0].history:
             continue
         for window in windows:
             # `since` is None if the window covers the whole chain. A longer one would find nothing more.
             since = chain.end - window if window and chain.end - window > chain.spans[0].end else None
-            deletion = find_deletion(list_changes(_read_events(store, chain, since)), targets)
+            deletion = find_deletion(list_changes(_read_events(store, chain, since, deadline)), targets)
             if deletion and (since is None or deletion.is_certain(since)):
                 return chain, deletion
             if since is None:
@@ -161,7 +165,11 @@ def _search(
     return None
 
 
-def _read_events(store: TimelineStore, chain: Chain, since: datetime | None) -> Iterator[DeltaEvent]:
+def _read_events(
+    store: TimelineStore, chain: Chain, since: datetime | None, deadline: float
+) -> Iterator[DeltaEvent]:
     for event in store.events(chain.history, chain.first_revision, chain.last_revision, since):
         raise_if_cancelled()
+        if monotonic() >= deadline:
+            raise PermanentError("the deltas take too long to search")
         yield event

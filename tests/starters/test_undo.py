@@ -126,6 +126,15 @@ def test_a_snapshot_is_used_if_the_deltas_do_not_help(cluster, api, etcd, note):
     assert api.find(OLD)
 
 
+def test_a_snapshot_is_used_if_the_deltas_take_too_long_to_search(cluster, api, etcd, monkeypatch):
+    monkeypatch.setattr("activities.objects.points.SEARCH_SECONDS", 0)
+    etcd.put(NAMESPACE, OLD)
+    etcd.back_up()
+    etcd.delete(OLD)
+    assert "take too long to search" in cluster.restore("cm/prices", "--yes").err
+    assert api.find(OLD)
+
+
 def test_a_time_between_two_edits_has_only_the_first(lab, cluster, etcd):
     between = etcd.put(NAMESPACE, OLD)
     etcd.put(NEW)

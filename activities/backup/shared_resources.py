@@ -7,6 +7,7 @@ from functools import partial
 from activities.api.session import cluster_api
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.transport import Json
 from wdrip.errors import WdripError
 from wdrip.models.backup.shared_resources import ObjectSample, SharedResources
@@ -23,16 +24,21 @@ def list_shared_resources(clients: Clients, record: ClusterRecord) -> SharedReso
     try:
         with cluster_api(clients, record) as api:
             api.check_health()
-            kinds = (
-                (api.list_services, _is_load_balancer),
-                (api.list_volumes, _is_cloud_volume),
-                (api.list_cron_jobs, _is_scheduled),
-            )
-            calls = [partial(_sample, record.name, list_all, is_shared) for list_all, is_shared in kinds]
-            load_balancers, volumes, cron_jobs = run_parallel(calls, len(calls))
+            return sample_shared_resources(api, record.name)
     except _UNREADABLE as error:
         _warn(record.name, error)
         return None
+
+
+def sample_shared_resources(api: ClusterApi, cluster: str) -> SharedResources:
+    """Count and name the shared objects of each kind. A kind that cannot be listed is unknown."""
+    kinds = (
+        (api.list_services, _is_load_balancer),
+        (api.list_volumes, _is_cloud_volume),
+        (api.list_cron_jobs, _is_scheduled),
+    )
+    calls = [partial(_sample, cluster, list_all, is_shared) for list_all, is_shared in kinds]
+    load_balancers, volumes, cron_jobs = run_parallel(calls, len(calls))
     return SharedResources(load_balancers=load_balancers, volumes=volumes, cron_jobs=cron_jobs)
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 from temporalio import activity
 
 from activities.api.session import cluster_api
+from activities.backup.shared_resources import sample_shared_resources
 from activities.backup.timeline import has_mixed_deltas
 from activities.machine.local_data import read_workload
 from activities.machine.lookup import list_by_tags, machines_in_service
@@ -166,14 +167,28 @@ class RecoveryOffers(ActivityGroup):
         settings_matter = settings.template or settings.follow_up or settings.applied_to(record) != record
         versions = list_version_differences(record, chosen, plan.backup) if record.change else ()
         has_other_source = not plan.in_place and not plan.earlier
+        answers = has_other_source and is_responding(self._clients, source, secrets)
+        if answers and plan.point and not plan.shared_resources.may_conflict:
+            plan = self._add_new_shared_resources(plan, source, secrets)
         return plan.model_copy(
             update={
                 "settings": settings if settings_matter else None,
                 "has_setup": settings.applied_to(record).config.node_setup.all is not None,
                 "differences": (*versions, *list_differences(record, source, settings, encrypted=encrypted)),
-                "source_answers": has_other_source and is_responding(self._clients, source, secrets),
+                "source_answers": answers,
             }
         )
+
+    def _add_new_shared_resources(
+        self, plan: RecoveryPlan, source: ClusterRecord, secrets: SecretsBundle
+    ) -> RecoveryPlan:
+        """Add the load balancers and volumes that the source lists now, because the deltas may have them."""
+        with self._clients.cluster(names.api_server(source.endpoints.address), secrets) as api:
+            api.request_seconds = REACH_SECONDS
+            shared = sample_shared_resources(api, source.name)
+        if not any(sample and sample.count for sample in (shared.load_balancers, shared.volumes)):
+            return plan
+        return plan.model_copy(update={"backup": plan.backup.model_copy(update={"shared_resources": shared})})
 
     def _list_addon_packages(self, record: ClusterRecord, source: ClusterRecord) -> list[str]:
         """Return the bucket's add-on packages; empty if the target already has all of the source's."""

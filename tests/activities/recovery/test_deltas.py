@@ -27,6 +27,7 @@ from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.failures import BACKUP_REFUSED
 from wdrip.models.backup.index import DeltaProof, Quality
+from wdrip.models.backup.shared_resources import ObjectSample, SharedResources
 from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.nodes.backup_operations import REVISION_BUMP
 from wdrip.planning.change.differences import with_value
@@ -121,6 +122,19 @@ def test_deltas_of_a_version_that_the_target_cannot_read_are_not_replayed(recove
     plan = make_offer(recovery, OLD)
     assert (plan.backup.date, plan.point) == (OLDER, None)
     assert "the deltas are not used" in plan.refused[0]
+
+
+def test_a_load_balancer_that_is_newer_than_the_snapshot_is_not_shared_without_consent(recovery):
+    source, none = with_value(recovery.old, "endpoints.public", "203.0.113.9"), ObjectSample(count=0)
+    record_edits(recovery, source)
+    nothing = SharedResources(load_balancers=none, volumes=none)
+    recovery.back_up(OLDER, of=source, history=HISTORY, shared_resources=nothing)
+    assert make_offer(recovery, OLD).check_sharing(allowed=False) is None
+    recovery.cloud.api.services = [{"metadata": {"name": "web"}, "spec": {"type": "LoadBalancer"}}]
+    plan = make_offer(recovery, OLD)
+    assert "1 LoadBalancer Service (web)" in str(plan.check_sharing(allowed=False))
+    assert plan.point.revision == 103
+    assert make_offer(recovery, OLD, date=OLDER).check_sharing(allowed=False) is None
 
 
 def test_the_offer_ends_before_a_damaged_delta(recovery, keys):

@@ -33,7 +33,7 @@ COMMAND_SECONDS = 10
 
 
 class Recorders:
-    """The recorders of one cluster. Without `backup.continuous`, no method calls the cloud."""
+    """The recorders of one cluster. Without `backup.continuous`, no method sends a command."""
 
     def __init__(self, clients: Clients, record: ClusterRecord) -> None:
         self._clients, self._record = clients, record
@@ -77,10 +77,10 @@ class Recorders:
 
     def install(self, instance_id: str) -> None:
         """Install the service on a new master, so that it can take over before the next snapshot."""
-        if self._enabled:
-            with self._logging_failure(), self._updating_state() as state:
-                # A master keeps its id when its system disk is replaced.
-                state.installed.pop(instance_id, None)
+        with self._logging_failure(), self._updating_state() as state:
+            # A master keeps its id when its system disk is replaced, and recording may be turned on later.
+            state.installed.pop(instance_id, None)
+            if self._enabled:
                 self._install(state, [instance_id])
 
     def renew(self) -> None:

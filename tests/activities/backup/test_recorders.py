@@ -55,6 +55,7 @@ def test_each_master_gets_one_command_and_snapshots_carry_the_credential(recorde
 
 def test_a_cluster_without_the_setting_gets_nothing(harness):
     assert {"history", "settings_digest"}.isdisjoint(harness.take("first").model_dump())
+    harness.run(Recorders(harness.cloud.clients(), harness.record).install, "i-m1")
     assert recorder_commands(harness) == []
     assert not [
         content for _, _, content in harness.cloud.machines.commands if "$private/credential" in content
@@ -78,6 +79,15 @@ def test_a_master_that_joins_with_a_new_disk_gets_the_recorder_again(recorded, r
     recorded.cloud.machines.refused = ""
     recorded.take("second")
     assert recorder_commands(recorded)[2:] == ["install-recorder"] * installations
+
+
+def test_a_master_whose_disk_was_replaced_while_recording_was_off_gets_the_recorder_later(recorded):
+    recorded.take("first")
+    turned_off = with_value(recorded.record, "config.backup.continuous", None)
+    recorded.run(Recorders(recorded.cloud.clients(), turned_off).install, "i-m1")
+    assert recorder_commands(recorded)[2:] == []
+    recorded.take("second")
+    assert recorder_commands(recorded)[2:] == ["install-recorder"]
 
 
 def test_an_old_credential_is_renewed_once_between_snapshots(recorded):

@@ -9,6 +9,7 @@ from starters.runtime.logging import log
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput
 from wdrip.models.backup.deltas import HEARTBEAT_SECONDS, DeltaEvent
+from wdrip.models.backup.timeline import Span
 from wdrip.planning.backup.timeline import Chain, format_time
 from wdrip.planning.objects.changes import ObjectChange, Pattern, list_changes
 from wdrip.store.backups import BackupStore
@@ -75,9 +76,25 @@ def _log_unknown_periods(chains: Sequence[Chain], since: datetime) -> None:
         log("warning: a master's clock was wrong, so some changes may have wrong times or be missing")
 
 
+def _list_deltas(store: TimelineStore, chain: Chain, since: datetime) -> Iterator[Span]:
+    """Yield a chain's deltas, and skip those of each damaged manifest with a warning."""
+    after = chain.first_revision
+    while after < chain.last_revision:
+        try:
+            yield from store.list_deltas(chain.history, after, chain.last_revision, since)
+        except DamagedDeltaError as error:
+            log(f"warning: {error}; its changes are not listed")
+            last_intact = error.delta.first_revision - 1
+            if after < last_intact:
+                yield from store.list_deltas(chain.history, after, last_intact, since)
+            after = error.delta.last_revision
+        else:
+            return
+
+
 def _read_events(store: TimelineStore, chain: Chain, since: datetime) -> Iterator[DeltaEvent]:
     """Yield a chain's events, and skip each damaged delta with a warning."""
-    deltas = store.list_deltas(chain.history, chain.first_revision, chain.last_revision, since)
+    deltas = list(_list_deltas(store, chain, since))
     while True:
         try:
             yield from store.read_events(deltas)

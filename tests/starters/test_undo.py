@@ -15,6 +15,8 @@ from tests.objects.recording import Recording
 from tests.starters.errors import assert_invalid
 from wdrip.models.objects.requests import RestoreRequest
 from wdrip.security.bundle import SecretsBundle
+from wdrip.store.delta_maintenance import record_hashes
+from wdrip.store.timeline import TimelineStore
 
 slow = pytest.mark.slow
 JSON = ("-o", "json")
@@ -186,6 +188,22 @@ def test_the_log_lists_changes_without_values_and_names_what_it_lacks(lab, clust
     assert "cheap" not in listed
     assert lab.wdrip("backup", "log", "-n", cluster.name, "cm/prices", "--since", "1d", *JSON).out == listed
     assert cluster.opened == []
+
+
+def test_the_log_skips_damaged_manifests(lab, cluster, etcd, secrets):
+    store = TimelineStore(
+        etcd.bucket, cluster.name, cluster.record.uid, password=lambda _: secrets.backup_key
+    )
+    for _ in range(5):
+        etcd.put(OLD)
+        record_hashes(store, seconds=600)
+    for manifest in store.list_manifests()[::2]:
+        etcd.bucket.put(manifest.key, b"truncated")
+
+    printed = lab.wdrip("backup", "log", cluster.name, "--since", "1d", *JSON)
+
+    assert [found["revision"] for found in json.loads(printed.out)["items"]] == [102, 104]
+    assert re.findall(r"(\d+) is damaged: its manifest", printed.err) == ["101", "103", "105"]
 
 
 def test_a_cluster_named_log_can_still_be_backed_up(lab, monkeypatch):

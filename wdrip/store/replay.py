@@ -1,6 +1,7 @@
 """Reduces recorded changes to the last one of each key, and writes them as transactions for etcd."""
 
 import hashlib
+import os
 import sqlite3
 import zlib
 from base64 import b64encode
@@ -8,6 +9,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
+
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from wdrip.errors import PermanentError
 from wdrip.models.backup.deltas import DeltaEvent
@@ -19,6 +22,8 @@ MAX_OPERATIONS = 128
 
 MAX_TRANSACTION_BYTES = 1024 * 1024
 """Below etcd's limit of 1.5 MiB for a request. A larger value gets a transaction of its own."""
+
+_NONCE_BYTES = 12
 
 
 class Change(NamedTuple):
@@ -37,8 +42,15 @@ def merge_events(events: Iterable[DeltaEvent]) -> Iterator[Change]:
     A key with a lease counts as deleted: the snapshot may lack the lease, and nothing would renew it. Raises
     PermanentError if the temporary folder is full.
     """
-    changes = (
-        Change(event.key, event.revision, event.create_revision, None if event.lease else event.value)
+    # A value may be a Secret, so it reaches the disk only encrypted, with a key that stays in memory.
+    cipher = AESGCM(AESGCM.generate_key(256))
+    rows = (
+        (
+            event.key,
+            event.revision,
+            event.create_revision,
+            None if event.lease else _encrypt_value(cipher, event.value),
+        )
         for event in events
         if not event.key.startswith(UNREPLAYED_PREFIXES)
     )
@@ -48,10 +60,20 @@ def merge_events(events: Iterable[DeltaEvent]) -> Iterator[Change]:
             database.execute("PRAGMA journal_mode = OFF")
             database.execute("CREATE TABLE changes (key BLOB UNIQUE, revision, created, value BLOB)")
             # REPLACE deletes the key's earlier row and appends the new one, so rowids follow the events.
-            database.executemany("REPLACE INTO changes VALUES (?, ?, ?, ?)", changes)
-            yield from map(Change._make, database.execute("SELECT * FROM changes ORDER BY rowid"))
+            database.executemany("REPLACE INTO changes VALUES (?, ?, ?, ?)", rows)
+            for key, revision, created, value in database.execute("SELECT * FROM changes ORDER BY rowid"):
+                yield Change(key, revision, created, _decrypt_value(cipher, value))
     except sqlite3.OperationalError as error:
         raise PermanentError(f"the changes cannot be merged in the temporary folder: {error}") from error
+
+
+def _encrypt_value(cipher: AESGCM, value: bytes | None) -> bytes | None:
+    nonce = os.urandom(_NONCE_BYTES)
+    return None if value is None else nonce + cipher.encrypt(nonce, value, None)
+
+
+def _decrypt_value(cipher: AESGCM, stored: bytes | None) -> bytes | None:
+    return None if stored is None else cipher.decrypt(stored[:_NONCE_BYTES], stored[_NONCE_BYTES:], None)
 
 
 def write_replay_file(changes: Iterable[Change], path: Path, password: str) -> ReplayFile:

@@ -1,5 +1,6 @@
 """What backups do for deltas: hashes, retention, copies, health checks and deletion."""
 
+import sqlite3
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -13,6 +14,7 @@ from activities.tasks import CopyTask
 from tests.activities.backup.harness import Harness, backed_up_cloud, running, store_members
 from tests.activities.backup.health_checks import check
 from tests.activities.backup.schedules import schedule
+from tests.deltas import delete, put
 from tests.recorded import RecordedCluster, TimedBucket, at
 from wdrip import names
 from wdrip.models.backup.index import DeltaProof
@@ -21,6 +23,7 @@ from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
 from wdrip.store.backups import BackupStore
 from wdrip.store.delta_maintenance import copy_deltas
+from wdrip.store.replay import merge_events
 
 HOUR = 3600
 
@@ -131,6 +134,18 @@ def test_only_unchanged_deltas_are_copied_and_only_once(cluster):
         copy_deltas(cluster.store(), cluster.store(second), at(0), seconds=600)
         assert cluster.bucket.deltas["read"] == reads
         assert cluster.ranges() == cluster.ranges(second) == [(0, 120)]
+
+
+def test_merging_changes_writes_no_readable_value_to_disk(tmp_path, monkeypatch):
+    path, secret = tmp_path / "merged.db", b"the password"
+    database = sqlite3.connect(path, isolation_level=None)
+    events = [put(1, at(1), "/secret"), put(2, at(2), "/empty", b""), delete(3, at(3), "/gone")]
+    with monkeypatch.context() as patch:
+        patch.setattr(sqlite3, "connect", lambda _: database)
+        merged = list(merge_events([*events, put(4, at(4), "/secret", secret, created=1)]))
+    assert merged == [(b"/empty", 2, 2, b""), (b"/gone", 3, 0, None), (b"/secret", 4, 1, secret)]
+    assert b"/secret" in path.read_bytes()
+    assert secret not in path.read_bytes()
 
 
 def test_activities_record_copy_and_delete_deltas(tmp_path, run, record):

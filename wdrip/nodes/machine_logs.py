@@ -20,6 +20,7 @@ _EVERY_MACHINE = {
 }
 _MASTERS = {
     "etcd": "unit",
+    "wdrip-recorder": "unit",
     "kube-apiserver": "pod",
     "kube-controller-manager": "pod",
     "kube-scheduler": "pod",

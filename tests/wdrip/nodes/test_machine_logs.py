@@ -27,6 +27,12 @@ def test_command_that_fails_costs_only_its_own_output(sandbox):
     assert "cannot dial containerd\n(exit code 1)\n--- ps" in log
 
 
+@pytest.mark.parametrize("code", [0, 1], ids=["installed", "absent"])
+def test_a_master_has_a_log_of_the_recorder(sandbox, code):
+    sandbox.program("journalctl", f'#!/bin/bash\necho "answer to $1"; exit {code}\n')
+    assert "answer to --unit=wdrip-recorder" in unpack_log(sandbox.run(SCRIPTS["wdrip-recorder"]).output)
+
+
 @pytest.mark.parametrize("output", ["", "bash: gzip: not found", "wdrip-log ???", "wdrip-log AAAA"])
 def test_other_output_is_no_log(output):
     assert unpack_log(output) is None

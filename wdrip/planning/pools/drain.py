@@ -21,6 +21,7 @@ from types import MappingProxyType
 
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.base.refusal import Refusal
+from wdrip.models.base.times import format_duration
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.observation.workload import BudgetState, NodeLoad, PodState
 from wdrip.planning.workloads.scheduling import group_by_node, needs_eviction, selects
@@ -203,8 +204,9 @@ def _covers(budget: BudgetState, pod: PodState) -> bool:
 def _plan_timeout(
     policy: DrainPolicy, blockers: str, blocked: tuple[BlockedPod, ...], pods: int, refusal: Refusal | None
 ) -> DrainRound:
-    minutes = policy.timeout_seconds / 60
-    left = f"after {minutes:g} minutes {pods} {'pod is' if pods == 1 else 'pods are'} left; {blockers}"
+    timeout = format_duration(timedelta(seconds=policy.timeout_seconds))
+    # The cause comes first and the remedy last, because a long message loses its middle.
+    left = f"{blockers}; {pods} {'pod is' if pods == 1 else 'pods are'} left after {timeout}"
     last = DrainRound(DrainOutcome.GAVE_UP, blocked=blocked, remaining=left, refusal=refusal)
     if policy.on_timeout == "Delete":
         return replace(
@@ -237,7 +239,7 @@ def _describe_blockers(
         parts.append(
             f"{_list_pods(terminating)} {'is' if len(terminating) == 1 else 'are'} still terminating"
         )
-    return "; ".join(parts) or "nothing blocks them"
+    return "; ".join(parts) or "nothing blocks the drain"
 
 
 def _list_pods(names: Sequence[str]) -> str:

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from wdrip.models.api.conditions import Reason
 from wdrip.models.api.node_pool import Strategy
 from wdrip.models.base.refusal import describe_failure
-from wdrip.models.base.text import singular_or_plural
+from wdrip.models.base.text import MAX_TEXT_LENGTH, singular_or_plural
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
@@ -305,8 +305,11 @@ def _wait_for_retry(
         prefix = f"{machine.instance_id} of pool {context.pool.name} stays until {until:%H:%M:%S} UTC: "
         message = failure.describe_failure(prefix)
     else:
-        message = f"{reason}, but {machine.instance_id} stays: {failure.detail or 'its drain timed out'}"
+        message = f"{machine.instance_id} stays: {failure.detail or 'its drain timed out'}"
         message += f"; next try at {until:%H:%M:%S} UTC"
+        # The reason for the removal must not push the cause of the failure out of the message.
+        if len(with_reason := f"{reason}, but {message}") <= MAX_TEXT_LENGTH:
+            message = with_reason
     if is_undeletable(context.plane, machine, context.facts):
         reason_code = Reason.NOT_DELETABLE if failure.refusal is None else Reason.REQUEST_REFUSED
     else:

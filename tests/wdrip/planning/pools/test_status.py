@@ -4,15 +4,16 @@ from typing import Any
 
 import pytest
 
-from tests.wdrip.planning.pods_and_nodes import NOW, ago
+from tests.wdrip.planning.pods_and_nodes import NOW, ago, budget, pod
 from tests.wdrip.planning.pools.observations import ZONES, a_pool, attempt, grow_failed, machine, ready, seen
 from tests.world.planes import plane
-from wdrip.models.api.node_pool import Condition, NodePoolStatus, PoolPhase
+from wdrip.models.api.node_pool import Condition, DrainPolicy, NodePoolStatus, PoolPhase
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.pools.drain import plan_drain
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.status import pool_status
 
@@ -103,3 +104,24 @@ def test_transition_time_changes_only_with_the_status() -> None:
     assert [item.last_transition_time for item in same] == [ago(hours=1)] * 2
     changed = status(a_pool(1), [machine(1)], previous=earlier).conditions
     assert [item.last_transition_time for item in changed] == [NOW, ago(hours=1)]
+
+
+@pytest.mark.parametrize("replicas", [1, 5])
+def test_message_of_a_blocked_drain_keeps_the_budget_and_the_remedy_despite_long_names(replicas):
+    blocked = machine(1).model_copy(update={"instance_id": "i-bp1s7buoioso2uuyamc9"})
+    pods = [pod(f"checkout-656776fd8f-hqfl{number}", node="n") for number in range(replicas)]
+    drain = plan_drain(
+        pods, [budget("checkout-budget", 0)], DrainPolicy(timeout_seconds=20), ago(minutes=1), NOW
+    )
+    failed = attempt(
+        blocked.instance_id,
+        StepKind.SHRINK_POOL,
+        Outcome.FAILED,
+        5,
+        detail=drain.message,
+        blocked_by="default/checkout-budget",
+    )
+    message = status(a_pool(0), [blocked], (failed,)).message
+    assert f"{blocked.instance_id} stays: PodDisruptionBudget default/checkout-budget" in message
+    assert "left after 20s" in message
+    assert "drain.onTimeout" in message

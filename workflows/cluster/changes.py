@@ -20,6 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.api.conditions import Reason
     from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
     from wdrip.models.apply.rehearsal import RehearsalRequest
+    from wdrip.models.base.text import MAX_TEXT_LENGTH
     from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
     from wdrip.models.change.findings import PreflightCheck
     from wdrip.models.change.template import Template
@@ -152,7 +153,9 @@ def enforce_deadline(cluster: ManagedCluster, decision: Decision) -> Decision:
         _ask_to_stop(cluster, f"no progress for {hours:g} hours: {decision.reason}")
     elif stalled >= _STALL_SHOWN_AFTER and isinstance(decision, Wait):
         end = f"without progress, the change stops at {now + STALL_LIMIT - stalled:%Y-%m-%d %H:%M} UTC"
-        return decision.model_copy(update={"message": f"{decision.message}; {end}"})
+        # The deadline must not push the cause of the wait out of the message.
+        if len(message := f"{decision.message}; {end}") <= MAX_TEXT_LENGTH:
+            return decision.model_copy(update={"message": message})
     return decision
 
 

@@ -15,6 +15,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.failures import STALLED, TAKEN_OVER
     from wdrip.models.cluster.progress import StepStatus
     from wdrip.models.events.event import PREEMPTED
+    from wdrip.models.observation.workload import join_removal_notes
     from wdrip.models.reconcile.decision import Act
     from wdrip.models.reconcile.memory import Attempt, Outcome, latest_attempts
     from wdrip.models.reconcile.step_kind import StepKind
@@ -219,7 +220,7 @@ def _make_note(step: Act, attempts: tuple[Attempt, ...]) -> str:
         return "drained; the deletion waits until the evicted pods are Ready"
     # The history must say which local volumes were deleted.
     done = (attempt for attempt in attempts if attempt.outcome is Outcome.DONE)
-    return "; ".join(attempt.detail for attempt in done if attempt.detail)
+    return join_removal_notes(attempt.detail for attempt in done)
 
 
 def _describe_failures(attempts: tuple[Attempt, ...]) -> str:

@@ -8,9 +8,12 @@ import pytest
 from activities.machine.lookup import machines_in_service
 from tests.activities.pools.reconciling import DENIED
 from tests.activities.step_helpers import indexed
+from tests.wdrip.planning.pods_and_nodes import NOW, ago, budget
+from tests.wdrip.planning.pods_and_nodes import pod as a_pod
 from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.api.conditions import Reason
+from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.api.stored_objects import StoredObject
 from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
 from wdrip.models.change.template import Template
@@ -18,7 +21,7 @@ from wdrip.models.cluster.changes import begin_change
 from wdrip.models.reconcile.decision import Settled
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.symptoms import retain_workers
-from wdrip.planning.pools.drain import DrainOutcome, DrainRound
+from wdrip.planning.pools.drain import DrainOutcome, DrainRound, plan_drain
 from wdrip.planning.pools.outdated import count_outdated
 
 NEW = {"kubeletArguments": {"max-pods": "64"}}
@@ -32,6 +35,7 @@ class Fleet:
     def __init__(self, loop, monkeypatch):
         self.loop, self.events, self.sizes = loop, [], []
         self.old, self.broken, self.blocked = set(), False, set()
+        self.timed_out = DrainRound(DrainOutcome.GAVE_UP, message="PodDisruptionBudget db allows no eviction")
         monkeypatch.setattr("activities.pools.steps.check_services", self._check)
         monkeypatch.setattr("activities.pools.removal.drain", self._drain)
         loop.neighbour = lambda: self.sizes.append(len(loop.machines()))
@@ -69,7 +73,7 @@ class Fleet:
         self.events.append("drain" if instance_id in self.old else "drain new")
         api.set_unschedulable(node, True)
         if instance_id in self.blocked:
-            return DrainRound(DrainOutcome.GAVE_UP, message="PodDisruptionBudget db allows no eviction")
+            return self.timed_out
         for pod in api.pods:
             if pod["spec"]["nodeName"] == node:
                 self.loop.make_pending(pod)
@@ -393,3 +397,14 @@ def test_machine_whose_join_is_resumed_with_other_software_records_that(fleet):
     assert loop.status().up_to_date_replicas == 0
     loop.run(1)
     assert (loop.machines(), loop.status().up_to_date_replicas) == (fleet.old, 1)
+
+
+def test_rollout_that_a_budget_stopped_names_the_budget_despite_long_names(fleet):
+    pods = [a_pod("checkout-656776fd8f-hqfl5", node="n")]
+    timed_out = plan_drain(pods, [budget("checkout-budget", 0)], DrainPolicy(), ago(days=1), NOW)
+    loop = fleet.start(1)
+    fleet.blocked, fleet.timed_out = fleet.old, timed_out
+    loop.apply(1, strategy={}, **NEW)
+    assert loop.run(68).reason_code == Reason.ROLLOUT_STOPPED
+    assert "PodDisruptionBudget default/checkout-budget" in loop.status().message
+    assert "drain.onTimeout" in loop.status().message

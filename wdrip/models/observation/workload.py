@@ -3,13 +3,14 @@
 These lists can be long. They stay inside the activity that reads them, and never enter a workflow's history.
 """
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Literal
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
-from wdrip.models.base.text import Text
+from wdrip.models.base.text import MAX_TEXT_LENGTH, Text
 
 SAFE_TO_EVICT = "cluster-autoscaler.kubernetes.io/safe-to-evict"
 """Pod annotation: whether the autoscaler may evict the pod, as in Kubernetes' Cluster Autoscaler."""
@@ -208,6 +209,19 @@ class LocalVolume(_Model):
         """Return its claim and pod, e.g. `claim shop/data-db-0 of pod db-0`."""
         pod = f" of pod {self.pods[0].partition('/')[2]}" if self.pods else ""
         return f"claim {self.claim}{pod}"
+
+
+DELETED_VOLUMES = "deleted local volumes: "
+"""The start of the note on the local volumes that were deleted with a machine."""
+
+
+def join_removal_notes(notes: Iterable[str]) -> str:
+    """Join the notes on removed machines. If they do not fit into a `Text`, name only the volumes' claims."""
+    joined = "; ".join(filter(None, notes))
+    if len(joined) <= MAX_TEXT_LENGTH:
+        return joined
+    before, heading, volumes = joined.partition(DELETED_VOLUMES)
+    return before + heading + re.sub(r"\S+ \((claim \S+)\)", r"\1", volumes.replace(DELETED_VOLUMES, ""))
 
 
 class NodeData(_Model):

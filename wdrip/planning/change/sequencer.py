@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from wdrip.models.api.conditions import Condition, ConditionType, Reason
+from wdrip.models.base.text import MAX_TEXT_LENGTH
 from wdrip.models.change.change import Change, ChangePhase, ChangeStage, RolloutStatus, StageKind
 from wdrip.models.change.template import Template
 from wdrip.models.observation.workload import PoolObservation
@@ -159,7 +160,10 @@ class _Stage:
         return self._act(StepKind.STOP_CHANGE).model_copy(update={"reason": why, "template": template})
 
     def _wait(self, why: str) -> Wait:
-        return Wait(message=f"{self.stage.title}: {why}", reason_code=Reason.CHANGE_RUNNING)
+        # The title must not push the claim of a held machine out of the message.
+        with_title = f"{self.stage.title}: {why}"
+        message = with_title if len(with_title) <= MAX_TEXT_LENGTH else why
+        return Wait(message=message, reason_code=Reason.CHANGE_RUNNING)
 
 
 def change_conditions(change: Change | None) -> list[Condition]:

@@ -273,6 +273,10 @@ def _why_removals_fail(given_up: Sequence[Attempt], replaceable: Sequence[Machin
         return ""
     first = given_up[0]
     detail = f": {first.detail}" if first.detail else ""
+    if first.blocked_by:
+        # After the rollout's prefixes, the drain's own message would lose the budget's name.
+        remedy = "change the budget, or see drain.ignoreBudgets and drain.onTimeout"
+        detail = f": PodDisruptionBudget {first.blocked_by} allows no eviction; {remedy}"
     return f"{first.subject} could not be removed in {MAX_FAILED_REMOVALS} tries{detail}"
 
 

@@ -15,7 +15,7 @@ from itertools import chain, zip_longest
 from types import MappingProxyType
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.base.text import abbreviate_list, singular_or_plural
+from wdrip.models.base.text import MAX_TEXT_LENGTH, abbreviate_list, singular_or_plural
 from wdrip.models.change.findings import Finding
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import PoolObservation, ScalingDecision
@@ -94,7 +94,7 @@ def plan_pool(
         wait = reclaims.plan_during_reclaims(context) or reclaims.wait_for_release(context)
         return wait or shrink.plan_deletion(context)
     if problems := find_pool_problems(plane, pool, cluster_zones):
-        return Wait(message=" | ".join(map(str, problems)), reason_code=Reason.REFUSED)
+        return Wait(message=_describe_problems(problems), reason_code=Reason.REFUSED)
     size, resize = _plan_size(context)
     if isinstance(resize, Act):
         return resize
@@ -121,6 +121,18 @@ def find_pool_problems(
         *find_setup_problems(pool.spec, plane.config.node_setup),
         *find_spec_problems(pool.spec, tuple(cluster_zones), plane.config.kubernetes.version),
     )
+
+
+def _describe_problems(problems: Sequence[Finding]) -> str:
+    """Join as many whole problems as fit into a message, but at least one, and count the others."""
+    message = ""
+    for shown in range(1, len(problems) + 1):
+        more = f" | and {len(problems) - shown} more" if shown < len(problems) else ""
+        longer = " | ".join(map(str, problems[:shown])) + more
+        if message and len(longer) > MAX_TEXT_LENGTH:
+            break
+        message = longer
+    return message
 
 
 def wait_if_protected(pool: NodePoolState) -> Wait | None:

@@ -7,6 +7,7 @@ from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.observation.workload import (
+    DELETED_VOLUMES,
     NODE_NAME,
     ZONE,
     LocalVolume,
@@ -145,4 +146,4 @@ def describe_deleted(data: NodeData) -> str:
     if data.unknown:
         return "its volumes could not be read, so local data may have been deleted"
     volumes = [f"{volume.name} (claim {volume.claim})" for volume in data.volumes]
-    return f"deleted local volumes: {abbreviate_list(volumes)}" if volumes else ""
+    return DELETED_VOLUMES + abbreviate_list(volumes) if volumes else ""

@@ -209,3 +209,13 @@ def test_scaling_down_prefers_masters_without_data_and_is_an_order():
     deleted = world.list_deleted()
     assert (next(iter(deleted)), list(deleted.values())) == (leader.id, [True, True])
     assert world.memory.masters_scaled_from == 1
+
+
+def test_wait_of_a_change_names_the_claim_the_pod_and_the_command_despite_long_names():
+    pod = "prometheus-kube-prometheus-0"
+    volume = LocalVolume(name="pv-1", claim=f"monitoring/database-{pod}", pods=(f"monitoring/{pod}",))
+    world, first = start(1, NodeData(volumes=(volume, *DATA.volumes)))
+    world.begin_upgrade()
+    message = world.play().chosen.message
+    assert f"claim {volume.claim} of pod {pod}" in message
+    assert f"`kubectl annotate node {first.node_name} wdrip/delete-local-volumes=true`" in message

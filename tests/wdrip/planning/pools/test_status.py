@@ -125,3 +125,13 @@ def test_message_of_a_blocked_drain_keeps_the_budget_and_the_remedy_despite_long
     assert f"{blocked.instance_id} stays: PodDisruptionBudget default/checkout-budget" in message
     assert "left after 20s" in message
     assert "drain.onTimeout" in message
+
+
+def test_refused_pool_shows_whole_problems_and_counts_those_that_do_not_fit():
+    message = status(
+        a_pool(1, infra={"zones": ["cn-hangzhou-x", "cn-hangzhou-y", "cn-hangzhou-z"]}), []
+    ).message
+    assert message == (
+        f"spec.infra.zones: the cluster has no vSwitch in cn-hangzhou-x; choose from {', '.join(ZONES)}, "
+        "or add the zone to the cluster's configuration | and 2 more"
+    )

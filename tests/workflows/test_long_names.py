@@ -14,7 +14,7 @@ from wdrip.models.reconcile.decision import Act, StepKind, Target, Wait
 from wdrip.models.reconcile.memory import Outcome
 from wdrip.planning.workloads.volumes import describe_deleted, why_held
 from workflows.cluster.changes import enforce_deadline
-from workflows.cluster.step_runner import _make_note
+from workflows.cluster.step_runner import _describe_step_failure, _make_note
 
 INSTANCE = "i-bp1s7buoioso2uuyamc9"
 VOLUMES = [
@@ -47,3 +47,12 @@ def test_history_names_the_claim_of_each_machine_that_a_step_removed():
     note = truncate(_make_note(step, attempts))
     assert [volume.claim for volume in VOLUMES if volume.claim not in note] == []
     assert _make_note(step, attempts[:2]) == "; ".join(details[:2])
+
+
+def test_history_names_deleted_volumes_although_another_machine_of_the_step_stays():
+    step = Act(step=StepKind.SHRINK_POOL, target=Target(node_pool="default-nodepool"), reason="it is deleted")
+    detail = describe_deleted(NodeData(volumes=VOLUMES[:1]))
+    removed = attempt(INSTANCE, step.step, Outcome.DONE, 1, detail=detail)
+    blocked = attempt("i-2", step.step, Outcome.FAILED, 1, detail="its drain timed out")
+    assert _describe_step_failure(step, (removed, blocked)) == f"{detail}; its drain timed out"
+    assert _describe_step_failure(step, (removed,)) == ""

@@ -117,7 +117,7 @@ class StepRunner:
         else:
             state.remember_attempts(attempts, workflow.now())
             state.last_step, state.repeated, state.quiet = step.key, state.repeated + 1, 0
-            failure = _describe_failures(attempts)
+            failure = _describe_step_failure(step, attempts)
             if step.step is StepKind.BACK_UP:
                 on_new_backup(self._cluster)
             else:
@@ -221,6 +221,14 @@ def _make_note(step: Act, attempts: tuple[Attempt, ...]) -> str:
     # The history must say which local volumes were deleted.
     done = (attempt for attempt in attempts if attempt.outcome is Outcome.DONE)
     return join_removal_notes(attempt.detail for attempt in done)
+
+
+def _describe_step_failure(step: Act, attempts: tuple[Attempt, ...]) -> str:
+    """Return why the step failed, after the volumes that it deleted anyway; empty if nothing failed."""
+    failure = _describe_failures(attempts)
+    if failure and step.step is not StepKind.RUN_STAGE and (note := _make_note(step, attempts)):
+        return f"{note}; {failure}"
+    return failure
 
 
 def _describe_failures(attempts: tuple[Attempt, ...]) -> str:

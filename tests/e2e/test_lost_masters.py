@@ -49,7 +49,7 @@ def test_a_whole_control_plane_that_was_switched_off_comes_back(with_workers: Li
         240,
         "all to be started",
     )
-    with_workers.await_masters(3, 240)
+    with_workers.await_healthy(3, 240)
     assert sorted(master.instance_id for master in with_workers.masters()) == sorted(masters)
     assert "before-the-night" in with_workers.kubectl("get", "configmap", "before-the-night")
 

@@ -216,6 +216,10 @@ class HostileBucket:
         etag = "" if content is None else str(hash(content))
         return ObjectContent(etag, None if etag == known else content)
 
+    def get(self, key: str) -> bytes | None:
+        """See `Bucket`."""
+        return self.read(key).content
+
     def put(self, key: str, content: bytes) -> str:
         """See `Bucket`."""
         self._require()

@@ -18,8 +18,9 @@ SHARED = (
 LONGEST = (
     "tests/e2e/test_newest_basics.py",
     "shared",
-    "tests/e2e/test_rollout.py",
     "tests/e2e/test_create.py",
+    # If it began earlier, it would add a master while the first file adds two. That overloads two cores.
+    "tests/e2e/test_rollout.py",
     "tests/e2e/test_backups.py",
     "tests/workflows/test_many_workers.py",
     "tests/workflows/test_versions.py",

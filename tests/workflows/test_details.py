@@ -44,6 +44,12 @@ async def test_running_step_has_a_headline_and_lines_for_why_started_and_deadlin
     ]
 
 
+def test_wait_for_a_step_does_not_need_a_reason_that_is_a_clause():
+    act = Act(step=StepKind.LAUNCH_MASTER, title="Launch masters", reason="replacing the outdated master i-1")
+    waiting_for = describe_step(act, None, "a").waiting_for
+    assert waiting_for == "a step to finish (Launch masters): replacing the outdated master i-1"
+
+
 async def test_headline_names_the_step_of_a_child_that_the_deadline_belongs_to(tracker):
     tracker.set_steps(steps.CREATE_STEPS)
     child = ProgressTracker(Progress(), lambda: None)

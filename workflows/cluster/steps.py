@@ -144,7 +144,7 @@ def describe_step(step: Act, extra_seconds: int | None, attempt_id: str) -> Deci
     return DecidedStep(
         f"{step.step.value}-{attempt_id}",
         title,
-        f"a step to finish ({title}), because {step.reason}",
+        f"a step to finish ({title}): {step.reason}",
         get_deadline(step, extra_seconds),
         "the step counts as failed, and the next pass decides what to do instead",
         why=step.reason,

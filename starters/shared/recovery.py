@@ -37,7 +37,7 @@ async def run_recovery(
     offer = offered.offer
     if offer is None:
         raise InvalidInput("--name", f"there is nothing to recover {name} from", "see `wdrip get -r backup`")
-    print_plan(offer.plan, output)
+    print_plan(offer.plan, output, approved=request.consented)
     warn_of_pause(record)
     if not request.consented and not ask:
         log(f"the recovery waits for approval:  [ wdrip approve {name} ]")

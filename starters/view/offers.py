@@ -2,6 +2,7 @@
 
 import sys
 
+from starters.runtime.logging import log
 from starters.runtime.terminal import confirm, wrap_for_terminal
 from starters.runtime.times import format_utc_and_local
 from starters.view.documents import TABLES, format_document
@@ -15,29 +16,33 @@ from wdrip.models.recovery.plan import (
     Sizes,
     SizesChoice,
 )
+from wdrip.planning.recovery.plan import PODS_STOP, changes_version
 
 _MAX_POOLS = 20
 """How many node pools a recovery offer lists."""
 
 
-def print_plan(plan: RecoveryPlan, output: str) -> None:
-    """Print the plan: as sentences, or as data when output is `json` or `yaml`."""
+def print_plan(plan: RecoveryPlan, output: str, *, approved: bool = False) -> None:
+    """Print the plan: as sentences, or as data when output is `json` or `yaml`. Warnings go to stderr."""
     if output in TABLES:
-        print(wrap_for_terminal(describe_plan(plan), sys.stdout))
+        print(wrap_for_terminal(describe_plan(plan, approved=approved), sys.stdout))
     else:
         document = plan.model_dump(mode="json", by_alias=True)
         if plan.point:
             document["point"] = document["backup"].pop("point")
         print(format_document("RecoveryPlan", document, output))
+    if changes_version(plan):
+        log(f"warning: {PODS_STOP}")
 
 
-def describe_plan(plan: RecoveryPlan) -> str:
-    """Return the text that a user reads before approving a recovery."""
+def describe_plan(plan: RecoveryPlan, *, approved: bool = False) -> str:
+    """Describe what a recovery would do, or what it does if it is already approved."""
     backup = plan.backup
     source = _source_name(plan)
-    subject = plan.target if plan.in_place else f"{plan.target} becomes a copy of {source}, and"
+    becomes, verb = ("becomes", "is") if approved else ("would become", "would be")
+    subject = plan.target if plan.in_place else f"{plan.target} {becomes} a copy of {source}, and"
     lines = [
-        f"{subject} is recovered from backup {backup.date} of {source} "
+        f"{subject} {verb} recovered from backup {backup.date} of {source} "
         f"({backup.size} bytes, revision {backup.revision}, verified: {backup.quality})",
         *_describe_point(plan),
         f"what is lost: {plan.loss}",

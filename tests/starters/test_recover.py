@@ -130,6 +130,7 @@ def test_unanswered_offer_waits_for_approval(
     assert approve.main(["-n", cluster]) == 0
     shown = capsys.readouterr()
     assert shown.out == plan
+    assert plan.startswith(f"{cluster} would be recovered from backup {OLDER}")
     assert "still waits for approval" in shown.err
     assert "pause_backups" not in user.world.calls
 
@@ -169,7 +170,9 @@ def test_yes_falls_back_to_the_next_good_backup_and_reports_on_stderr(
 
 def test_without_waiting_the_watch_command_is_named(cluster: str, capsys: Output) -> None:
     assert recover.main(["-n", cluster, "--yes", "--no-wait"]) == 0
-    assert f"wdrip watch --name {cluster}" in capsys.readouterr().err
+    shown = capsys.readouterr()
+    assert f"wdrip watch --name {cluster}" in shown.err
+    assert shown.out.startswith(f"{cluster} is recovered from backup"), "--yes has approved it"
 
 
 # --- messages -------------------------------------------------------------------------------------
@@ -187,8 +190,8 @@ def test_plan_for_another_cluster_says_what_is_replaced() -> None:
         steps=list_stages(in_place=False),
     )
     assert describe_plan(plan).splitlines() == [
-        f"new becomes a copy of old, and is recovered from backup {OLDER} of old (20512 bytes, revision 100, "
-        "verified: drill)",
+        f"new would become a copy of old, and would be recovered from backup {OLDER} of old (20512 bytes, "
+        "revision 100, verified: drill)",
         "what is lost: every change after 10:14",
         f"backup {NEWEST} is not used: it is bad",
         "the current state of new is backed up first, and then replaced",

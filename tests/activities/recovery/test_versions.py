@@ -5,7 +5,7 @@ import pytest
 from activities.change.actions.control_plane import desired_kubelet_configuration, render_shared
 from activities.recovery.identity import RecoveryIdentity
 from activities.runtime.stage_activity import read_stage
-from starters.view.offers import describe_plan
+from starters.view.offers import describe_plan, print_plan
 from tests.activities.recovery.backups import STAGED, back_up, task_of
 from tests.activities.recovery.offers import make_offer
 from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER, Recovery
@@ -77,6 +77,16 @@ def test_old_backup_gets_the_old_package_while_no_worker_is_newer(recovery, reco
         "kubernetes.version: 1.36.8 at the backup, 1.37.3 now; the backup's value applies"
         in describe_plan(plan)
     )
+
+
+@pytest.mark.parametrize(
+    ("record", "warns"), [(run_until(AFTER, _BACK), True), (AFTER, False)], ids=["rollback", "version stays"]
+)
+def test_offer_of_a_rollback_warns_that_pods_stop(recovery, capsys, record, warns):
+    plan, _ = recover(recovery, record, BEFORE)
+    for output in ("table", "json"):
+        print_plan(plan, output)
+        assert ("stops every pod newer than the backup" in capsys.readouterr().err) is warns
 
 
 @pytest.mark.parametrize(

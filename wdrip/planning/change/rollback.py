@@ -30,7 +30,7 @@ from wdrip.planning.change.stages import list_pending_stages
 from wdrip.planning.etcd.quorum import voters
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import runs_on
-from wdrip.planning.recovery.plan import describe_loss
+from wdrip.planning.recovery.plan import PODS_STOP, describe_loss
 
 
 def require_rollback(record: ClusterRecord, flag: str = "--back") -> WayBack:
@@ -174,7 +174,7 @@ def _restore_masters(
         f"no old master is left: the control plane can be rolled back only from backup {backup.date}, "
         "in a recovery that you approve separately",
         f"the recovery loses {describe_loss(backup, now, None)}",
-        "the recovery also stops every pod newer than the backup, such as those on replaced worker nodes",
+        PODS_STOP,
         *([f"the backup is kept until {rollback.until:%Y-%m-%d %H:%M} UTC"] if rollback.until else []),
     ]
     stages = [] if are_workers_old(record, rollback, machines) else [_roll_back_pools(record, rollback)]

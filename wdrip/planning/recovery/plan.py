@@ -31,6 +31,9 @@ MAX_LISTED_VOLUMES = 10
 _UNVERIFIED = "it has not been verified yet"
 _NOT_UNDERSTOOD = "this version of wdrip does not understand its entry; use the version that took it"
 
+PODS_STOP = "the recovery also stops every pod newer than the backup, such as those on replaced worker nodes"
+"""The warning for a recovery that rolls back an upgrade."""
+
 
 @dataclass(frozen=True)
 class RecoveryTarget:
@@ -280,6 +283,12 @@ def with_deltas(
     if point.revision == plan.backup.revision and plan.at is None:
         return plan
     return plan.with_point(point).model_copy(update={"loss": describe_loss(point, now, last_revision)})
+
+
+def changes_version(plan: RecoveryPlan) -> bool:
+    """True if the recovery switches Kubernetes or etcd to the backup's version, as a rollback does."""
+    restored = {difference.setting for difference in plan.differences if difference.from_backup}
+    return bool(restored & {"kubernetes.version", "etcd.version"})
 
 
 def describe_loss(backup: BackupEntry | PointInTime, now: datetime, last_revision: int | None) -> str:

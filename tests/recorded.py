@@ -3,6 +3,7 @@
 from collections import Counter
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from threading import Lock
 
 from tests.deltas import HISTORY, put, write_delta
 from tests.wdrip.backup_entries import CLUSTER, UID, entry
@@ -27,13 +28,16 @@ class TimedBucket(MemoryBucket):
     now: datetime = START
     written: dict[str, datetime] = field(default_factory=dict)
     deltas: Counter = field(default_factory=Counter)
+    _counting: Lock = field(default_factory=Lock)
 
     def put(self, key, content):
         self.written[key] = self.now
         return super().put(key, content)
 
     def get(self, key):
-        self.deltas["read"] += key.endswith(".delta")
+        # Deltas are downloaded in parallel, and `+=` is not atomic.
+        with self._counting:
+            self.deltas["read"] += key.endswith(".delta")
         return super().get(key)
 
     def list(self, prefix):

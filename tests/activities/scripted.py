@@ -7,6 +7,7 @@ from typing import Any
 
 from activities.support import clock
 from tests.world.addons import addon_item
+from tests.world.atomic import atomic_methods
 from tests.world.cloud import MemoryApi, MemoryCloud, MemoryMachines
 from wdrip import names
 from wdrip.clients.ecs import Instance, InstanceType, Zone
@@ -29,6 +30,7 @@ DEFINITIONS = (MASTER_SET_CRD, NODE_POOL_CRD)
 ZONES = ("cn-hangzhou-h", "cn-hangzhou-k")
 
 
+@atomic_methods
 @dataclass
 class ScriptedApi(MemoryApi):
     """Nodes, pools, pods and budgets as JSON; `changes` in order. `down`: it does not answer."""
@@ -339,6 +341,7 @@ class ScriptedApi(MemoryApi):
         self.changes.append(("event", event["metadata"]["name"], event["type"], event["message"]))
 
 
+@atomic_methods
 @dataclass
 class ScriptedMachines(MemoryMachines):
     """Machines with addresses of their own; `sold_out` holds (type, zone)."""

@@ -14,6 +14,7 @@ from pydantic import SecretStr
 
 from activities.support.clients import Clients
 from tests.world.addons import addon_item, addon_pod_item
+from tests.world.atomic import atomic_methods
 from tests.world.plenty import Plenty
 from wdrip.clients.ecs import EcsClient, Image, Instance, InstanceType, MachineDisk, Zone
 from wdrip.clients.ecs_assistant import CommandResult
@@ -125,6 +126,7 @@ class MemoryBucket:
         return f"http://100.118.0.1/{self.name}/{key}?Expires={seconds}"
 
 
+@atomic_methods
 @dataclass
 class MemoryStacks:
     """ROS: a new stack reaches `outcome` after `looks` polls."""
@@ -200,6 +202,7 @@ class MemoryStacks:
         self.looks = 2
 
 
+@atomic_methods
 @dataclass
 class MemorySecurityGroups:
     """The security groups outside stacks. Tests of their rules use the local cloud."""
@@ -220,6 +223,7 @@ class MemorySecurityGroups:
         del self.tags[group_id]
 
 
+@atomic_methods
 @dataclass
 class MemoryMachines:
     """ECS: machines that run at the second poll. Commands get `answers` in order; then all succeed."""
@@ -313,6 +317,7 @@ def answer(exit_code: int | None, output: str = "", error_code: str = "", status
     return CommandResult("i-1", status, exit_code, output, 0, error_code, "")
 
 
+@atomic_methods
 @dataclass
 class MemoryApi:
     """A cluster's API: CRDs and objects."""

@@ -2,6 +2,7 @@
 
 import os
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -111,6 +112,16 @@ def test_a_run_with_other_parameters_is_waited_for_not_overtaken(sandbox: Sandbo
     assert "starts after" in waiting.output
     gate.write_text("luck\n")
     assert "the other" in sandbox.launch(other).output
+
+
+def test_concurrent_launches_with_different_parameters_each_get_their_own_result(sandbox: Sandbox) -> None:
+    """For example, a user takes a backup while a scheduled one is running."""
+    runs = [operation(f"sleep 0.3; echo result {number}; exit {number}") for number in range(8)]
+    with ThreadPoolExecutor(len(runs)) as threads:
+        results = list(threads.map(lambda run: sandbox.launch(run, wait_seconds=50), runs))
+    assert [(result.code, result.output.splitlines()[-1]) for result in results] == [
+        (number, f"result {number}") for number in range(8)
+    ]
 
 
 def test_a_machine_with_a_full_disk_says_so_and_runs_again_once_there_is_space(sandbox: Sandbox) -> None:

@@ -53,8 +53,8 @@ start() {
         echo "ERROR: this machine's disk takes no files, so $unit did not run; free space on it"
         exit "$NO_SPACE"
     }
-    # Close the lock's descriptor, so that the unit does not inherit it.
-    systemd-run --unit="$unit" --description="wdrip $WDRIP_NAME" /bin/bash "$home/run" >/dev/null 2>&1 9>&- ||
+    # Close the locks' descriptors, so that the unit does not inherit them.
+    systemd-run --unit="$unit" --description="wdrip $WDRIP_NAME" /bin/bash "$home/run" >/dev/null 2>&1 8<&- 9>&- ||
         { echo "ERROR: systemd would not start $unit"; exit "$INTERRUPTED"; }
 }
 
@@ -79,26 +79,29 @@ needs_start() {
         [[ -e $home/told || $(($(date +%s) - $(stat -c %Y "$home/exit-code"))) -gt $REPORT_SECONDS ]]
 }
 
+# Starts this launch's run unless it exists. First waits for a unit that is stopping or has other parameters.
+#
+# Only one launcher decides at a time (lock 9). Each launcher that waits for a result shares lock 8, so that no other
+# run replaces that result before it is reported.
 settle() {
-    # Only one launcher decides at a time.
-    exec 9>"$home/lock"
+    exec 9>"$home/lock" 8<"$home"
     flock 9
-    if needs_start; then
-        await_idle
-        start
-    fi
-    exec 9>&-
-}
-
-# Waits for a unit that is stopping, or for a run with other parameters.
-await_idle() {
-    while is_running; do
+    while needs_start; do
+        if ! is_running && flock --nonblock 8; then
+            start
+            break
+        fi
         ((SECONDS < WDRIP_WAIT)) || {
             report "an earlier run of it is still running; this one starts after it"
             exit "$STILL_RUNNING"
         }
+        # Let the next launcher of the earlier run attach to it.
+        flock --unlock 9
         sleep 0.2
+        flock 9
     done
+    flock --shared 8
+    exec 9>&-
 }
 
 main() {

@@ -83,16 +83,10 @@ def measure_recording(folder: Path) -> list[Ratio]:
         before = len(cluster.stack.admin.calls("oss", "PostObject"))
         time.sleep(60 * _IDLE_MINUTES)
         uploads = len(cluster.stack.admin.calls("oss", "PostObject")) - before
-        (master,), seconds = cluster.masters(), []
-        for run in range(RUNS.get()):
-            cluster.succeed(master.instance_id, "#!/bin/bash\nsystemctl stop wdrip-recorder")
-            without = _time_writes(cluster, f"without-{run}")
-            cluster.succeed(master.instance_id, "#!/bin/bash\nsystemctl start wdrip-recorder")
-            recording.await_recorded(cluster)
-            seconds.append((_time_writes(cluster, f"with-{run}"), without))
+        seconds = repeat(partial(_compare_writes, cluster))
     return [
         Ratio("idle cluster, per minute", uploads / _IDLE_MINUTES, "allowed", 2, "uploads", 1),
-        Ratio.median(f"{_WRITES:,} writes with recording", "without", seconds, 1.11),
+        Ratio.median(f"{2 * _WRITES:,} writes with recording", "without", seconds, 1.11),
     ]
 
 
@@ -129,6 +123,18 @@ def _time_recovery(cluster: LiveCluster, base: str, *state: str) -> float:
     if json.loads(plan)["backup"]["date"] != base:
         raise RuntimeError("a newer snapshot has shortened the replay")
     return time.monotonic() - began
+
+
+def _compare_writes(cluster: LiveCluster, run: int) -> tuple[float, float]:
+    """Return the seconds of the same writes with and without the recorder."""
+    (master,) = cluster.masters()
+    # Each batch makes the cluster larger, so the batches without the recorder lie between those with it.
+    first = _time_writes(cluster, f"first-{run}")
+    cluster.succeed(master.instance_id, "#!/bin/bash\nsystemctl stop wdrip-recorder")
+    without = _time_writes(cluster, f"second-{run}") + _time_writes(cluster, f"third-{run}")
+    cluster.succeed(master.instance_id, "#!/bin/bash\nsystemctl start wdrip-recorder")
+    recording.await_recorded(cluster)
+    return first + _time_writes(cluster, f"last-{run}"), without
 
 
 def _time_writes(cluster: LiveCluster, namespace: str) -> float:

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import ExitStack
 from functools import partial
 
 from temporalio import activity
@@ -27,12 +28,14 @@ from activities.recovery.deltas import falling_back
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.records import find_backup_bucket
 from activities.support.clients import ActivityGroup
+from activities.support.parallel import run_both
 from activities.tasks import InitTask, NodeTask
 from wdrip import names
 from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.clients.errors import DeploymentSetFullError, OutOfStockError
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Verification
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import RetiredMachine
 from wdrip.models.recovery.plan import RestoredEtcd
@@ -40,7 +43,7 @@ from wdrip.nodes import backup_operations as backups
 from wdrip.nodes import operations
 from wdrip.nodes import recovery_operations as recovery
 from wdrip.nodes.launcher import NodeOperation
-from wdrip.nodes.replay import replay_changes
+from wdrip.nodes.replay import ReplayFile, replay_changes
 from wdrip.planning.facts.topology import instance_of, is_orphaned
 from wdrip.planning.masters.held import NODE_LOST
 from wdrip.store.backups import BackupStore
@@ -93,18 +96,25 @@ class RecoveryMasters(ActivityGroup):
         operation = backups.restore_etcd(
             entry, url, machine.node_name, machine.private_ip, task.attempt_id, (point or entry).revision
         )
-        output = self._run(task, operation)
-        if point is not None:
-            # The deltas are in the provider's bucket, even if the snapshot came from its second copy.
-            bucket = self._clients.bucket(task.record.provider)
-            with (
-                falling_back(bucket, task.plan, point),
-                publish_changes(bucket, entry, point.revision) as changes,
-            ):
-                if changes.transactions:
-                    output = self._run(task, replay_changes(changes, machine.private_ip))
+        output = self._restore_and_replay(task, operation, point) if point else self._run(task, operation)
         with parsing_output(f"{machine.instance_id} did not report what it restored"):
             return backups.parse_restored_etcd(output)
+
+    def _restore_and_replay(self, task: StageCall, restore: NodeOperation, point: PointInTime) -> str:
+        """Merge the deltas while the machine restores the snapshot, replay them, and return the output."""
+        # The deltas are in the provider's bucket, even if the snapshot came from its second copy.
+        bucket = self._clients.bucket(task.record.provider)
+        with ExitStack() as published:
+
+            def publish() -> ReplayFile:
+                with falling_back(bucket, task.plan, point):
+                    return published.enter_context(publish_changes(bucket, task.backup, point.revision))
+
+            output, changes = run_both(partial(self._run, task, restore), publish)
+            if not changes.transactions:
+                return output
+            with falling_back(bucket, task.plan, point):
+                return self._run(task, replay_changes(changes, task.node.machine.private_ip))
 
     @stage_activity("start_restored_control_plane")
     def start_restored_control_plane(self, task: StageCall) -> None:

@@ -8,9 +8,10 @@ line has the receive time in milliseconds, and etcd's KeyValue as JSON. A deleti
 import base64
 import hashlib
 import hmac
-import json
 import zlib
 from collections.abc import Iterable, Iterator
+
+from pydantic_core import from_json
 
 from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError
@@ -99,7 +100,7 @@ def _decompress_lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 def _parse_event(line: bytes, min_revision: int, max_revision: int) -> DeltaEvent:
     time, _, text = line.partition(b" ")
-    fields = dict(json.loads(text))
+    fields = dict(from_json(text))
     if not min_revision <= fields["mod_revision"] <= max_revision:
         raise ValueError("a revision is out of order")
     created = int(fields.get("create_revision", 0))

@@ -57,10 +57,9 @@ class NodeJoiner:
         record, machine = node.record, node.machine
         config = join_config(JoinInput(record.kubernetes_version, _identity(node), control_plane=True))
         endpoint = names.endpoint_name(record.name), record.endpoints.private
-        self._join(
-            node, operations.join_control_plane(config, machine.node_name, *endpoint, machine.private_ip)
-        )
-        Recorders(self._clients, record).install(machine.instance_id)
+        join = operations.join_control_plane(config, machine.node_name, *endpoint, machine.private_ip)
+        recorders = Recorders(self._clients, record)
+        run_both(partial(self._join, node, join), partial(recorders.install, machine.instance_id))
         return MachineSetup(self._clients, node).run_on_master(
             MachineSetup.run_after_join, optional=optional_setup
         )

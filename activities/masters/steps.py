@@ -8,7 +8,7 @@ from time import monotonic
 from temporalio import activity
 
 from activities.api.session import cluster_api
-from activities.machine.bootstrap import install_package, load_other_images
+from activities.machine.bootstrap import install_package, load_other_images, prepare_identity
 from activities.machine.etcd_members import Membership, query_masters, read_membership, run_on_voter
 from activities.machine.join import NodeJoiner
 from activities.machine.launch import read_outputs, run_master
@@ -198,7 +198,12 @@ class MasterSteps:
             await_running(self._clients.ecs(record.provider), instance_id)
             # A failed installation is not the zone's fault: the join of the machine retries it and reports.
             with suppress(PermanentError):
-                install_package(self._clients, self._node_task(task, instance_id), with_other_images=False)
+                node = self._node_task(task, instance_id)
+                # The masters then join etcd one at a time, so do now what they can do in parallel.
+                run_both(
+                    partial(install_package, self._clients, node, with_other_images=False),
+                    partial(prepare_identity, self._clients, node),
+                )
             return instance_id
 
         return run_attempt_on(task, zone_id, launch)

@@ -210,8 +210,8 @@ def test_new_master_loads_the_old_images_while_its_etcd_starts_and_not_at_its_la
     steps = masters(cloud, record)
     launch = task(record, StepKind.LAUNCH_MASTER, launches=(Launch(zone_id="cn-hangzhou-k"),))
     run(steps.launch_master, launch)
-    ((new, only, _),) = cloud.machines.commands
-    assert only == "install-package"
+    (new,) = {instance_id for instance_id, _, _ in cloud.machines.commands}
+    assert sorted(name for _, name, _ in cloud.machines.commands) == ["install-package", "prepare-identity"]
     assert outcomes(run(steps.join_etcd, task(record, StepKind.JOIN_ETCD, instance_id=new))) == [
         (new, Outcome.DONE)
     ]

@@ -52,8 +52,13 @@ def certificates_to_read(memory: Memory, machines: Sequence["MachineState"], now
             and not _was_renewed_since(memory, instance_id, certificate.read)
         )
 
-    masters = (machine.instance_id for machine in machines if machine.role == names.ROLE_MASTER)
-    return frozenset(master for master in masters if not is_current(master))
+    masters = [machine for machine in machines if machine.role == names.ROLE_MASTER]
+    if voters := {member.name for member in memory.last_members if not member.learner}:
+        # A new master has no certificates yet, and querying it would delay every pass until it has joined.
+        masters = [
+            master for master in masters if master.node_name in voters or master.instance_id in memory.joined
+        ]
+    return frozenset(master.instance_id for master in masters if not is_current(master.instance_id))
 
 
 def plan_urgent_renewal(plane: "ControlPlane") -> Act | Settled:

@@ -176,3 +176,16 @@ def test_status_warns_half_a_year_before_a_ca_expires(file: str, told: bool) -> 
     assert not expires_soon(ending(181), now)
     assert expires_soon(ending(179), now) == told
     assert ("create another cluster" in describe_expiry(ending(179), now)) == told
+
+
+def test_a_new_master_is_asked_for_its_certificates_only_once_it_is_an_etcd_voter() -> None:
+    cluster = PlannedCluster.of(1, 3)
+
+    def count_asked() -> int:
+        return len(certificates_to_read(cluster.memory, cluster.look().machines, cluster.now() + DAY))
+
+    cluster.turn()
+    assert (len(cluster.masters()), count_asked()) == (3, 1)
+    for _ in range(20):
+        cluster.turn()
+    assert count_asked() == 3

@@ -17,6 +17,7 @@ has_network() {
 }
 
 start_service() {
+    # This also reloads the unit files.
     systemctl enable --quiet wdrip-pod-network
     systemctl start wdrip-pod-network
 }
@@ -66,7 +67,6 @@ changed=$(write_file /usr/local/lib/wdrip/pod-network 755 <<<"$WDRIP_PROGRAM"
     write_file /etc/systemd/system/wdrip-pod-network.service 644 <<<"$WDRIP_UNIT"
     printf 'WDRIP_NODE_NAME=%s\nWDRIP_POD_CIDR=%s\n' "$WDRIP_NODE_NAME" "$WDRIP_POD_CIDR" |
         write_file /etc/wdrip/pod-network.env 644)
-systemctl daemon-reload
 [[ -z $changed ]] || systemctl stop wdrip-pod-network
 take_first_range
 start_service

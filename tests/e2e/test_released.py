@@ -1,4 +1,4 @@
-"""A cluster of the release 92e35f4 is rolled out to this code and back, and works on each version."""
+"""A cluster of an earlier release is rolled out to this code and back, and works on each version."""
 
 import json
 import re
@@ -12,13 +12,15 @@ from tests.contract.releases import REPOSITORY, unpack
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.host import traces
 from tests.e2e.leftovers import assert_nothing_left, machines
-from tests.e2e.live_cluster import JOINED_SECONDS
+from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster
+from tests.e2e.recording import await_recorded
 from tests.e2e.stack import Stack
 from wdrip import __version__
+from wdrip.clients.oss import Bucket
+from wdrip.store.delta_maintenance import delete_all_deltas
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(2400)]
 
-RELEASE = "92e35f4"
 CLUSTER = "released"
 
 
@@ -98,13 +100,16 @@ class Version:
         self.wdrip("status", CLUSTER, "--wait", "--timeout", "600")
 
 
-def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(own_stack, tmp_path_factory):
+@pytest.mark.parametrize(("release", "version"), [("92e35f4", "0.3.0"), ("72638737", "0.4.0")])
+def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(
+    own_stack, tmp_path_factory, release, version
+):
     stack, kubeconfig = own_stack, own_stack.home / "kubeconfig"
-    old = Version(stack, unpack(RELEASE, tmp_path_factory.mktemp("released")))
+    old = Version(stack, unpack(release, tmp_path_factory.mktemp("released")))
     new = Version(stack, REPOSITORY)
 
     with old.worker() as old_build:
-        assert old_build.startswith("0.3.0-")
+        assert old_build.startswith(f"{version}-")
         old.wdrip("rollout", "promote", "--build-id", old_build)
         old.wdrip("create", "--wait", "--config", str(ExampleConfig(stack, stack.home).write(CLUSTER)))
         old.wdrip("get", "-r", "kubeconfig", "-n", CLUSTER, "-w", str(kubeconfig))
@@ -119,6 +124,11 @@ def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(own_stack,
             new.scale_pool(kubeconfig, 1)
             assert len(machines(stack, CLUSTER)) == 2
             new.wdrip("backup", "verify", CLUSTER, "--backup", old_backup)
+            if version == "0.4.0":
+                # It stays on: the release's snapshots must work even if a user forgets to turn it off.
+                new.wdrip("backup", "policy", CLUSTER, "--set", "continuous=true")
+                new.wdrip("backup", CLUSTER)
+                await_recorded(LiveCluster(stack, kubeconfig, CLUSTER))
             new_backup = new.json("backup", CLUSTER)["date"]
             new.move_cluster(old_build, "undo")
             stack.until(lambda: new.versions()[new_build]["mayStop"], 600, "this version to be drained")
@@ -126,7 +136,7 @@ def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(own_stack,
         # The release alone reads what this code has stored, and removes the machine that it has made.
         old.wdrip("backup", "verify", CLUSTER, "--backup", new_backup)
         old.scale_pool(kubeconfig, 0)
-        old.wdrip("backup", CLUSTER)
+        old.wdrip("backup", "verify", CLUSTER, "--backup", old.json("backup", CLUSTER)["date"])
         assert len(machines(stack, CLUSTER)) == 1
         after = old.json("get", CLUSTER)
         assert (after["uid"], after["machines"][0]) == (created["uid"], created["machines"][0])
@@ -135,4 +145,6 @@ def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(own_stack,
         }
         assert "by the release" in stack.kubectl(kubeconfig, "get", "configmap", "before", "-o", "yaml")
         old.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
+    # 0.4.0 does not know the deltas, so a user has to delete them.
+    delete_all_deltas(Bucket(stack.provider), CLUSTER)
     assert_nothing_left(stack, CLUSTER)

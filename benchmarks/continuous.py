@@ -7,7 +7,7 @@ from pathlib import Path
 
 from benchmarks.clusters import running
 from benchmarks.objects import create_objects, measure_worker
-from benchmarks.ratio import RUNS, Ratio, repeat, time_call
+from benchmarks.ratio import Ratio, repeat, time_call
 from tests.e2e import recording
 from tests.e2e.live_cluster import NAME, LiveCluster
 from tests.e2e.serving import back_up
@@ -25,14 +25,16 @@ _CHANGES = 60_000
 _KEYS = 10_000
 _SECONDS = 900
 
-_CHANGE_ALL_KEYS = f"""
-for group in {{1..{_KEYS // 125}}}; do
-    head -c 48000 /dev/urandom | base64 -w 512 |
-        awk -v g=$group 'BEGIN {{ print "" }} {{ print "put /bench/" g "/" NR, $0 }} END {{ print "\\n" }}' |
-        etcdctl txn >/dev/null
-done
+_CHANGE_ALL_KEYS = r"""
+paste <(printf /bench/%05d {1..10000} | base64 -w 16) \
+    <(head -c $((387 * 10000)) /dev/urandom | base64 -w 0 | base64 -w 688) |
+    awk '{ printf "{\"request_put\":{\"key\":\"%s\",\"value\":\"%s\"}}%s", $1, $2, NR % 125 ? "," : "\n" }' |
+    sed 's/.*/{"success":[&]}/' | split --lines=1 --numeric-suffixes - /tmp/transaction-
+curl --silent --show-error --cacert ca.crt --cert server.crt --key server.key --request POST \
+    --header Expect: --upload-file '/tmp/transaction-[00-79]' https://127.0.0.1:2379/v3/kv/txn >/tmp/responses
+[[ $(grep -o '"succeeded": *true' /tmp/responses | wc -l) == 80 ]]
 """
-"""Writes 512 random characters to each key, 125 keys at a time. The API server would take too long."""
+"""Writes 516 random characters to each of _KEYS keys, 125 at a time. The API server would take too long."""
 
 
 def measure_loss(folder: Path) -> list[Ratio]:
@@ -58,11 +60,17 @@ def measure_replay(folder: Path) -> list[Ratio]:
         recoveries = repeat(lambda _: _compare_recoveries(cluster))
         cluster.await_healthy(1)
         base = recording.start_recording(cluster)
-        times = [_change(cluster, count) for count in (_CHANGES, 9 * _CHANGES)]
+        times = []
+        for count in (_CHANGES, 9 * _CHANGES):
+            _change(cluster, count)
+            # Each run needs its own revision: the sandbox would answer a repeated request from its cache.
+            times.append(repeat(lambda _: recording.await_recorded(cluster)))
         recording.await_recorded(cluster)
         _open(cluster, base, "--backup", base)
-        calls = [partial(_open, cluster, base, "--at", at) for at in times]
-        runs = [[measure_worker(cluster, call) for call in calls] for _ in range(RUNS.get())]
+        runs = [
+            [measure_worker(cluster, partial(_open, cluster, base, "--at", at)) for at in pair]
+            for pair in zip(*times, strict=True)
+        ]
     opened = [(large[0], small[0]) for small, large in runs]
     # In later runs, the worker may still hold the memory of the large replay.
     small, large = runs[0]

@@ -65,7 +65,8 @@ def measure(folder: Path) -> list[Ratio]:
 def _time_both(folder: Path) -> tuple[_Seconds, _Seconds, float]:
     """Return the times with and without wdrip, and the seconds from the edit until wdrip's first step."""
     bare = _measure_baseline(folder / "bare")
-    with running(folder) as cluster:
+    # A scheduled backup and its drill would fall into some runs only. The backups before each join remain.
+    with running(folder, "backup: {intervalSeconds: 86400}\n") as cluster:
         own, reaction = _measure(cluster)
     return own, bare, reaction
 

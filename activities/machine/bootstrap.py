@@ -103,10 +103,11 @@ def _await_data_disks(ecs: EcsClient, machine: MachineRecord) -> list[MachineDis
     )
 
 
-def install_package(clients: Clients, task: NodeTask, *, with_other_images: bool = True) -> None:
+def install_package(clients: Clients, task: NodeTask, *, wait_for_images: bool = True) -> None:
     """Fetch, verify and install the cluster's software package, and the images of its add-ons.
 
-    with_other_images: False if the caller runs `load_other_images` before the machine becomes a Node.
+    wait_for_images: False returns once the binaries are installed. The caller must then call this again
+        before the machine becomes a Node.
     """
     record = task.record
     is_worker = task.machine.role == names.ROLE_WORKER
@@ -125,16 +126,18 @@ def install_package(clients: Clients, task: NodeTask, *, with_other_images: bool
         image_repository(record.config),
         control_plane=not is_worker,
     )
+    if not wait_for_images:
+        run(clients, task, operations.until_binaries_installed(operation))
+        return
     run(clients, task, operation)
     if older_package is not None:
         # kubeadm must have the version that kubeadm-config names; the kubelet may be older.
         load_images(clients, task, find_trusted_package(clients, record), with_kubeadm=True)
-    if with_other_images:
-        load_other_images(clients, task)
+    _load_other_images(clients, task)
     install_addons(clients, task, addons)
 
 
-def load_other_images(clients: Clients, task: NodeTask) -> None:
+def _load_other_images(clients: Clients, task: NodeTask) -> None:
     """During an upgrade, load the add-on images of the Kubernetes version that the machine does not run."""
     record = task.record
     installed = record.worker_software if task.machine.role == names.ROLE_WORKER else None

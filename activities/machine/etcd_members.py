@@ -118,18 +118,21 @@ def query_masters(
         several_leaders.append(has_several_leaders(result.output))
         return read_report(result.output)
 
-    asked_first = masters if at_once else masters[:1]
-    answers = run_parallel([partial(query, machine) for machine in asked_first], MAX_PARALLEL_QUERIES)
+    def query_all(chosen: Sequence[MachineState]) -> dict[str, tuple[EtcdMember, ...] | None]:
+        answers = run_parallel([partial(query, machine) for machine in chosen], MAX_PARALLEL_QUERIES)
+        return dict(zip((machine.instance_id for machine in chosen), answers, strict=True))
+
+    first = masters if at_once else masters[:1]
+    reports = query_all([machine for machine in masters if machine in first or machine.instance_id in also])
     once_joined = [machine for machine in masters if machine.instance_id in joined]
-    ask_all = not _is_conclusive(answers, once_joined) or any(several_leaders)
-    others = [machine for machine in masters[len(asked_first) :] if ask_all or machine.instance_id in also]
-    answers += run_parallel([partial(query, machine) for machine in others], MAX_PARALLEL_QUERIES)
-    reports = dict(zip((machine.instance_id for machine in (*asked_first, *others)), answers, strict=True))
+    is_conclusive = _is_conclusive([reports[machine.instance_id] for machine in first], once_joined)
+    if not is_conclusive or any(several_leaders):
+        reports |= query_all([machine for machine in masters if machine.instance_id not in reports])
     responded = tuple(sorted(responding))
     refused = refusals[0] if refusals else ""
     if split := describe_split(reports):
         return MasterReports(None, responded, certificates, refused, split=split)
-    members = choose_report(answers)
+    members = choose_report(list(reports.values()))
     if members is not None:
         members = _mark_lost_data(ecs, members, masters)
     return MasterReports(members, responded, certificates, refused, describe_disagreement(reports))

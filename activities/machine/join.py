@@ -26,16 +26,16 @@ class NodeJoiner:
     def __init__(self, clients: Clients) -> None:
         self._clients = clients
 
-    def prepare(self, node: NodeTask, secrets_key: str = "", *, with_other_images: bool = True) -> None:
+    def prepare(self, node: NodeTask, secrets_key: str = "", *, wait_for_images: bool = True) -> None:
         """Install the software and send the keys of the machine's role.
 
         secrets_key: the bucket key of the secrets to send; empty for the cluster's own.
-        with_other_images: see `bootstrap.install_package`.
+        wait_for_images: see `bootstrap.install_package`.
         """
         # First, because both the images and the kubelet's keys may belong on a data disk.
         bootstrap.prepare_disks(self._clients, node)
         run_both(
-            partial(bootstrap.install_package, self._clients, node, with_other_images=with_other_images),
+            partial(bootstrap.install_package, self._clients, node, wait_for_images=wait_for_images),
             partial(self._hand_over, node, secrets_key),
         )
 

@@ -8,7 +8,7 @@ from time import monotonic
 from temporalio import activity
 
 from activities.api.session import cluster_api
-from activities.machine.bootstrap import install_package, load_other_images, prepare_identity
+from activities.machine.bootstrap import install_package, prepare_identity
 from activities.machine.etcd_members import Membership, query_masters, read_membership, run_on_voter
 from activities.machine.join import NodeJoiner
 from activities.machine.launch import read_outputs, run_master
@@ -59,7 +59,7 @@ class MasterSteps:
 
     @step_activity("launch_master")
     def launch_master(self, task: StepCall) -> StepResult:
-        """Launch master machines in parallel and install the software. Returns one attempt per zone, which
+        """Launch master machines in parallel and install the binaries. Returns one attempt per zone, which
         has failed unless the zone provided all requested machines."""
         launches = task.act.target.launches
         calls = [partial(self._launch, task, index, launch.zone_id) for index, launch in enumerate(launches)]
@@ -74,13 +74,15 @@ class MasterSteps:
     def join_etcd(self, task: StepCall) -> str:
         """Install the software, send the secrets, add the machine to etcd as a learner, and start etcd."""
         node = self._node_task(task, task.act.target.instance_id)
-        self._joiner.prepare(node, with_other_images=False)
+        # A user's commands may restart containerd, which would interrupt the import of the images.
+        self._joiner.prepare(node, wait_for_images=task.record.config.node_setup.all is not None)
         optional = node.machine.instance_id in task.act.target.optional_setup
         note = MachineSetup(self._clients, node).run_on_master(
             MachineSetup.run_before_join, optional=optional
         )
-        # Load the images while etcd starts: etcd needs none of them, and mostly waits.
-        run_both(partial(self._start_learner, task, node), partial(load_other_images, self._clients, node))
+        # Load the images while etcd starts: etcd needs none of them, and mostly waits. They must be loaded
+        # before the promotion, because a voter whose disk fills up could cost the quorum.
+        run_both(partial(self._start_learner, task, node), partial(install_package, self._clients, node))
         return note
 
     def _start_learner(self, task: StepCall, node: NodeTask) -> None:
@@ -201,7 +203,7 @@ class MasterSteps:
                 node = self._node_task(task, instance_id)
                 # The masters then join etcd one at a time, so do now what they can do in parallel.
                 run_both(
-                    partial(install_package, self._clients, node, with_other_images=False),
+                    partial(install_package, self._clients, node, wait_for_images=False),
                     partial(prepare_identity, self._clients, node),
                 )
             return instance_id

@@ -76,6 +76,9 @@ class NodeOperation:
     under /run. Not part of the digest, so a command with a fresh URL is still the same operation."""
     caches_success: bool = True
     """True if a later launch with the same digest returns the earlier success instead of running again."""
+    milestone: str = ""
+    """If set, a launch succeeds as soon as the log contains this text, and the script keeps running. A later
+    launch without it waits for the end of the same run."""
 
     @property
     def digest(self) -> str:
@@ -100,6 +103,7 @@ def launch(operation: NodeOperation, wait_seconds: int) -> str:
             "DIGEST": operation.digest,
             "WAIT": str(wait_seconds),
             "KEEPS_SUCCESS": "yes" if operation.caches_success else "no",
+            "MILESTONE": operation.milestone,
         }
     )
     private = "".join(

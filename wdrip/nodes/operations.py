@@ -3,6 +3,7 @@
 import ipaddress
 import re
 from collections.abc import Iterable
+from dataclasses import replace
 from types import MappingProxyType
 
 from wdrip.nodes.launcher import NodeOperation, read_unit, render, render_standalone
@@ -80,6 +81,11 @@ def install_package(
         parts=("fetch", "capabilities", "requirements", "snapshotter"),
         url=url,
     )
+
+
+def until_binaries_installed(install: NodeOperation) -> NodeOperation:
+    """Return an `install_package` whose launch does not wait for the import of the container images."""
+    return replace(install, milestone="importing the container images")
 
 
 def install_addon(url: str, sha256: str, image: str) -> NodeOperation:

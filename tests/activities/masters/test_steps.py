@@ -312,3 +312,19 @@ def test_backends_are_unknown_during_a_stack_update(
     status: str, parameters: dict[str, str], expected: tuple[str, ...] | None
 ) -> None:
     assert get_backends(Stack("s", "n", status, "", {}, {}, parameters)) == expected
+
+
+def test_the_launch_does_not_wait_for_the_images_but_the_etcd_join_does(
+    cloud: ScriptedCloud, run: Run, record: ClusterRecord
+) -> None:
+    def waits_for_images() -> list[bool]:
+        commands = cloud.machines.commands
+        return ["WDRIP_MILESTONE=''" in script for _, name, script in commands if name == "install-package"]
+
+    steps = masters(cloud, record)
+    run(
+        steps.launch_master, task(record, StepKind.LAUNCH_MASTER, launches=(Launch(zone_id="cn-hangzhou-k"),))
+    )
+    assert waits_for_images() == [False]
+    run(steps.join_etcd, task(record, StepKind.JOIN_ETCD, instance_id=cloud.machines.commands[0][0]))
+    assert waits_for_images() == [False, False, True]

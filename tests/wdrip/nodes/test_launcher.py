@@ -3,12 +3,14 @@
 import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.nodes.launcher import ExitCode, NodeOperation, launch
+from wdrip.nodes.operations import install_package, until_binaries_installed
 
 
 def operation(script: str, **more: object) -> NodeOperation:
@@ -63,6 +65,22 @@ def test_a_long_run_is_found_again(sandbox: Sandbox) -> None:
     assert second.code == 0
     assert "ended with luck" in second.output
     assert sandbox.starts(long) == 1
+
+
+def test_a_launch_returns_at_its_milestone_and_a_later_one_reports_the_end(sandbox: Sandbox) -> None:
+    long, gate = start_gated(sandbox)
+    assert sandbox.launch(replace(long, milestone="ended"), wait_seconds=1).code == ExitCode.STILL_RUNNING
+    assert sandbox.launch(replace(long, milestone="begun"), wait_seconds=1).code == 0
+    gate.write_text("luck\n")
+    assert sandbox.launch(long).output.endswith("ended with luck\n")
+    assert sandbox.starts(long) == 1
+
+
+def test_the_installation_logs_its_milestone() -> None:
+    install = until_binaries_installed(
+        install_package("https://oss.test/package", "0" * 64, "v1.37.3", "acs")
+    )
+    assert f'say "{install.milestone}"' in install.script
 
 
 def test_old_unreported_result_is_not_returned(sandbox: Sandbox) -> None:

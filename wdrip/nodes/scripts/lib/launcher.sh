@@ -1,7 +1,7 @@
 #!/bin/bash
 # Runs one operation as a systemd unit, or finds its run, waits a while and reports its state.
-# WDRIP_NAME, WDRIP_DIGEST, WDRIP_WAIT, WDRIP_KEEPS_SUCCESS come before this text; after it, the functions
-# write_script and write_private and the call of main.
+# WDRIP_NAME, WDRIP_DIGEST, WDRIP_WAIT, WDRIP_KEEPS_SUCCESS and WDRIP_MILESTONE come before this text; after it, the
+# functions write_script and write_private and the call of main.
 set -euo pipefail
 umask 077
 
@@ -113,6 +113,10 @@ main() {
         if ((polls % 10 == 4 || SECONDS >= WDRIP_WAIT)) && ! is_running && ! exit_code >/dev/null; then
             report "killed from outside before it finished"
             exit "$INTERRUPTED"
+        fi
+        if [[ -n $WDRIP_MILESTONE && $(<"$home/log") == *"$WDRIP_MILESTONE"* ]]; then
+            report "continues in the background"
+            exit 0
         fi
         if ((SECONDS >= WDRIP_WAIT)); then
             report "still running"

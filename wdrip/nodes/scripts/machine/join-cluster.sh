@@ -112,8 +112,13 @@ join_and_register() {
 # Restarts a master's kubelet once its own API server is ready, and fails before that. Since 1.33 the kubelet uses that
 # server, and its backoff from the wait would delay the registration and pods by up to half a minute.
 end_kubelet_back_off() {
-    grep -qsF "server: https://$WDRIP_IP:6443" /etc/kubernetes/kubelet.conf &&
-        own_api_server_is_ready >/dev/null 2>&1 && systemctl restart kubelet
+    local status
+    grep -qsF "server: https://$WDRIP_IP:6443" /etc/kubernetes/kubelet.conf || return
+    # kubectl would take CPU from the starting server, so it runs only if the server may be ready. curl exits with 7
+    # if nothing listens yet.
+    status=$(curl --silent --cacert "$ca" --noproxy '*' --max-time 10 --output /dev/null --write-out '%{http_code}' \
+        "https://$WDRIP_IP:6443/readyz") || (($? != 7)) || return
+    [[ $status != 500 ]] && own_api_server_is_ready >/dev/null 2>&1 && systemctl restart kubelet
 }
 
 # Waits for the join, but fails early if admission denies the kubelet or a component rejects one of its arguments.

@@ -11,12 +11,13 @@ node() {
     kubectl --kubeconfig "$kubeconfig" get node "$WDRIP_NODE_NAME" --output "jsonpath=$1"
 }
 
+# Sets `range`.
 has_network() {
-    local range
     range=$(node '{.spec.podCIDR}') && [[ -n $range ]] && grep -q "\"$range\"" "$network"
 }
 
 start_service() {
+    [[ $(systemctl is-active wdrip-pod-network || true) != active ]] || return 0
     # This also reloads the unit files.
     systemctl enable --quiet wdrip-pod-network
     systemctl start wdrip-pod-network
@@ -79,4 +80,4 @@ wait_until "$WDRIP_SECONDS" "the node to have its pod range, and the network to 
     fail "$NOT_IN_TIME" "the node $WDRIP_NODE_NAME has no podCIDR; is the controller manager running?"
 }
 wait
-say "pods of $WDRIP_NODE_NAME get addresses from $(node '{.spec.podCIDR}')"
+say "pods of $WDRIP_NODE_NAME get addresses from $range"

@@ -110,10 +110,18 @@ def test_a_machine_whose_containerd_has_no_cri_does_not_join_and_names_the_files
 
 
 @pytest.mark.parametrize(
-    ("server", "is_ready", "restarts"), [(OWN, True, 1), (OWN, False, 0), ("api.wdrip", True, 0)]
+    ("server", "curl", "is_ready", "restarts"),
+    [
+        (OWN, "echo 200", True, 1),
+        (OWN, "echo 401", False, 0),
+        (OWN, "echo 000; exit 35", True, 1),
+        (OWN, "echo 000; exit 7", True, 0),
+        (OWN, "echo 500", True, 0),
+        ("api.wdrip", "echo 200", True, 0),
+    ],
 )
 def test_a_kubelet_that_uses_its_own_api_server_is_restarted_once_that_is_ready(
-    machine, server, is_ready, restarts
+    machine, server, curl, is_ready, restarts
 ):
     """kubeadm outlasts two more polls and then fails, so the API server never changes its state."""
     kubeadm = f"""#!/bin/bash
@@ -125,6 +133,7 @@ echo 'error: the end'
 exit 1
 """
     machine.program("kubeadm", kubeadm)
+    machine.program("curl", f"#!/bin/bash\n{curl}\n")
     machine.program("kubectl", f"#!/bin/bash\n{str(is_ready).lower()}\n")
     systemctl = machine.path("/usr/local/sbin/systemctl").read_text()
     machine.program("systemctl", systemctl.replace("\n", '\necho "$*" >>/run/calls\n', 1))

@@ -78,7 +78,7 @@ def _promote(plane: ControlPlane, master: Master, learner: EtcdMember) -> Act | 
     if lag or not is_healthy:
         state = f"catching up: {lag}" if is_healthy else "not healthy"
         return Wait(message=f"learner {master.id} is {state}", until=until)
-    if plane.count_failures(master.id, StepKind.JOIN_ETCD):
+    if not _has_completed_etcd_join(plane, master):
         return _complete_join(plane, master)
     projected = plane.project_change(ChangeKind.PROMOTE, learner.id)
     if not projected.safe:
@@ -89,8 +89,15 @@ def _promote(plane: ControlPlane, master: Master, learner: EtcdMember) -> Act | 
     )
 
 
+def _has_completed_etcd_join(plane: ControlPlane, master: Master) -> bool:
+    """True if JoinEtcd has succeeded on the master's present system disk, so that its images are imported."""
+    # An interrupted step records no attempt, although it may have started the learner.
+    last = plane.memory.last(master.id, StepKind.JOIN_ETCD, StepKind.REPLACE_SYSTEM_DISK)
+    return last is not None and last.step is StepKind.JOIN_ETCD and last.outcome is Outcome.DONE
+
+
 def _complete_join(plane: ControlPlane, master: Master) -> Act | Wait:
-    """Retry a join that failed after etcd started (e.g. on a full disk), or finally remove the learner."""
+    """Retry a join that failed or was interrupted after etcd started, or finally remove the learner."""
     if plane.has_given_up(master.id, StepKind.JOIN_ETCD):
         return _remove_learner(
             plane, master, f"cannot join: {plane.last_error(master.id, StepKind.JOIN_ETCD)}"

@@ -428,3 +428,13 @@ def test_learner_whose_join_has_failed_does_not_vote_until_a_join_succeeds(failu
     steps = [step for step in cluster.steps() if step is not StepKind.BACK_UP]
     joins = [StepKind.JOIN_ETCD] * max(failures, 2)
     assert steps[1 : len(joins) + 2] == [*joins, then]
+
+
+def test_learner_whose_join_was_interrupted_does_not_vote_until_the_join_is_repeated():
+    cluster = PlannedCluster.of(1, 2)
+    while StepKind.JOIN_ETCD not in cluster.steps():
+        cluster.turn()
+    cluster.memory = cluster.memory.model_copy(update={"attempts": cluster.memory.attempts[:-1]})
+    assert_converges(cluster)
+    steps = [step for step in cluster.steps() if step is not StepKind.BACK_UP]
+    assert steps[1:4] == [StepKind.JOIN_ETCD, StepKind.JOIN_ETCD, StepKind.PROMOTE_MEMBER]

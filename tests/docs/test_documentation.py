@@ -107,7 +107,7 @@ def test_both_readmes_have_the_same_commands_and_figures() -> None:
     assert figures.findall(english) == figures.findall(chinese) != []
     benchmarks = (_ROOT / "docs/development/benchmarks.md").read_text(encoding="utf-8")
     for seconds, ratio in figures.findall(english):
-        assert re.search(rf"\| {seconds} s \|.*\| {ratio} [|(]", benchmarks), (seconds, ratio)
+        assert re.search(rf"\| {seconds} s \|.*\| {ratio} \|", benchmarks), (seconds, ratio)
 
 
 def test_the_installation_pages_files_are_valid() -> None:

@@ -49,7 +49,7 @@ def assess_recording(timeline: Timeline, policy: BackupPolicy | None, now: datet
 
 
 def needs_snapshot(timeline: Timeline, policy: BackupPolicy, now: datetime) -> bool:
-    """True if a snapshot must not wait for the schedule. It ends a gap, and starts a stopped recorder."""
+    """True if a snapshot is needed now: to start or restart recording, end a gap, or shorten the replay."""
     if not policy.continuous or not timeline.snapshots:
         return False
     newest, last = timeline.snapshots[0], _find_last_progress(timeline)
@@ -112,7 +112,7 @@ def _find_problem(timeline: Timeline, now: datetime) -> tuple[str, str]:
 
 
 def _find_bad_deltas(timeline: Timeline) -> tuple[str, str]:
-    """Return the reason and message if a drill or a split shows that deltas may be wrong."""
+    """Return (reason, message) if a drill or an etcd split makes the deltas suspect; else empty strings."""
     if doubted := find_doubt(timeline.snapshots, timeline.snapshots[0].history):
         return Reason.RECORDING_BAD, doubted.delta_doubt
     proof = next((entry.delta_proof for entry in timeline.snapshots if entry.delta_proof), None)
@@ -138,7 +138,7 @@ def plan_delta_retention(
 ) -> DeltaRetention:
     """Plan which snapshots and deltas to retain. in_use: dates of snapshots whose deltas may be read now.
 
-    If the limits are exceeded, the oldest bases and their deltas are given up, which shortens the range.
+    If the limits are exceeded, the oldest bases and their deltas expire early, which shortens the range.
     """
     cutoff = now - policy.recovery_window
     wanted = _list_wanted_dates(timeline, cutoff, policy.recovery_window)
@@ -146,7 +146,7 @@ def plan_delta_retention(
     bases = _take_bases_within_limits(timeline, candidates)
     used = [entry for entry in timeline.snapshots if entry.date in in_use]
     expired = _find_expired_revisions(timeline, candidates, [*bases, *used])
-    # Retain the snapshot that records a doubt: nothing else keeps a recovery from replaying those deltas.
+    # Retain the snapshot that marks the deltas as suspect, or a recovery would replay them.
     if bases and (doubted := find_doubt(timeline.snapshots, bases[0].history)):
         bases.append(doubted)
     return DeltaRetention(frozenset(base.date for base in bases), expired, cutoff)
@@ -156,7 +156,7 @@ def _list_wanted_dates(timeline: Timeline, cutoff: datetime, window: timedelta) 
     """Return the dates of the snapshots that would be retained if there were no limits."""
     bases = list(_select_bases(timeline, cutoff, window))
     wanted = {base.date for base in bases}
-    # The newest snapshot with a doubt carries the warning for the times of its history's earlier bases.
+    # Retain the newest snapshot that marks a history's deltas as suspect, if it has an older base.
     doubts = {entry.history: entry.date for entry in reversed(timeline.snapshots) if entry.delta_doubt}
     wanted |= {doubts[base.history] for base in bases if base.date < doubts.get(base.history, "")}
     recent = [entry for entry in timeline.snapshots if entry.uploaded_at > cutoff]
@@ -195,7 +195,10 @@ def _find_expired_revisions(
 
 
 def _select_bases(timeline: Timeline, cutoff: datetime, window: timedelta) -> Iterator[BackupEntry]:
-    """Yield the first snapshot of each chain, of each part of the window, and of new versions or keys."""
+    """Yield the snapshots from which deltas are replayed to reach any time in the recovery window.
+
+    These are the first snapshot of each chain, of each part of the window, and after each change of settings.
+    """
     seconds = (window / BASES_PER_WINDOW).total_seconds()
     for chain in timeline.chains:
         groups = groupby(

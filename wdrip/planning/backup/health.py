@@ -116,7 +116,7 @@ def uncopied_since(index: BackupIndex) -> datetime | None:
         return None
     oldest_pending, copy = pending[-1]
     has_earlier_copy = len(pending) < len(copies)
-    # Without one, even older uncopied backups may have expired, and only `due_since` accounts for them.
+    # If no backup has a copy, older uncopied ones may have expired. Only `due_since` accounts for them.
     return oldest_pending.taken_at if has_earlier_copy else copy.due_since
 
 

@@ -41,15 +41,15 @@ def build_backup_spec(cluster: str, policy: BackupPolicy) -> BackupSpec:
 
     The offset is any part of an interval, or a second within the minute of a cron expression.
     """
-    shift = int.from_bytes(hashlib.sha256(cluster.encode()).digest()[:8], "big")
+    name_hash = int.from_bytes(hashlib.sha256(cluster.encode()).digest()[:8], "big")
     retention = f"keeps {policy.keep}" + "".join(
         f", {count} {tier}" for tier, count in policy.tiers.model_dump().items() if count
     )
     if policy.cron is not None:
-        crons = tuple(f"{shift % 60} {fields} *" for fields in Cron(policy.cron).schedules)
+        crons = tuple(f"{name_hash % 60} {fields} *" for fields in Cron(policy.cron).schedules)
         note = f"Backs up {cluster} at `{policy.cron}`; {retention}"
         return BackupSpec(None, crons, timedelta(), CATCH_UP, note)
-    offset = timedelta(seconds=shift % policy.interval_seconds)
+    offset = timedelta(seconds=name_hash % policy.interval_seconds)
     note = f"Backs up {cluster} every {format_duration(policy.interval)}; {retention}"
     return BackupSpec(policy.interval, (), offset, CATCH_UP, note)
 

@@ -67,7 +67,7 @@ class Chain:
 
     @property
     def ranges(self) -> list[Range]:
-        """Its periods, without those in which a master's clock was wrong."""
+        """The chain's recoverable periods, without those in which the recording master's clock was wrong."""
         # A snapshot has the state of some time between `taken_at` and `uploaded_at`.
         earliest = self.bases[0].uploaded_at
         ranges = []
@@ -81,7 +81,7 @@ class Chain:
         return ranges
 
     def point_at(self, revision: int, time: datetime, warning: str = "") -> PointInTime:
-        """Return the point of one of its revisions, based on the last snapshot before it."""
+        """Return the recovery point for a revision, based on the last snapshot at or before it."""
         base = next(base for base in reversed(self.bases) if base.revision <= revision)
         return PointInTime(
             date=base.date,
@@ -124,11 +124,13 @@ class Timeline:
 
     def find_chain(self, history: str, revision: int) -> Chain | None:
         """Return the chain from which this revision can be recovered, if any."""
-        own = (chain for chain in self.chains if chain.history == history)
-        return next((chain for chain in own if chain.first_revision <= revision <= chain.last_revision), None)
+        chains = (chain for chain in self.chains if chain.history == history)
+        return next(
+            (chain for chain in chains if chain.first_revision <= revision <= chain.last_revision), None
+        )
 
     def list_after(self, history: str, revision: int) -> list[Span]:
-        """Return the spans, damaged or not, that have later revisions of this history."""
+        """Return the history's spans, damaged or not, that contain revisions after this one."""
         spans = (*self.spans, *self.damaged)
         return [span for span in spans if span.history == history and span.last_revision > revision]
 
@@ -146,9 +148,9 @@ def format_time(time: datetime) -> str:
 
 
 def find_doubt(snapshots: Iterable[BackupEntry], history: str) -> BackupEntry | None:
-    """Return the snapshot with a `delta_doubt` about this history, unless a later drill found a match.
+    """Return the newest snapshot that marks this history's deltas as possibly wrong.
 
-    snapshots: newest first.
+    Returns None if there is none, or if a later drill has verified the deltas. snapshots: newest first.
     """
     for entry in (entry for entry in snapshots if entry.history == history):
         if entry.delta_doubt:
@@ -160,7 +162,7 @@ def find_doubt(snapshots: Iterable[BackupEntry], history: str) -> BackupEntry | 
 
 def with_doubt(point: PointInTime, snapshots: Sequence[BackupEntry]) -> PointInTime:
     """Return the point, with a warning if its deltas may be wrong. snapshots: newest first."""
-    # A drill's match says nothing about the times before the deltas that it replayed.
+    # A successful drill clears the warning only if it replayed from this point's snapshot or an older one.
     relevant = (
         entry
         for entry in snapshots
@@ -187,9 +189,9 @@ def group_consecutive(spans: Iterable[Span]) -> list[list[Span]]:
 def place_deltas(
     deltas: Iterable[Delta], previous: Span | None, following: Span | None, snapshots: Sequence[BackupEntry]
 ) -> list[Span]:
-    """Return the spans that unrecorded deltas of one history add between two recorded ones.
+    """Convert deltas that no manifest lists yet into spans between `previous` and `following`.
 
-    Revisions that are recorded already are left out, so a new delta can never replace them.
+    The deltas are of one history. Revisions that those two spans cover are left out, and so never replaced.
     """
     spans = []
     for delta in _order_deltas(deltas, previous.last_revision if previous else 0):
@@ -197,18 +199,18 @@ def place_deltas(
         last = min(delta.last_revision, following.first_revision - 1) if following else delta.last_revision
         if first > last:
             continue
-        timed = _is_clock_right(delta, previous, snapshots)
-        end = delta.ended_at if timed else delta.uploaded_at
+        clock_ok = _is_clock_right(delta, previous, snapshots)
+        end = delta.ended_at if clock_ok else delta.uploaded_at
         end = min(end, following.end) if following else end
         # The first delta after a correction of the clock began while it was still wrong.
-        start = min(delta.started_at, end) if timed and (previous is None or previous.timed) else end
-        previous = Span(delta.key, delta.history, first, last, start, end, delta.size, timed)
+        start = min(delta.started_at, end) if clock_ok and (previous is None or previous.timed) else end
+        previous = Span(delta.key, delta.history, first, last, start, end, delta.size, clock_ok)
         spans.append(previous)
     return spans
 
 
 def _order_deltas(deltas: Iterable[Delta], revision: int) -> Iterator[Delta]:
-    """Yield the deltas from this revision on. Of those that leave no gap, the one that ended first is next.
+    """Yield the deltas in replay order from `revision`. If several could be next, take the earliest to end.
 
     A recorder that takes over repeats several deltas of the previous one, with later times.
     """
@@ -287,7 +289,7 @@ def locate_time(timeline: Timeline, at: datetime, now: datetime) -> Chain:
 
 
 def _explain(timeline: Timeline, at: datetime, now: datetime) -> str:
-    """Say why a time is in no range."""
+    """Return why a time cannot be recovered, as the end of a sentence, e.g. `is in the future`."""
     if at > now:
         return "is in the future"
     if any(chain.bases[0].uploaded_at <= at <= chain.end for chain in timeline.chains):

@@ -65,7 +65,10 @@ def are_workers_old(record: ClusterRecord, rollback: WayBack, machines: Iterable
 
 
 def template_of(record: ClusterRecord, rollback: WayBack, release: Release) -> Template:
-    """Return the masters' template for the upgrade's old or new release, keeping later config changes."""
+    """Return the masters' template for the upgrade's old or new release.
+
+    Configuration changes that were made after the upgrade are preserved.
+    """
     other = rollback.new if release is rollback.old else rollback.old
     present, start, end = (
         config.model_dump(mode="json", by_alias=True)

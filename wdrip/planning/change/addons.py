@@ -79,7 +79,7 @@ def with_images_of(
 
 
 def describe_rollout(workload: Mapping[str, Any]) -> tuple[int, str] | None:
-    """Return the number of a DaemonSet's or Deployment's updated pods, and its progress (empty when done).
+    """Return (updated pods, progress message) of a DaemonSet or Deployment. The message is empty when done.
 
     Returns None if no rollout will happen: a user has paused it, scaled it to zero or chosen `OnDelete`.
     """

@@ -167,12 +167,12 @@ def _require_bundled_versions(package: PackageEntry, changed: dict[str, str], *,
     Unless `exact`, only etcd's minor version must match, as in a create.
     """
     for name, version in changed.items():
-        wanted, bundled = _bare(version), _bare(getattr(Versions.of_package(package), name))
-        if wanted == bundled:
+        requested, bundled = _bare(version), _bare(getattr(Versions.of_package(package), name))
+        if requested == bundled:
             continue
-        if exact or (name == "etcd" and minor(wanted) != minor(bundled)):
+        if exact or (name == "etcd" and minor(requested) != minor(bundled)):
             problem = (
-                f"{wanted} was requested, and the package of {package.versions.kubernetes} has {bundled}"
+                f"{requested} was requested, and the package of {package.versions.kubernetes} has {bundled}"
             )
             raise InvalidInput(f"{name}.version", problem, f"write {bundled}, or leave the field as it was")
 
@@ -217,12 +217,12 @@ def _missing_etcd_error(cluster: str, running: Versions, goal: str) -> InvalidIn
     """Return the error that names the next etcd version on the way to `goal`, which no package has."""
     major, number = minor(running.etcd)
     next_minor = _ETCD_BEFORE_NEXT_MINOR.get((major, number + 1), f"{major}.{number + 1}.0")
-    needed = next_minor if _may_join(running.etcd, next_minor) else _ETCD_BEFORE_NEXT_MINOR[major, number]
+    next_etcd = next_minor if _may_join(running.etcd, next_minor) else _ETCD_BEFORE_NEXT_MINOR[major, number]
     kubernetes = _bare(running.kubernetes)
-    can_be_built = minor(needed) >= _OLDEST_BUILT_ETCD and minor(kubernetes) in map(minor, BUILT_MINORS)
+    can_be_built = minor(next_etcd) >= _OLDEST_BUILT_ETCD and minor(kubernetes) in map(minor, BUILT_MINORS)
     return InvalidInput(
         "etcd.version",
-        f"etcd {_bare(running.etcd)} must be upgraded to {needed} or a later patch before {goal}, and no "
+        f"etcd {_bare(running.etcd)} must be upgraded to {next_etcd} or a later patch before {goal}, and no "
         f"package of Kubernetes {kubernetes} has such an etcd",
         f"run {_build_command(kubernetes)}" if can_be_built else _suggest_migration(cluster),
     )

@@ -191,6 +191,7 @@ def _list_values(config: ClusterConfig) -> dict[str, object]:
 
 
 def _flatten(prefix: str, document: Mapping[str, object]) -> Iterator[tuple[str, object]]:
+    """Yield (dotted path, value) for each leaf of a nested document."""
     for key, value in document.items():
         if isinstance(value, dict) and value:
             yield from _flatten(f"{prefix}{key}.", value)

@@ -125,7 +125,7 @@ def require_room_for_tags(tags: Collection[str], objects: StoredObjects | None) 
 
 
 def require_used_setups(present: NodeSetup, desired: NodeSetup, objects: StoredObjects | None) -> None:
-    """Raise InvalidInput if a change removes a set-up that a pool names."""
+    """Raise InvalidInput if a change removes an entry of `nodeSetup.named` that a NodePool still uses."""
     for name, spec in list_pools(objects):
         if spec.setup in present.named and spec.setup not in desired.named:
             problem = f"cannot be removed, because NodePool {name} uses it"

@@ -60,7 +60,7 @@ def _arguments_with_old_issuer(present: ClusterConfig, desired: ClusterConfig) -
 def _plan_transitions(
     current: Transition, old_issuer: str, new_issuer: str, enables_encryption: bool
 ) -> tuple[Transition, Transition]:
-    """Return what the masters of each phase accept in addition to what their configuration uses."""
+    """Return, for each of the two phases, the extra token issuers and encryption that masters accept."""
     newest_first = list(dict.fromkeys((new_issuer, old_issuer, *current.accepted_issuers)))
     issuers = newest_first[: MAX_FORMER_ISSUERS + 1]
     first = Transition(

@@ -62,6 +62,7 @@ class Fleet:
 
     @property
     def kinds(self) -> list[BilledMachine]:
+        """The distinct machine configurations that need a price quote."""
         return list(self.present | self.desired)
 
 
@@ -106,10 +107,10 @@ def plan_fleet(
 
     for machine in machines:
         pool, zone = pools.get(machine.node_pool), machine.zone_id
-        kind = BilledMachine(
+        existing = BilledMachine(
             machine.instance_type, zone, machine.image_id, disks[machine.instance_id], machine.spot
         )
-        billed = [] if machine.subscribed_until else [kind]
+        billed = [] if machine.subscribed_until else [existing]
         fleet.present.update(billed)
         if machine.instance_id not in memory.held and rollouts.replaces(machine, pool, memory):
             # A replacement is billed by the hour, even if the old machine had a subscription.

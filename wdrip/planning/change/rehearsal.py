@@ -81,6 +81,7 @@ def judge_rehearsal(old: ApiInventory, new: ApiInventory, date: str, now: dateti
 
 
 def _compare_components(old: ApiInventory, new: ApiInventory, findings: _Findings) -> None:
+    """Add a finding for each component that does not start with the new version."""
     for name, error in new.components.items():
         # An error in the settings that all kubelets share is reported once.
         if not error or (name.startswith("kubelet/") and error == new.components.get("kubelet")):
@@ -125,6 +126,7 @@ def _compare_keys(old: ApiInventory, new: ApiInventory, findings: _Findings) -> 
 
 
 def _compare_lists(old: ApiInventory, new: ApiInventory, findings: _Findings) -> None:
+    """Add a finding for each resource that the new API server cannot list."""
     for name, error in sorted(new.unreadable.items()):
         # `_report_unreachable` reports these as not rehearsed.
         if new.conversions.get(name) == "Webhook" and "conversion webhook" in error:
@@ -136,6 +138,7 @@ def _compare_lists(old: ApiInventory, new: ApiInventory, findings: _Findings) ->
 
 
 def _compare_api_versions(old: ApiInventory, new: ApiInventory, findings: _Findings) -> None:
+    """Add a warning for each API version that no longer serves some of its resources."""
     if not old.served:
         findings.not_rehearsed.append(
             f"the check for removed APIs: the API server of {old.version} did not start"

@@ -107,12 +107,12 @@ class _Stage:
         return self._wait("no machine is outdated, but not all are ready")
 
     def _back_up_new_masters(self) -> Act | Wait | None:
-        """Return the backup that gives the following deltas a base with the new masters' versions."""
+        """Plan a snapshot of the new masters as a base for continuous backup; None if none is needed."""
         record = self.plane.record
         is_recording = record is not None and record.config.backup.continuous
         if not is_recording or self.stage.kind is not StageKind.ROLL_MASTERS:
             return None
-        # As for a dead member, there is one short attempt: the change does not depend on this backup.
+        # `dead=True` allows only one short attempt: the change does not depend on this backup.
         return backup_first(self.plane, "", "the change continues", dead=True)
 
     def _back_up(self) -> Act | Wait:
@@ -125,6 +125,7 @@ class _Stage:
         return backup_first(self.plane, "", "the change") or self._act(StepKind.FINISH_STAGE)
 
     def _run_action(self) -> Act | Wait:
+        """Return the step that runs the stage, a wait if it cannot run yet, or a stop if it has failed."""
         plane, kind = self.plane, self.stage.kind
         if failure := self._find_fatal_error():
             return self._stop(f"{self.stage.title}: {failure}")
@@ -160,7 +161,7 @@ class _Stage:
         return self._act(StepKind.STOP_CHANGE).model_copy(update={"reason": why, "template": template})
 
     def _wait(self, why: str) -> Wait:
-        # The title must not push the claim of a held machine out of the message.
+        # Omit the title if the message would be truncated, which could cut off the name of a volume claim.
         with_title = f"{self.stage.title}: {why}"
         message = with_title if len(with_title) <= MAX_TEXT_LENGTH else why
         return Wait(message=message, reason_code=Reason.CHANGE_RUNNING)

@@ -86,7 +86,7 @@ def exclude_nodes(
 ) -> tuple[list[Addon], list[AddonPod]]:
     """Return the add-ons and pods as if the terminating Nodes were gone.
 
-    A DaemonSet wants a pod on a Node that a finalizer holds, but that pod never runs.
+    A DaemonSet's desired count includes a Node whose deletion a finalizer blocks, but no pod runs there.
     """
 
     def reduce_wanted(addon: Addon) -> Addon:
@@ -196,11 +196,11 @@ def _choose_image(
 ) -> str:
     """Return the newest available tag of a package image. Keep an image that is available or custom."""
     repository, _, rest = image.rpartition("/")
-    short, _, tag = rest.partition(":")
-    is_custom = repository not in repositories or source_versions.get(short) != tag.removeprefix("v")
+    image_name, _, tag = rest.partition(":")
+    is_custom = repository not in repositories or source_versions.get(image_name) != tag.removeprefix("v")
     if image in available or is_custom:
         return image
-    same_name = [name for name in available if re.fullmatch(rf"(.*)/{re.escape(short)}:([^/@]+)", name)]
+    same_name = [name for name in available if re.fullmatch(rf"(.*)/{re.escape(image_name)}:([^/@]+)", name)]
     from_package = [name for name in same_name if name.rpartition("/")[0] in repositories]
     return max(from_package, key=_version_key, default=image)
 

@@ -91,20 +91,20 @@ def require_image(config: ClusterConfig, image: ImageOffer | None) -> None:
 def require_instance_type(config: ClusterConfig, found: object | None, zones: Sequence[ZoneOffer]) -> None:
     """Raise InvalidInput when ECS has no such instance type (`found` is None)."""
     if found is None:
-        wanted, own_zones = config.iaas.instance, config.iaas.all_zones
-        sold = {name for zone in zones if zone.zone_id in own_zones for name in zone.instance_types}
-        similar = suggest_alternatives(wanted, sold)
+        requested, zone_ids = config.iaas.instance, config.iaas.all_zones
+        offered = {name for zone in zones if zone.zone_id in zone_ids for name in zone.instance_types}
+        similar = suggest_alternatives(requested, offered)
         choice = f"of {similar}" if similar else "that `aliyun ecs DescribeInstanceTypes` lists"
-        raise InvalidInput("iaas.instance", f"there is no instance type {wanted}", f"choose one {choice}")
+        raise InvalidInput("iaas.instance", f"there is no instance type {requested}", f"choose one {choice}")
 
 
-def _require_sold(field: str, what: str, wanted: str, zone: str, sold: frozenset[str]) -> None:
-    """Refuse `wanted` if the zone does not sell it. An empty `sold` skips the check."""
-    if sold and wanted not in sold:
+def _require_sold(field: str, what: str, requested: str, zone: str, offered: frozenset[str]) -> None:
+    """Raise InvalidInput unless the zone offers the requested type. An empty `offered` skips the check."""
+    if offered and requested not in offered:
         raise InvalidInput(
             field,
-            f"zone {zone} does not sell {what} {wanted}",
-            f"choose one of {suggest_alternatives(wanted, sold)}",
+            f"zone {zone} does not sell {what} {requested}",
+            f"choose one of {suggest_alternatives(requested, offered)}",
         )
 
 

@@ -48,7 +48,7 @@ def find_known(image: str) -> KnownImage | None:
 
 
 def require_image_runs(config: ClusterConfig) -> str:
-    """Describe the cluster's image. Raises InvalidInput if its kernel is too old for its Kubernetes."""
+    """Raise InvalidInput if the image's kernel is too old for Kubernetes; else return its description."""
     known = find_known(config.iaas.image)
     _require_kernel("iaas.image", known, config.kubernetes.version)
     return known.describe() if known else "wdrip does not know this image; it will check the first machine"

@@ -85,10 +85,12 @@ def describe_split(reports: Mapping[str, Sequence[EtcdMember] | None]) -> str:
 
 
 def _has_quorum_without(members: Sequence[EtcdMember], others: Sequence[EtcdMember]) -> bool:
-    """True if `members` have a quorum without the healthy voters of `others`. A member that formed a new
-    cluster keeps its id, so its former peers may report it as healthy."""
-    taken = {member.id for member in healthy(voters(others))}
-    remaining = [member for member in healthy(voters(members)) if member.id not in taken]
+    """True if `members` have a quorum without the healthy voters of `others`.
+
+    A member that formed a new cluster has the same id, so its former peers may report it as healthy.
+    """
+    other_ids = {member.id for member in healthy(voters(others))}
+    remaining = [member for member in healthy(voters(members)) if member.id not in other_ids]
     return len(remaining) >= quorum(len(voters(members)))
 
 

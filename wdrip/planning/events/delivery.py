@@ -97,4 +97,5 @@ def _find_due_time(notices: list[Notice], delivery: Delivery, *, is_final: bool)
         return None if is_urgent else delivery.retry_at
     only_operations = all(notice.event.kind.is_operation for notice in notices)
     is_storm = len(delivery.recent) >= STORM_MESSAGES and only_operations
+    # After a burst of messages about operations, further ones wait and are sent as one summary.
     return delivery.recent[0] + STORM_WINDOW if is_storm and not is_final else None

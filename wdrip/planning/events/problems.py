@@ -71,7 +71,7 @@ def list_problems(plane: ControlPlane, plan: Plan, backups: BackupHealth | None)
 
 
 def list_unknown(plane: ControlPlane, plan: Plan, backups: BackupHealth | None) -> tuple[EventKind, ...]:
-    """Return the kinds of problems that this pass cannot declare resolved."""
+    """Return the kinds of problems that this pass could not check, and must not report as resolved."""
     # The planners reach a circuit breaker only when they have nothing else to do for its subject.
     checked_breakers = (
         plane.nodes_readable and not isinstance(plan.chosen, Act) and plane.memory.pause is None

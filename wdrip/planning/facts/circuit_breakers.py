@@ -45,18 +45,19 @@ def find_affected(
 
     Counting the restarted ones keeps the circuit breaker tripped while some of many are being healed.
     """
-    began: dict[str, datetime] = {}
+    first_symptom_at: dict[str, datetime] = {}
     for instance in instance_ids:
         onsets = (symptoms.since(memory, kind, instance) for kind in kinds)
         if earliest := min(filter(None, onsets), default=None):
-            began[instance] = earliest
-    if not began:
+            first_symptom_at[instance] = earliest
+    if not first_symptom_at:
         return ()
-    restarts_since = max(min(began.values()), at - RECENT)
+    restarts_since = max(min(first_symptom_at.values()), at - RECENT)
     return tuple(
         instance
         for instance in instance_ids
-        if instance in began or memory.tried(instance, (StepKind.RESTART_SERVICES,), restarts_since)
+        if instance in first_symptom_at
+        or memory.tried(instance, (StepKind.RESTART_SERVICES,), restarts_since)
     )
 
 

@@ -177,7 +177,7 @@ class ControlPlane:
         planned: the machine would be replaced because it is outdated.
         """
         reason = why_held(machine.instance_id, machine.node_name, self.node_data(machine))
-        if not reason and self._has_stranded_disks(machine):
+        if not reason and self._failed_rejoin_with_data(machine):
             reason = why_held(machine.instance_id, machine.node_name, _ON_DATA_DISKS)
         if not reason or self.was_node_deleted(machine) or (planned and self.change_ignores_nodes):
             return ""
@@ -185,7 +185,7 @@ class ControlPlane:
         may_delete = has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool))
         return "" if may_delete else reason
 
-    def _has_stranded_disks(self, machine: MachineState) -> bool:
+    def _failed_rejoin_with_data(self, machine: MachineState) -> bool:
         """True if the machine failed to join again, and has a data disk that is not for containers."""
         if machine.instance_id not in self.memory.failed_rejoins:
             return False
@@ -305,7 +305,7 @@ class ControlPlane:
 
     @cached_property
     def masters_without_node(self) -> tuple[str, ...]:
-        """Instance ids of masters that have lost their Nodes, see `find_affected`."""
+        """Instance ids of the masters that have lost their Nodes, or were restarted since that began."""
         return self._find_affected(symptoms.NODE_MISSING)
 
     @property
@@ -315,7 +315,7 @@ class ControlPlane:
 
     @cached_property
     def unready_masters(self) -> tuple[str, ...]:
-        """Instance ids of masters whose Nodes are not Ready, see `find_affected`."""
+        """Instance ids of the masters that are not Ready, or were restarted since that began."""
         return self._find_affected(symptoms.UNREADY)
 
     def _find_affected(self, kind: str) -> tuple[str, ...]:
@@ -406,7 +406,7 @@ class ControlPlane:
         reasons = dict(self._faults)
         if not any(reasons.values()):
             reasons |= self._choose_planned_replacement(reasons.keys())
-        # The hourly limit does not apply to the masters that a change replaces or gives up.
+        # The hourly limit applies neither to outdated masters nor to a change's new masters that have failed.
         unthrottled = {*self.outdated.failed, *(id_ for id_, why in reasons.items() if why == _OUTDATED)}
         return {
             master.id: reasons[master.id]
@@ -548,6 +548,7 @@ class ControlPlane:
         return not self.is_paused(master.id) and self._is_unhealthy_for_long(master)
 
     def _is_unhealthy_for_long(self, master: Master) -> bool:
+        """True if a running voter's etcd member or Node has been unhealthy beyond its grace period."""
         if not master.running or not master.is_voter or retries.is_rejoining(self.memory, master.id):
             # A master that is still joining has deadlines of its own.
             return False

@@ -40,8 +40,10 @@ def must_query_masters(memory: Memory, at: datetime) -> bool:
 
 
 def _is_unrelated(memory: Memory, symptom: str) -> bool:
-    """True if the symptom says nothing about etcd, e.g. because it is a worker node's. Such a symptom may
-    last for days, and must not cost a command in every pass."""
+    """True if the symptom says nothing about etcd, e.g. because it is a worker node's.
+
+    Such a symptom may last for days, and must not use a Cloud Assistant command in every pass.
+    """
     kind, _, subject = symptom.partition("/")
     known = memory.machines.get(subject)
     of_worker = known is not None and known.role == names.ROLE_WORKER

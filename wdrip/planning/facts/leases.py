@@ -49,7 +49,7 @@ def lease_symptoms(observation: ClusterObservation) -> Iterator[str]:
 
 
 def unchanged_since(first_seen: _FirstSeen) -> datetime | None:
-    """Return when any Node's lease was last seen to change; None if nothing is wrong or there is no lease."""
+    """Return since when no Node's lease has changed. This is tracked only during problems; else None."""
     return next((at for key, at in first_seen.items() if key.startswith(f"{API_AS_OF}/")), None)
 
 

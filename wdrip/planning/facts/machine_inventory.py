@@ -176,6 +176,7 @@ def _fill_in(machine: MachineState, known: Mapping[str, _Facts]) -> MachineState
 
 
 def _uncertain_machine(instance_id: str, facts: _Facts) -> MachineState:
+    """Build a placeholder for a machine that may still exist, although ECS did not return it."""
     known = KnownMachine(**facts)
     return MachineState(
         instance_id=instance_id,

@@ -53,7 +53,7 @@ class OutdatedMasters:
 
     @cached_property
     def unchecked(self) -> frozenset[str]:
-        """The new masters that have not passed their check. They get no requests, and replace no master."""
+        """Ids of the new masters that must still pass CheckMaster before they serve or replace a master."""
         return frozenset(instance for instance in self._new_ids if not self._has_passed(instance))
 
     @cached_property
@@ -147,9 +147,9 @@ class OutdatedMasters:
         return any(attempt.group == MASTERS for attempt in self.memory.tried(instance_id, _REMOVALS, since))
 
     def _why_failed(self, instance_id: str) -> str:
-        """Return why a new master was given up or replaced; empty if it was neither."""
-        given_up = any(len(self._failures(instance_id, step)) >= MAX_FAILURES for step in _FINAL_STEPS)
-        if not given_up and not self._was_replaced(instance_id):
+        """Return why a new master counts as failed: repeated errors, or healing replaced it. Else empty."""
+        out_of_tries = any(len(self._failures(instance_id, step)) >= MAX_FAILURES for step in _FINAL_STEPS)
+        if not out_of_tries and not self._was_replaced(instance_id):
             return ""
         if failures := self._failures(instance_id, *_JOINS):
             return f"{failures[-1].step.value} failed on the new master {instance_id}: {failures[-1].detail}"

@@ -37,6 +37,7 @@ def update_pools(
 def _pool_memory(
     pool: NodePoolState, observed: PoolObservation, before: PoolMemory | None, machines: int, at: datetime
 ) -> PoolMemory:
+    """Return a pool's updated memory. before: from the previous pass. machines: its current count."""
     limit = pool.spec.autoscaling.max if pool.spec.autoscaling else pool.desired
     # `in_vain` lists the pending pods that a new machine did not help. It holds until the autoscaler decides
     # again, or until the spec's digest (`shape`) changes.

@@ -36,7 +36,7 @@ def count_failures(
 
 
 def last_refusal(memory: Memory, subject: str, step: StepKind) -> Refusal | None:
-    """Return who refused the step's last attempt; None if it succeeded, or failed for another reason."""
+    """Return what (a webhook, policy or quota) rejected the step's last attempt; None if nothing did."""
     last = memory.last(subject, step)
     return last.refusal if last is not None else None
 

@@ -176,18 +176,19 @@ def _update_first_seen(
 def _update_mounted_claims(
     memory: Memory, observation: ClusterObservation, machines: Mapping[str, KnownMachine]
 ) -> dict[str, tuple[str, ...]]:
-    """Return, by Node, the claims that only a mount ties to it. An unread Node keeps its last claims."""
+    """Return, by Node, the local volume claims whose location is known only from a pod that mounted them."""
     observed = {
         node: tuple(volume.claim for volume in data.volumes if volume.by_mount)
         for node, data in observation.node_data.items()
         if not data.unknown
     }
+    # For a Node whose volumes were not read, the remembered claims still apply.
     claims = memory.mounted_claims | observed
     return {node: mounted for node, mounted in claims.items() if mounted and instance_of(node) in machines}
 
 
 def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
-    """Return the new value of `Memory.masters_scaled_from`."""
+    """Return the MasterSet's `replicas` from before the running scale-down, or else its current value."""
     if observation.master_set is None:
         return memory.masters_scaled_from
     desired = observation.master_set.replicas
@@ -200,7 +201,7 @@ def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
 
 
 def _update_masters_reached(memory: Memory, observation: ClusterObservation) -> int:
-    """Return the new value of `Memory.masters_reached`."""
+    """Return how many of the desired masters the cluster has had. Any further ones are a scale-up."""
     if observation.master_set is None:
         return memory.masters_reached
     desired = observation.master_set.replicas
@@ -209,7 +210,7 @@ def _update_masters_reached(memory: Memory, observation: ClusterObservation) -> 
 
 
 def _update_failed_rejoins(memory: Memory, machines: Mapping[str, KnownMachine]) -> tuple[str, ...]:
-    """Return the new value of `Memory.failed_rejoins`, which outlasts the attempts."""
+    """Return the ids of the worker nodes with data disks whose last rejoin failed, however long ago."""
     outcomes = dict.fromkeys(memory.failed_rejoins, Outcome.FAILED)
     outcomes |= {one.subject: one.outcome for one in memory.attempts if one.step is StepKind.JOIN_WORKER}
     failed = (instance for instance, outcome in outcomes.items() if outcome is Outcome.FAILED)

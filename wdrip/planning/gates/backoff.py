@@ -29,7 +29,7 @@ _SUSPICIOUS_REPEATS = 5
 
 
 def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memory:
-    """Return the memory with one more repetition of the workflow's last step. This is idempotent.
+    """Record that the workflow's last step has run once more, and return the memory. This is idempotent.
 
     key: the step's `Act.key`; empty if there is no last step.
     repeated: how many times in a row the step has run.

@@ -65,8 +65,10 @@ def _is_leftover(observation: ClusterObservation, pool: NodePoolState) -> bool:
 
 
 def _plan_leftovers(observation: ClusterObservation, stored: StoredObjects | None) -> Act | Wait | None:
-    """Restore NodePools that are left terminating by an earlier CRD. This happens if a user removes the
-    finalizer of a deleted CRD, and the CRD is then recreated."""
+    """Plan to restore the NodePools that are still terminating because an earlier CRD was deleted.
+
+    This happens if a user removes the finalizer of a deleted CRD, and the CRD is then recreated.
+    """
     leftovers = [pool for pool in observation.node_pools or () if _is_leftover(observation, pool)]
     if not leftovers:
         return None

@@ -56,6 +56,7 @@ def _finish_new_disk(plane: ControlPlane) -> Act | None:
 
 
 def _start_stopped(plane: ControlPlane) -> Act | Wait | None:
+    """Plan to start the first stopped master that is an etcd member; None if none can be started."""
     for master in plane.masters:
         since = plane.since(symptoms.STOPPED, master.id)
         if since is None or master.member is None or plane.is_paused(master.id):
@@ -92,6 +93,7 @@ def _register_nodes(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _remediate(plane: ControlPlane) -> Act | Wait | None:
+    """Plan the next remediation, for one unhealthy master at a time; None if there is nothing to do."""
     unhealthy = [master for master in plane.unhealthy_masters if master in plane.remaining_masters]
     if not unhealthy or plane.next_to_remove is not None:
         # While a master is being removed, no other master is remediated.

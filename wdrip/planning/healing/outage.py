@@ -218,7 +218,7 @@ class _Outage:
         return None if self._may_have_quorum() else self._plan_remediation(StepKind.REBOOT)
 
     def check_remediations_failed(self) -> Wait | QuorumLost | None:
-        """When all remediations were tried: wait if etcd has a quorum, else check whether it is lost."""
+        """After all remediations, return a wait if etcd has a quorum, QuorumLost if it is lost, or None."""
         if not self._quorum_holds:
             return self._lost_after_remediations()
         restart_times = [
@@ -346,13 +346,13 @@ class _Outage:
         ]
 
     def _find_suspects(self) -> list[Master]:
-        """Return the masters that may be the cause and may be restarted, the likeliest first: machines that
-        do not respond, then those whose etcd does not report its own status."""
+        """Return the masters to restart or reboot, the likeliest cause of the outage first."""
         if self._quorum_holds:
             return [master for master in self._masters if master.running]
         unhealthy = [master for master in self._possible_voters() if not master.etcd_healthy]
         if self._may_have_quorum():
             unhealthy = [master for master in unhealthy if self._is_confirmed_unhealthy(master)]
+        # Unresponsive machines come first, then those whose etcd does not report its own status.
         return sorted(
             unhealthy, key=lambda master: (self._responds(master), self._reports_own_status(master))
         )

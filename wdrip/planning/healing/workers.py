@@ -79,16 +79,20 @@ class _CircuitBreakers:
 
     @cached_property
     def not_ready(self) -> dict[str, str]:
+        """By pool, why too many NotReady or missing Nodes trip the circuit breaker."""
         return self._find_tripped({symptoms.UNREADY, symptoms.NODE_MISSING})
 
     @cached_property
     def node_missing(self) -> dict[str, str]:
-        """The breaker for missing Nodes only, so that deleting one of many NotReady Nodes replaces it."""
+        """By pool, why missing Nodes alone trip the breaker.
+
+        NotReady Nodes do not count, so that a user can delete one of many to have its machine replaced.
+        """
         return self._find_tripped({symptoms.NODE_MISSING})
 
     @cached_property
     def stopped(self) -> dict[str, str]:
-        """The only breaker that counts stopped machines. They must not block the healing of others."""
+        """Like `not_ready`, but also counts stopped machines. It blocks only the replacement of those."""
         return self._find_tripped({symptoms.UNREADY, symptoms.NODE_MISSING, symptoms.STOPPED})
 
     def _find_tripped(self, kinds: Collection[str]) -> dict[str, str]:
@@ -157,7 +161,7 @@ class _PoolHealer:
         return self._handle_not_ready(machine, node)
 
     def _delete_if_released(self, machine: MachineState, node: NodeState | None) -> Act | Wait | None:
-        """Delete a held machine once nothing holds it any more. Until then, a user can repair it."""
+        """Delete a broken machine once no local volume or subscription prevents that any more."""
         if not self.plane.nodes_readable or not machine.is_confirmed or self.plane.why_held(machine):
             return None
         if node is None and machine.status == "Running":
@@ -179,6 +183,7 @@ class _PoolHealer:
         return self._act_with_backoff(machine, StepKind.START_MACHINE, f"{subject} was stopped")
 
     def _handle_missing_node(self, machine: MachineState) -> Act | Wait | None:
+        """Replace a machine whose Node was deleted, or restart its kubelet if a user is not the cause."""
         subject, now = machine.instance_id, self.plane.at
         since = self.plane.since(symptoms.NODE_MISSING, subject)
         if since is None:
@@ -313,7 +318,7 @@ class _PoolHealer:
             node_name=machine.node_name,
             zone_id=machine.zone_id,
             node_pool=self.name,
-            # By deleting the Node, a user has ordered the removal, including that of its local volumes.
+            # `ordered` means that a user requested the removal, so local volumes may be deleted too.
             ordered=step.traits.replaces and self.plane.was_node_deleted(machine),
         )
         return Act(step=step, target=target, reason=reason, group=pool_group(self.name))

@@ -94,10 +94,10 @@ def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
     else:
         cause = "it has no local volumes"
     # A missing Node counts as consent unless wdrip deleted it, as it does if ECS omits a machine for a while.
-    by_user = not machine.has_node and plane.memory.last(instance_id, StepKind.DELETE_NODE) is None
+    user_consented = not machine.has_node and plane.memory.last(instance_id, StepKind.DELETE_NODE) is None
     return Act(
         step=StepKind.DELETE_MACHINE,
-        target=Target(instance_id=instance_id, node_name=machine.node_name, ordered=by_user),
+        target=Target(instance_id=instance_id, node_name=machine.node_name, ordered=user_consented),
         reason=f"the former master {instance_id} is no longer held: {cause}",
     )
 

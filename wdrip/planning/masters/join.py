@@ -97,7 +97,7 @@ def _has_completed_etcd_join(plane: ControlPlane, master: Master) -> bool:
 
 
 def _complete_join(plane: ControlPlane, master: Master) -> Act | Wait:
-    """Retry a join that failed or was interrupted after etcd started, or finally remove the learner."""
+    """Retry a JoinEtcd that did not finish although etcd started. Remove the learner after too many tries."""
     if plane.has_given_up(master.id, StepKind.JOIN_ETCD):
         return _remove_learner(
             plane, master, f"cannot join: {plane.last_error(master.id, StepKind.JOIN_ETCD)}"

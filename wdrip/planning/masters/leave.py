@@ -104,13 +104,14 @@ def _plan_drain(plane: ControlPlane, leaving: Master) -> Target | None:
         # The replacement inherits the labels that users have set on the Node.
         "heirs": _find_replacement_node(plane, leaving),
         "watched": is_planned or (is_surplus and not failures),
+        # If a user requested the removal, local volumes may be lost.
         "ordered": plane.is_removal_requested(leaving),
     }
     return leaving.target.model_copy(update=changes)
 
 
 def _find_replacement_node(plane: ControlPlane, leaving: Master) -> tuple[str, ...]:
-    """Return the newest master's Node name if the replacement of `leaving` is planned; else nothing."""
+    """Return a tuple with the newest serving master's Node name; empty unless the replacement is planned."""
     others = [master.machine.node_name for master in plane.serving_masters if master is not leaving]
     return tuple(others[-1:]) if plane.is_replacement_planned(leaving) else ()
 
@@ -127,6 +128,7 @@ def _wait_for_quorum(plane: ControlPlane, leaving: Master) -> Wait | None:
 
 
 def _remove_backend(plane: ControlPlane, leaving: Master, why: str) -> Act | Wait | None:
+    """Plan to take the master out of the load balancer; None if it is not a backend."""
     backends = plane.observation.backends
     if backends is None:
         return Wait(message=f"{leaving.id} cannot be removed: the load balancer's backends could not be read")

@@ -50,7 +50,7 @@ def plan_master_evictions(workload: Workload, node: str, target: Target) -> Evic
 
 
 def _find_spare_pods(workload: Workload, node: str, replacements: tuple[str, ...]) -> set[str]:
-    """Return the full names of the pods on the old master that fit on no other Node, and need none.
+    """Return the old master's pods that fit nowhere else, but whose workload has already replaced them.
 
     A workload with one pod on each master may have more replicas than there are masters. A replica that was
     pending has then already started on the new master. It can be recognized by being older than its Node.
@@ -63,7 +63,7 @@ def _find_spare_pods(workload: Workload, node: str, replacements: tuple[str, ...
 
 
 def count_required_ready(workload: Workload, node: str) -> dict[str, int]:
-    """Return the Ready pod count needed before the drain, for each workload that is below it.
+    """Return the workloads with too few Ready pods for the drain to begin, each with the required number.
 
     A workload whose last Ready replica is on the Node needs two Ready pods. A workload that loses a local
     volume needs all of its replicas to be Ready.
@@ -72,10 +72,10 @@ def count_required_ready(workload: Workload, node: str) -> dict[str, int]:
     replicas = count_replicas(workload.pods)
     ready = count_ready(workload.pods, list_ready_nodes(workload))
     losing_volumes = (pod.workload for pod in cost.evicted if pod.full_name in cost.pods_with_volumes)
-    needed = {pod.workload: 2 for pod in cost.last_replicas} | {
+    required = {pod.workload: 2 for pod in cost.last_replicas} | {
         name: replicas[name] for name in losing_volumes
     }
-    return {name: count for name, count in needed.items() if ready[name] < count}
+    return {name: count for name, count in required.items() if ready[name] < count}
 
 
 def describe_blocked(last: DrainRound) -> str:

@@ -171,7 +171,10 @@ def _choose_surplus_master(plane: ControlPlane) -> Master:
 
 
 def _is_needed_by_workloads(plane: ControlPlane, master: Master) -> bool:
-    """True if the master has local volumes, or its drain failed and a newer master can be removed instead."""
+    """True if removing another surplus master is preferable, because this one is held or failed to drain.
+
+    A master is held for local volumes or a subscription. In a scale-down, only a hold counts.
+    """
     if plane.is_scaling_down:
         return bool(plane.why_held(master.machine))
     newest = plane.masters[-1]

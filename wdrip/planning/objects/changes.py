@@ -78,7 +78,7 @@ class Deletion:
     """The deletions of other objects in the namespace within `LOOKBACK` before it, oldest first."""
 
     def is_certain(self, read_since: datetime) -> bool:
-        """False if the deletion may have begun before the changes that were read."""
+        """True if the changes since `read_since` reach back far enough to show when the deletion began."""
         first = self.first
         if first.ref.resource == kinds.NAMESPACES and first.verb is Verb.DELETED:
             # A namespace is always terminating first, and may stay so for hours without a change.
@@ -119,7 +119,7 @@ def list_changes(events: Iterable[DeltaEvent]) -> Iterator[ObjectChange]:
 def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -> Deletion | None:
     """Find the last deletion of each target, and return the one that began first.
 
-    An object that went with its namespace or CRD began to be deleted with that. Returns None unless every
+    If a namespace or CRD was deleted, the deletion of its objects counts from then. Returns None unless every
     target is deleted or terminating at the end of the changes.
     """
     # The change that began each deletion that is still in progress.
@@ -162,7 +162,7 @@ def add_undo_point(
 ) -> BackupSearch:
     """Add the point just before a deletion to a search.
 
-    Snapshots beyond the end of the chain are opened before it: the objects may have been created again.
+    Snapshots newer than the chain are searched first, because the objects may have been created again.
     """
     first = deletion.first
     covered = {base.date for base in chain.bases}
@@ -179,5 +179,5 @@ def add_undo_point(
         listed = abbreviate_list(list(dict.fromkeys(str(change.ref) for change in deletion.related)), 3)
         notes.append(f"for what was deleted shortly before that, add --at {before}: {listed}")
     notes.append(point.warning)
-    beyond = sum(date not in covered for date in newer)
-    return search.model_copy(update={"point": point, "dates_before_point": beyond}).with_notes(*notes)
+    after_chain = sum(date not in covered for date in newer)
+    return search.model_copy(update={"point": point, "dates_before_point": after_chain}).with_notes(*notes)

@@ -52,6 +52,7 @@ class Comparison:
         return sorted(self._list_changes(live), key=lambda change: (change.namespace, change.name))
 
     def _list_changes(self, live: Iterable[Json]) -> Iterator[ChangedObject]:
+        """Yield the objects that were added, changed or deleted since the backup."""
         unseen = set(self._old)
         for item in filter(self._is_in_scope, live):
             key = kinds.key_of(item)

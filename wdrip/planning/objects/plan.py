@@ -256,7 +256,7 @@ class Planner:
         return not is_existing_volume and name in needed.get(resource.name, ())
 
     def _is_unfinished(self, draft: Draft, live: LiveObject) -> bool:
-        """True if an earlier restore wrote only the temporary `first_spec`, and it is unchanged since."""
+        """True if an interrupted restore left the object with a temporary spec, such as zero replicas."""
         if live.terminating or live.restored_owners is None or live.generation != 1:
             return False
         specs = rule_for(draft.resource).list_unfinished_specs(draft, self._context)
@@ -309,6 +309,7 @@ def describe_object(
 def _omit(
     resource: ApiResource, key: Key, action: Action, message: str, *, routine: bool = False
 ) -> RestoreStep:
+    """Return a step that writes nothing, and only reports why the object is skipped or refused."""
     return RestoreStep(
         resource=resource.name, planned=describe_object(resource, key, action, message, routine=routine)
     )

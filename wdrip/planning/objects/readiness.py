@@ -58,10 +58,10 @@ def _describe_replicas(resource: str, expected: Expectation, live: Json) -> str:
     if not kinds.is_observed(live):
         return "its controller has not acted on it yet"
     if resource == kinds.DAEMON_SETS:
-        wanted = total = status.get("desiredNumberScheduled", 0)
+        desired = total = status.get("desiredNumberScheduled", 0)
         ready, updated = status.get("numberReady", 0), status.get("updatedNumberScheduled", 0)
     else:
-        wanted, total = spec.get("replicas", 1), status.get("replicas", 0)
+        desired, total = spec.get("replicas", 1), status.get("replicas", 0)
         ready, updated = status.get("readyReplicas", 0), status.get("updatedReplicas", 0)
     rolls_out = (
         resource in (kinds.DEPLOYMENTS, kinds.STATEFUL_SETS, kinds.DAEMON_SETS)
@@ -71,7 +71,7 @@ def _describe_replicas(resource: str, expected: Expectation, live: Json) -> str:
     )
     # After an overwrite, the pods that are Ready may still be those of the replaced template.
     to_update = total - kinds.partition_of(live) if rolls_out else 0
-    return _describe_count(ready, wanted, "are Ready") or _describe_count(
+    return _describe_count(ready, desired, "are Ready") or _describe_count(
         updated, to_update, "are up to date"
     )
 
@@ -118,4 +118,5 @@ def _has_succeeded(pod: Json) -> bool:
 
 
 def _quote(report: Json) -> str:
+    """Return `reason: message` of a condition, event or status."""
     return ": ".join(str(text) for text in kinds.pick(report, "reason", "message").values() if text)

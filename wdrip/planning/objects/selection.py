@@ -152,9 +152,9 @@ class Selection:
         namespace, name = kinds.key_of(item)
         if (resource.name, name) in self.named:
             return False
-        within = name if resource.name == kinds.NAMESPACES else namespace
-        if within in _SYSTEM_NAMESPACES:
-            return within != self.namespace
+        home_namespace = name if resource.name == kinds.NAMESPACES else namespace
+        if home_namespace in _SYSTEM_NAMESPACES:
+            return home_namespace != self.namespace
         is_selected_by_kind = resource.name in self.whole and resource.name != kinds.CRDS
         return _must_be_named(resource.name, name) and not is_selected_by_kind
 

@@ -17,6 +17,7 @@ def is_balancer(spec: Json) -> bool:
 
 
 def list_allocations(service: Json) -> list[Allocation]:
+    """Return the Service's cluster IPs (as strings) and node ports (as integers)."""
     spec = service.get("spec") or {}
     addresses = spec.get("clusterIPs") or [spec.get("clusterIP")]
     ports = [*(port.get("nodePort") for port in spec.get("ports") or ()), spec.get(_HEALTH_PORT)]
@@ -29,7 +30,7 @@ def list_cluster_ips(service: Json) -> list[Allocation]:
 
 
 def give_up(service: Json, taken: Collection[Allocation]) -> Json:
-    """Return the Service without these allocations, so that the API server chooses others."""
+    """Return the Service without these cluster IPs and node ports, so that the API server assigns others."""
     spec = dict(service["spec"])
     if any(address in taken for address in list_cluster_ips(service)):
         spec = {field: value for field, value in spec.items() if field not in _ADDRESS_FIELDS}

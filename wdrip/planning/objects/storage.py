@@ -74,13 +74,13 @@ def parse_key(key: bytes) -> Ref | None:
 
 
 def is_stored_as(resource: ApiResource, stored: str) -> bool:
-    """True if `parse_key` returns the resource `stored` for the objects of `resource`."""
+    """True if `stored`, a resource name from an etcd key, means `resource`. Built-in ones have no group."""
     return stored == resource.name or (stored == resource.plural and not kinds.is_custom(resource.name))
 
 
 @lru_cache(maxsize=4096)
 def names_resource(written: str, stored: str) -> bool:
-    """True if a kind, as a user writes it for kubectl, can mean this resource of `parse_key`."""
+    """True if a kind as written for kubectl (e.g. `deploy`) can mean this resource name from an etcd key."""
     word, _, written_group = written.lower().partition(".")
     # Drop the version, as in `deployments.v1.apps`.
     written_group = re.sub(r"^v\d\w*(\.|$)", "", written_group)

@@ -97,7 +97,7 @@ def plan_batch(
 
 
 def can_grow_back(workload: Workload, pool: NodePoolState) -> bool:
-    """True if the pool, with its surge machines, is within its max, so removed machines can be replaced."""
+    """True if the pool is autoscaled and has at most `max` Nodes, so removed machines can be replaced."""
     bounds = pool.spec.autoscaling
     return bounds is not None and sum(node.pool == pool.name for node in workload.nodes) <= bounds.max
 
@@ -164,8 +164,10 @@ def with_deadline(
     # A replica that fails late in a long drain also gets the full timeout.
     starts = [evicted.since, pool_memory.unready_since or plane.at]
     # A pod that is recreated again and again must not extend the deadline forever.
-    latest = evicted.since + timedelta(seconds=policy.timeout_seconds)
-    starts.append(latest if unready.terminating else min(unready.pod_created or evicted.since, latest))
+    drain_deadline = evicted.since + timedelta(seconds=policy.timeout_seconds)
+    starts.append(
+        drain_deadline if unready.terminating else min(unready.pod_created or evicted.since, drain_deadline)
+    )
     if evicted.after_deletion:
         launch_times = _list_launch_times(plane, pool.name, evicted.since)[: len(evicted.nodes)]
         machines = classify_machines(plane, pool.name)

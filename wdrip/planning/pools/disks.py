@@ -53,6 +53,7 @@ def _check_size(disk: DataDisk, field: str) -> Iterator[Finding]:
 
 
 def _check_use(disk: DataDisk, earlier: Sequence[DataDisk], field: str) -> Iterator[Finding]:
+    """Check that the disk is either the only container disk, or has a mount path without conflicts."""
     path, remedy = disk.mount_path, "choose a path of its own, such as /mnt/data"
     if bool(path) == disk.container_storage:
         yield Finding(

@@ -89,7 +89,7 @@ class DrainRound:
 
 
 def node_load(pods: Iterable[PodState]) -> NodeLoad:
-    """Return the load of the Node that runs these pods."""
+    """Count the pods that a drain would evict, and how many of those have no controller."""
     to_evict = [pod for pod in pods if needs_eviction(pod)]
     return NodeLoad(pods=len(to_evict), bare=sum(not pod.owner for pod in to_evict))
 
@@ -204,13 +204,14 @@ def _covers(budget: BudgetState, pod: PodState) -> bool:
 def _plan_timeout(
     policy: DrainPolicy, blockers: str, blocked: tuple[BlockedPod, ...], pods: int, refusal: Refusal | None
 ) -> DrainRound:
+    """Return the last round of a timed-out drain. `drain.onTimeout` decides if the machine is deleted."""
     timeout = format_duration(timedelta(seconds=policy.timeout_seconds))
     # The cause comes first and the remedy last, because a long message loses its middle.
-    left = f"{blockers}; {pods} {'pod is' if pods == 1 else 'pods are'} left after {timeout}"
-    last = DrainRound(DrainOutcome.GAVE_UP, blocked=blocked, remaining=left, refusal=refusal)
+    summary = f"{blockers}; {pods} {'pod is' if pods == 1 else 'pods are'} left after {timeout}"
+    last = DrainRound(DrainOutcome.GAVE_UP, blocked=blocked, remaining=summary, refusal=refusal)
     if policy.on_timeout == "Delete":
         return replace(
-            last, outcome=DrainOutcome.FORCED, message=f"{left}; they are deleted with the machine"
+            last, outcome=DrainOutcome.FORCED, message=f"{summary}; they are deleted with the machine"
         )
     fix = "make the eviction possible"
     if blocked:

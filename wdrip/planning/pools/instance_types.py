@@ -121,6 +121,7 @@ def _has_requested_size(offer: TypeOffer, infra: PoolInfrastructure) -> bool:
 
 
 def _is_eligible(offer: TypeOffer) -> bool:
+    """True if wdrip may choose the type automatically: x86, and of a family without special hardware."""
     family = _family(offer.type_id)
     return offer.architecture in _ARCHITECTURES and bool(
         _DEDICATED.fullmatch(family) or _SHARED.fullmatch(family)
@@ -146,22 +147,22 @@ def _family(type_id: str) -> str:
     return type_id.removeprefix("ecs.").split(".")[0]
 
 
-def _zones_selling(type_id: str, zones: Sequence[str], sold: _Stock) -> tuple[str, ...]:
+def _zones_selling(type_id: str, zones: Sequence[str], stock: _Stock) -> tuple[str, ...]:
     """Return the zones that sell the type. A zone that lists no types is assumed to sell all."""
-    return tuple(zone for zone in zones if not sold[zone] or type_id in sold[zone])
+    return tuple(zone for zone in zones if not stock[zone] or type_id in stock[zone])
 
 
-def _require_zones(zones: Sequence[str], sold: _Stock) -> None:
+def _require_zones(zones: Sequence[str], stock: _Stock) -> None:
     for zone in zones:
-        if zone not in sold:
-            available = ", ".join(sorted(sold))
+        if zone not in stock:
+            available = ", ".join(sorted(stock))
             raise InvalidInput(
                 "spec.infra.zones", f"the region has no zone {zone}", f"choose from {available}"
             )
 
 
 def _check_named_type(
-    offer: TypeOffer, infra: PoolInfrastructure, zones: Sequence[str], sold: _Stock
+    offer: TypeOffer, infra: PoolInfrastructure, zones: Sequence[str], stock: _Stock
 ) -> TypeChoice:
     field, type_id = "spec.infra.instanceType", offer.type_id
     if not _has_requested_size(offer, infra):
@@ -176,7 +177,7 @@ def _check_named_type(
             f"{type_id} has an {offer.architecture} processor; the cluster's software is for {ARCHITECTURE}",
             f"choose an instance type for {ARCHITECTURE}",
         )
-    selling_zones = _zones_selling(type_id, zones, sold)
+    selling_zones = _zones_selling(type_id, zones, stock)
     if not selling_zones:
         raise InvalidInput(
             field,
@@ -187,22 +188,22 @@ def _check_named_type(
 
 
 def _unknown_type_error(
-    named: str, zones: Sequence[str], sold: _Stock, offers: Collection[TypeOffer]
+    named: str, zones: Sequence[str], stock: _Stock, offers: Collection[TypeOffer]
 ) -> InvalidInput:
     supported = [offer.type_id for offer in offers if offer.architecture in _ARCHITECTURES]
-    available = [type_id for type_id in supported if _zones_selling(type_id, zones, sold)]
+    available = [type_id for type_id in supported if _zones_selling(type_id, zones, stock)]
     remedy = f"choose one of {suggest_alternatives(named, available)}" if available else "choose other zones"
     return InvalidInput("spec.infra.instanceType", f"there is no instance type {named}", remedy)
 
 
 def _no_match_error(
-    infra: PoolInfrastructure, zones: Sequence[str], sold: _Stock, eligible: Sequence[TypeOffer]
+    infra: PoolInfrastructure, zones: Sequence[str], stock: _Stock, eligible: Sequence[TypeOffer]
 ) -> InvalidInput:
     # The best type of each size comes last, and overwrites the others.
     available = {
         (offer.cpu, offer.memory): offer.type_id
         for offer in sorted(eligible, key=lambda offer: _rank(offer.type_id), reverse=True)
-        if _zones_selling(offer.type_id, zones, sold)
+        if _zones_selling(offer.type_id, zones, stock)
     }
     nearest = sorted(available, key=lambda size: (_distance(infra, *size), size))[:_MAX_SUGGESTIONS]
     suggestions = "; ".join(f"{_describe_size(*size)} ({available[size]})" for size in nearest)

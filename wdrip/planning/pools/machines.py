@@ -170,6 +170,7 @@ def _classify(plane: ControlPlane, machine: MachineState) -> str:
 
 
 def _classify_not_ready(plane: ControlPlane, machine: MachineState, node: NodeState | None) -> str:
+    """Return `joining`, `failed` (the launch did not succeed) or `unhealthy` (left to healing)."""
     launch = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
     launch_failed = launch is not None and launch.outcome is Outcome.FAILED
     overdue = plane.at >= join_deadline(plane, machine)

@@ -168,6 +168,7 @@ def _annotation(node: Mapping[str, Any], name: str) -> str:
 
 
 def _patch(node: _Json, labels: Mapping[str, str | None], taints: list[_Json]) -> _Json:
+    """Return a merge patch that sets these labels (None removes one) and replaces the Node's taints."""
     patch: _Json = {"metadata": {"labels": dict(labels)}}
     if taints != _taints(node):
         # A merge patch replaces the whole list, so it must fail if another writer was faster.

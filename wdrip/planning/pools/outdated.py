@@ -45,7 +45,7 @@ class Rollout:
     due: tuple[MachineState, ...] = ()
     """The machines that must be replaced."""
     replaceable: tuple[MachineState, ...] = ()
-    """The due machines that are not paused, held or given up on, in the order of their replacement."""
+    """The due machines that are not paused, held or out of retries, in the order of their replacement."""
     lacks_last: bool = False
     """True if an upgrade has removed the last outdated machine, and its replacement is not Ready yet."""
     failure: str = ""
@@ -133,7 +133,7 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
     for attempt in filter(_is_failed_removal, attempts):
         if attempt.subject in failed:
             failed[attempt.subject].append(attempt)
-    given_up = [tries[-1] for tries in failed.values() if len(tries) >= MAX_FAILED_REMOVALS]
+    final_failures = [tries[-1] for tries in failed.values() if len(tries) >= MAX_FAILED_REMOVALS]
 
     def order(machine: MachineState) -> tuple[bool, bool, bool, int, datetime, str]:
         """Sort broken and cordoned Nodes first, then those that are easiest to drain, then the oldest."""
@@ -144,8 +144,8 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
         return ready, not cordoned, unsafe, failures, machine.created, machine.instance_id
 
     # While volumes cannot be read, the rollout waits and keeps its surge machines.
-    with_cause = filter(plane.has_cause_for_hold, due)
-    held = tuple(machine for machine in with_cause if plane.why_held(machine, planned=True))
+    may_be_held = filter(plane.has_cause_for_hold, due)
+    held = tuple(machine for machine in may_be_held if plane.why_held(machine, planned=True))
     skipped = {*plane.memory.paused_machines, *(machine.instance_id for machine in held)}
     replaceable = tuple(
         machine
@@ -157,7 +157,7 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
         or _why_launches_fail(attempts)
         or _why_machines_fail(attempts)
         or why_stalled(plane, pool)
-        or _why_removals_fail(given_up, replaceable)
+        or _why_removals_fail(final_failures, replaceable)
     )
     return Rollout(tuple(due), replaceable, lacks_last, failure, _has_last_launch_failed(attempts), held)
 
@@ -206,14 +206,14 @@ def _lacks_last_machine(plane: ControlPlane, pool: NodePoolState) -> bool:
 
 
 def _retried_at(plane: ControlPlane, pool: NodePoolState) -> datetime | None:
-    """Return when the pool's spec or the cluster last changed: either is a request to retry."""
+    """Return when the pool's spec was last edited or a change began. Either resets the rollout's failures."""
     change = plane.record.change if plane.record else None
     times = _read_memory(plane, pool).changed, change.started if change else None
     return max(filter(None, times), default=None)
 
 
 def _list_attempts(plane: ControlPlane, pool: NodePoolState) -> list[Attempt]:
-    """Return the pool's attempts since the last request to retry."""
+    """Return the pool's attempts since its spec was last edited or a cluster change began."""
     since = _retried_at(plane, pool)
     return [
         attempt
@@ -263,15 +263,15 @@ def _why_machines_fail(attempts: Sequence[Attempt]) -> str:
     return f"the new machines {abbreviate_list(replaced)} became unhealthy and had to be replaced"
 
 
-def _why_removals_fail(given_up: Sequence[Attempt], replaceable: Sequence[MachineState]) -> str:
+def _why_removals_fail(final_failures: Sequence[Attempt], replaceable: Sequence[MachineState]) -> str:
     """Return why the rollout must stop after failed removals; empty if it may continue.
 
-    given_up: the last attempt for each machine that has reached `MAX_FAILED_REMOVALS`.
+    final_failures: the last attempt for each machine that has reached `MAX_FAILED_REMOVALS`.
     """
-    with_unmovable_pods = sum(attempt.known_cause.workloads for attempt in given_up)
-    if not given_up or (replaceable and with_unmovable_pods < MAX_UNMOVABLE):
+    with_unmovable_pods = sum(attempt.known_cause.workloads for attempt in final_failures)
+    if not final_failures or (replaceable and with_unmovable_pods < MAX_UNMOVABLE):
         return ""
-    first = given_up[0]
+    first = final_failures[0]
     detail = f": {first.detail}" if first.detail else ""
     if first.blocked_by:
         # After the rollout's prefixes, the drain's own message would lose the budget's name.

@@ -23,12 +23,12 @@ MAX_RECLAIMS = 100
 
 def uses_spot(observation: ClusterObservation) -> bool:
     """True if the cluster has spot instances, or may launch some in its next step."""
-    wanted = any(pool.spec.infra.spot is not None for pool in observation.node_pools or ())
-    return wanted or any(machine.spot for machine in observation.machines)
+    has_spot_pool = any(pool.spec.infra.spot is not None for pool in observation.node_pools or ())
+    return has_spot_pool or any(machine.spot for machine in observation.machines)
 
 
 def list_unhandled(memory: Memory) -> dict[str, str]:
-    """Return the pool of each machine whose notice has no recorded outcome yet, by instance id."""
+    """Return the pool name by instance id for each spot instance whose reclaim notice is not handled yet."""
     return {
         instance_id: known.node_pool
         for instance_id, known in sorted(memory.machines.items())
@@ -67,7 +67,7 @@ def wait_for_release(context: PoolContext) -> Wait | None:
 
 
 def count_replacements(plane: ControlPlane, pool: NodePoolState) -> int:
-    """Return how many machines the pool lacks without its reclaimed ones. A shrinking pool may lack none."""
+    """Return how many machines to launch so that the pool has its size once the reclaimed ones are gone."""
     size, bounds = pool.desired, pool.spec.autoscaling
     if bounds is not None:
         pool_memory = (plane.memory.pools or {}).get(pool.name, PoolMemory())

@@ -113,6 +113,7 @@ def _plan_batch(context: PoolContext, reason: str) -> Decision:
     if not isinstance(decision, Act):
         return decision
     replacements = tuple(new_nodes[old] for old in decision.target.instance_ids if old in new_nodes)
+    # `heirs` are the new Nodes, which inherit the labels and taints that users set on the old ones.
     # `ordered` lets the step delete local volumes without further consent.
     decision = shrink.with_target(
         decision, heirs=replacements, rollout=True, ordered=plane.change_ignores_nodes

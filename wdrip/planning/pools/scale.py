@@ -70,7 +70,7 @@ def plan_pools(
         decision = plan_pool(plane, pool, facts, cluster_zones, scaling.get(pool.name))
         decisions.append(gate(guard_step(plane, decision)))
         decisions += map(gate, list_held(plane, pool))
-    decisions.append(gate(_report_strays(plane)))
+    decisions.append(gate(_report_machines_without_pool(plane)))
     acts = [decision for decision in decisions if isinstance(decision, Act)]
     return _choose_step(plane, acts) if acts else first_of(decisions)
 
@@ -265,6 +265,7 @@ def _plan_uncordon(context: PoolContext) -> Decision:
 
 
 def _report_unhealthy(context: PoolContext) -> Wait | Settled:
+    """Return a wait that describes the pool's unhealthy machines; Settled if there are none."""
     plane = context.plane
     unhealthy = [
         machine
@@ -288,19 +289,19 @@ def _report_unhealthy(context: PoolContext) -> Wait | Settled:
     return Wait(message=message, reason_code=Reason.NOT_READY)
 
 
-def _report_strays(plane: ControlPlane) -> Decision:
+def _report_machines_without_pool(plane: ControlPlane) -> Decision:
     """Report machines whose pool does not exist. They stay, because a recovery may restore the NodePool."""
     machines = plane.observation.machines
     if (wait := wait_for_uncertain(plane, [machine for machine in machines if not machine.role])) is not None:
         return wait
     known = {pool.name for pool in plane.observation.node_pools or ()}
-    strays = [machine for machine in machines if machine.node_pool and machine.node_pool not in known]
-    if not strays:
+    orphans = [machine for machine in machines if machine.node_pool and machine.node_pool not in known]
+    if not orphans:
         return Settled()
-    pools = sorted({machine.node_pool for machine in strays})
+    pools = sorted({machine.node_pool for machine in orphans})
     missing = singular_or_plural(pools, "does not exist, but is", "do not exist, but are")
     return Wait(
-        message=f"NodePool {', '.join(pools)} {missing} in the tags of {describe_machines(strays)}; "
+        message=f"NodePool {', '.join(pools)} {missing} in the tags of {describe_machines(orphans)}; "
         "create the NodePool to manage these machines, and delete it afterwards to remove them",
         reason_code=Reason.STRAY_MACHINES,
     )

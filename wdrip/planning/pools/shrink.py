@@ -65,7 +65,7 @@ def plan_shrinking(context: PoolContext) -> Decision:
     if not removable:
         return report_held(plane, candidates[0])
     decision = remove_some(context, removable, excess, reason)
-    # None would mean that it is unknown whether a user has lowered the size.
+    # `ordered_removals` counts the removals that a user requested. None, unlike 0, means unknown.
     is_unrequested = context.memory.ordered_removals == 0
     return watch_workloads(context, decision) if is_unrequested else decision
 
@@ -95,7 +95,10 @@ def _remove_requested(
 
 
 def watch_workloads(context: PoolContext, decision: Decision) -> Decision:
-    """Delay a removal until previously evicted workloads are Ready, and let it wait for its own too."""
+    """Delay a removal until the pods of the previous drain are Ready again.
+
+    The removal is then marked as `watched`: it proceeds only while the pods that it evicts become Ready.
+    """
     if not isinstance(decision, Act) or not context.pool.spec.drain.workload_timeout_seconds:
         return decision
     wait = wait_for_workloads(context.plane, context.pool, context.facts)
@@ -103,7 +106,7 @@ def watch_workloads(context: PoolContext, decision: Decision) -> Decision:
 
 
 def remove_held(context: PoolContext) -> Decision | None:
-    """Remove the held machines of a pool that a user has scaled to zero."""
+    """Remove the broken machines that were held for their data, once a user has scaled the pool to zero."""
     held = context.machines.held
     if not held or context.memory.size_limit != 0 or context.machines.active:
         return None
@@ -247,7 +250,7 @@ def _sort_for_removal(context: PoolContext) -> list[MachineState]:
 
     First come unhealthy machines, then outdated ones, those due for the cloud's maintenance, cordoned ones,
     empty ones, those without bare pods, and the newest. Subscriptions follow, then machines with local
-    volumes, then paused ones: no data is deleted just because another machine was converted.
+    volumes, then paused ones: no data is deleted just because another machine has a subscription.
     """
     cordoned = {node.name for node in context.plane.observation.nodes or () if node.unschedulable}
     ready = frozenset(machine.instance_id for machine in context.machines.ready)

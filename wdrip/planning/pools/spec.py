@@ -144,6 +144,7 @@ def _check_arguments(spec: NodePoolSpec, kubernetes: str) -> list[Finding]:
 
 
 def _check_size(spec: NodePoolSpec) -> list[Finding]:
+    """Check that the labels, taints and kubelet flags together fit into one Cloud Assistant command."""
     pairs = [*spec.labels.items(), *spec.kubelet_arguments.items()]
     size = sum(len(key) + len(value) for key, value in pairs)
     size += sum(len(taint.key) + len(taint.value) + len(taint.effect) for taint in spec.taints)

@@ -18,16 +18,16 @@ def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineS
     """
     due = {machine.instance_id for machine in context.rollout.due}
     unpaired = {machine.instance_id: machine for machine in context.rollout.replaceable}
-    new = {
+    new_machines = {
         machine.instance_id: machine for machine in context.machines.ready if machine.instance_id not in due
     }
     pairs = [
-        (unpaired.pop(old), new.pop(machine.instance_id))
+        (unpaired.pop(old), new_machines.pop(machine.instance_id))
         for old, machine in find_replacements(context.plane, context.machines).items()
-        if old in unpaired and machine.instance_id in new
+        if old in unpaired and machine.instance_id in new_machines
     ]
     newest_first = sorted(
-        new.values(), key=lambda machine: (machine.created, machine.instance_id), reverse=True
+        new_machines.values(), key=lambda machine: (machine.created, machine.instance_id), reverse=True
     )
     for machine in newest_first:
         if len(pairs) >= context.surplus or not unpaired:

@@ -194,6 +194,7 @@ def _has_failed(decision: Decision) -> bool:
 
 
 def _usable_zones(observed: Observed, config: ClusterConfig) -> Sequence[str]:
+    """Return the configured zones that have a vSwitch, or all of them if no vSwitch is known."""
     zones = tuple(config.iaas.all_zones)
     return tuple(zone for zone in zones if zone in observed.vswitch_ids) if observed.vswitch_ids else zones
 

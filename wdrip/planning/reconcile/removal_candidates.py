@@ -15,7 +15,7 @@ from wdrip.planning.pools.size import effective_size
 
 
 def list_candidates(plane: ControlPlane, observed: Observed) -> list[Sequence[MachineState]]:
-    """Return groups of machines, each in the order in which they would probably be removed.
+    """Return the machines that may be removed soon, in groups that are sorted by likely order of removal.
 
     plane: with the memory of the previous pass.
     """

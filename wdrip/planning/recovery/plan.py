@@ -275,7 +275,7 @@ def disk_needed(snapshot_bytes: int) -> int:
 def with_deltas(
     plan: RecoveryPlan, point: PointInTime | None, now: datetime, last_revision: int | None
 ) -> RecoveryPlan:
-    """Return the plan with the point that its backup's deltas reach, and with what that loses."""
+    """Return the plan extended to replay deltas up to `point`, with an updated description of the loss."""
     if point is None:
         return plan
     if point.warning:

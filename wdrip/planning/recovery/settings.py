@@ -114,9 +114,9 @@ def list_differences(
 
 
 def _merge_setups(target: ClusterRecord, source: ClusterRecord) -> NodeSetup | None:
-    """Add another cluster's set-ups, which its pools and pods need, where the target has none of its own.
+    """Return the target's `nodeSetup` plus the source's entries that it lacks, which restored pools need.
 
-    Returns None if that changes nothing.
+    Returns None if that changes nothing, or if both are the same cluster.
     """
     old, new = source.config.node_setup, target.config.node_setup
     merged = new.model_copy(update={"all": new.all or old.all, "named": old.named | new.named})
@@ -125,13 +125,15 @@ def _merge_setups(target: ClusterRecord, source: ClusterRecord) -> NodeSetup | N
     return merged.model_copy(update={"timeout_seconds": max(old.timeout_seconds, new.timeout_seconds)})
 
 
-def _merge_arguments(old: Component, new: Component, patterns: Collection[str]) -> Component:
+def _merge_arguments(backup: Component, target: Component, patterns: Collection[str]) -> Component:
+    """Return the target's component, with the arguments that match `patterns` taken from the backup."""
+
     def from_backup(name: str) -> bool:
         return any(fnmatchcase(name, pattern) for pattern in patterns)
 
-    arguments = {name: value for name, value in new.extra_args.items() if not from_backup(name)}
-    arguments |= {name: value for name, value in old.extra_args.items() if from_backup(name)}
-    return new.model_copy(update={"extra_args": arguments})
+    arguments = {name: value for name, value in target.extra_args.items() if not from_backup(name)}
+    arguments |= {name: value for name, value in backup.extra_args.items() if from_backup(name)}
+    return target.model_copy(update={"extra_args": arguments})
 
 
 def _list_settings(record: ClusterRecord) -> Iterator[tuple[str, str]]:

@@ -119,6 +119,7 @@ class _PoolTarget:
 def _choose_target(
     restored: Json, stored: StoredObjects | None, machines: Mapping[str, int], *, in_place: bool
 ) -> _PoolTarget:
+    """Return the size that a restored NodePool must get. machines: the current count, by pool."""
     existing = machines.get(restored["metadata"]["name"], 0)
     if stored is None:
         return _PoolTarget(at_least=existing, min_autoscaling=0 if in_place else existing)

@@ -60,11 +60,13 @@ def choose_in_place(
     base, rollback = without_rollout(record), record.way_back
     if rollback is None or base.software is None:
         return base
-    needed = Minors.of_backup(backup)
+    of_backup = Minors.of_backup(backup)
     old, new = Minors.of_package(rollback.old.software), Minors.of_package(rollback.new.software)
-    if old == new or needed not in (old, new):
+    if old == new or of_backup not in (old, new):
         return base
-    release = rollback.old if needed == old and are_workers_old(record, rollback, machines) else rollback.new
+    release = (
+        rollback.old if of_backup == old and are_workers_old(record, rollback, machines) else rollback.new
+    )
     if release.software == base.software:
         return base
     workers = base.worker_software or base.software
@@ -128,9 +130,9 @@ def list_version_differences(
     )
     plain = ((name, *(version.removeprefix("v") for version in versions)) for name, *versions in rows)
     return tuple(
-        Difference(setting=name, at_backup=then, now=present, from_backup=after != present)
-        for name, then, present, after in plain
-        if then != present
+        Difference(setting=name, at_backup=at_backup, now=present, from_backup=recovered != present)
+        for name, at_backup, present, recovered in plain
+        if at_backup != present
     )
 
 

@@ -188,7 +188,7 @@ def find_blocker(
         if is_used:
             used.append(description)
         elif is_used is None and name in present:
-            # A doubt counts only if the cluster's present version has the feature.
+            # If the use is unknown, it blocks the move only if the cluster's present version has the feature.
             unknown.append(description)
     if used:
         return f"uses {' and '.join(used)}"

@@ -118,6 +118,7 @@ def list_version_uses(
 
 
 def _find_pinned(workflows: Iterable[OpenWorkflow], build: str, *, clusters: bool) -> list[OpenWorkflow]:
+    """Return the workflows pinned to the build: the Cluster workflows if `clusters`, else all others."""
     pinned = [
         workflow
         for workflow in workflows
@@ -169,10 +170,12 @@ def find_workflows_to_rescue(versions: Iterable[VersionUse], current: str) -> li
 def is_settled(deployment: Deployment, versions: Iterable[VersionUse]) -> bool:
     """True if every cluster is on the version where it should be: the current one, or for a ramp of 100 % the
     ramping one. A smaller ramp counts as settled when no third version has clusters."""
-    wanted = {deployment.current}
+    target_builds = {deployment.current}
     if deployment.ramping and deployment.percentage:
-        wanted = {deployment.ramping} if deployment.percentage >= 100 else {*wanted, deployment.ramping}
-    return all(use.version.build_id in wanted for use in versions if use.clusters)
+        target_builds = (
+            {deployment.ramping} if deployment.percentage >= 100 else {*target_builds, deployment.ramping}
+        )
+    return all(use.version.build_id in target_builds for use in versions if use.clusters)
 
 
 def find_clusters_leaving_ramp(

@@ -148,6 +148,7 @@ class Layout:
 
 
 def _domain(rule: PodRule, target: SimulatedNode) -> str:
+    """Return the Node's topology domain for the rule, e.g. its zone; empty if it lacks the label."""
     return target.node.labels.get(rule.topology, "")
 
 

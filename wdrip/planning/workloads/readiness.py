@@ -44,7 +44,7 @@ def plan_evictions(
     replicated: bool = False,
     resumed: bool = False,
 ) -> EvictionPlan:
-    """Plan a drain that takes no workload down. The caller has checked that local volumes may be deleted.
+    """Plan a drain without a workload outage. The caller has checked that local volumes may be deleted.
 
     coming: see `assess_removal`.
     loss_accepted: a user has accepted the loss of the pods that are tied to these Nodes.
@@ -134,7 +134,10 @@ def _as_drained(workload: Workload, nodes: Collection[str]) -> list[NodeCapacity
 
 
 def _select_movable(pods: Sequence[PodState], cost: RemovalCost, *, resumed: bool) -> list[PodState]:
-    """Return the pods that can run on existing Nodes. A pod that tolerates the cordon is tried only once."""
+    """Return the pods that can move to other existing Nodes now.
+
+    A resumed drain skips the pods that tolerate the cordon, because they may return to the same Node.
+    """
     unmovable = {*cost.pods_with_volumes, *(stranded.pod.full_name for stranded in cost.stranded)}
     return [
         pod

@@ -91,8 +91,8 @@ class VolumeLocations:
         if volume.selected_node in matching:
             holders = {volume.selected_node}
         # The labels of a deleted Node are unknown, but most drivers use its name as the value.
-        named = {value for rule in rules if rule.operator == "In" for value in rule.values}
-        for name in holders or {volume.selected_node, *named}:
+        selector_values = {value for rule in rules if rule.operator == "In" for value in rule.values}
+        for name in holders or {volume.selected_node, *selector_values}:
             self._on_node.setdefault(name, []).append(volume)
 
     def _select(self, term: Selector) -> list[str]:

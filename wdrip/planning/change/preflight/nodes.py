@@ -58,7 +58,7 @@ class NodeFacts:
 
     @property
     def may_lose_manual_edits(self) -> bool:
-        """True if manual labels and taints may be lost, because the drain can precede the replacement."""
+        """True if the Node may be drained before a replacement can inherit its manual labels and taints."""
         if not self.replaced or self.spec is None:
             return False
         size = max(self.spec.requested, 1)
@@ -67,6 +67,7 @@ class NodeFacts:
 
     @property
     def lost_labels(self) -> list[str]:
+        """The keys of the manually set labels that the Node's replacement may not get."""
         pool_labels = self.spec.labels if self.spec else {}
         return sorted(self.manual_labels - set(pool_labels)) if self.may_lose_manual_edits else []
 

@@ -37,10 +37,10 @@ class FailClosedWebhook:
         )
 
     def list_blocked(self, namespaces: Mapping[str, Mapping[str, str]]) -> list[str]:
-        """List what the webhook blocks in a rollout while it is down. namespaces: their labels, by name."""
+        """List the operations that fail while the webhook is down. namespaces: their labels, by name."""
         system_labels = namespaces.get("kube-system", {})
         own_labels = namespaces.get(self.webhook.namespace, {})
-        needs = {
+        operations = {
             "new Nodes": self.intercepts("", "nodes", "CREATE")
             or self.intercepts("storage.k8s.io", "csinodes", "CREATE")
             or self.intercepts("certificates.k8s.io", "certificatesigningrequests", "CREATE"),
@@ -50,7 +50,7 @@ class FailClosedWebhook:
             "its own pods": self.intercepts(*_PODS, own_labels),
             "the pods of kube-system": self.intercepts(*_PODS, system_labels),
         }
-        return [need for need, is_blocked in needs.items() if is_blocked]
+        return [operation for operation, is_blocked in operations.items() if is_blocked]
 
 
 @dataclass(frozen=True)

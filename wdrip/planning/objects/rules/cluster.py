@@ -21,6 +21,7 @@ class Class(Rule):
         backup.classes.add(Ref(resource, *kinds.key_of(item)))
 
     def create(self, draft: Draft, context: Context) -> None:
+        """If the class is restored only as a dependency, prevent it from becoming the cluster's default."""
         if draft.is_selected:
             return
         draft.notes.append("selected objects need it")
@@ -65,6 +66,7 @@ class RoleBinding(Rule):
             yield Ref(kinds.CLUSTER_ROLES, "", role["name"])
 
     def create(self, draft: Draft, context: Context) -> None:
+        """Warn if the binding refers to a ClusterRole that neither exists nor is being restored."""
         for role in self.list_related(draft.item, context.backup):
             if context.cluster.lacks(role) and role not in context.selected:
                 draft.warnings.append(f"the cluster lacks clusterrole/{role.name}; name it to restore it")
@@ -85,6 +87,7 @@ class ClusterRole(Rule):
             content.pop("rules", None)
 
     def keep(self, replacement: Json, live: Json) -> Json:
+        """Copy the live rules of an aggregated ClusterRole, because a controller manages them."""
         return pick(live, "rules") | replacement if "aggregationRule" in replacement else replacement
 
 

@@ -40,7 +40,7 @@ class Service(Rule):
         return "it would compete for the original's DNS name" if any(map(_DNS_NAME.fullmatch, keys)) else ""
 
     def create(self, draft: Draft, context: Context) -> None:
-        _give_up_taken(draft, list_allocations(draft.content), context)
+        _drop_conflicting_allocations(draft, list_allocations(draft.content), context)
         reuses_balancer = any(map(_BALANCER_ID.fullmatch, kinds.annotations_of(draft.item)))
         if _has_address(draft.item) and not reuses_balancer:
             draft.warnings.append("it gets a new load balancer, whose address may differ")
@@ -48,7 +48,7 @@ class Service(Rule):
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
         # Only node ports can conflict, because the Service keeps its live cluster IPs.
         ports: list[Allocation] = [port for port in list_allocations(draft.content) if isinstance(port, int)]
-        _give_up_taken(draft, ports, context)
+        _drop_conflicting_allocations(draft, ports, context)
         if is_balancer(live_spec) and not is_balancer(draft.content["spec"]):
             draft.warnings.append("it loses its load balancer and its external address")
 
@@ -102,7 +102,7 @@ def _has_address(service: Json) -> bool:
     return is_balancer(service["spec"]) and "ingress" in kinds.nested(service, "status", "loadBalancer")
 
 
-def _give_up_taken(draft: Draft, allocations: list[Allocation], context: Context) -> None:
+def _drop_conflicting_allocations(draft: Draft, allocations: list[Allocation], context: Context) -> None:
     """Remove the cluster IPs and node ports that another Service uses, with a warning for each."""
     owners = context.cluster.allocations
     taken = [allocation for allocation in allocations if owners.get(allocation, draft.key) != draft.key]

@@ -29,6 +29,7 @@ class CustomResource(Rule):
     """Restores the status too: it may be the only record that an operator has, say, set up a database."""
 
     def describe_rerun_risk(self, item: Json, backup: BackupFacts) -> str:
+        """Return a warning if the object looks like a finished task or a data restore; else empty."""
         status, uid = nested(item, "status"), item["metadata"]["uid"]
         if any(isinstance(time, str) and time for time in pick(status, *_END_TIMES).values()):
             return _RUNS_AGAIN
@@ -49,6 +50,7 @@ class CustomResource(Rule):
         return ""
 
     def create(self, draft: Draft, context: Context) -> None:
+        """Restore the object's status too, or warn why it is left out."""
         if context.is_copy and draft.content["metadata"].get("finalizers"):
             draft.warnings.append("it has a finalizer; check that it shares no resources with the original")
         if not (status := draft.item.get("status")):

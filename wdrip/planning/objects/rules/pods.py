@@ -148,5 +148,6 @@ def _clean_pod_spec(old: Json) -> Json:
 
 
 def _without_named(parent: Json, field: str, names: Collection[str]) -> Json:
+    """Return `parent` without the named entries of its list `field`. An empty list is dropped."""
     remaining = [entry for entry in parent.get(field) or () if entry["name"] not in names]
     return without(parent, (field,)) | ({field: remaining} if remaining else {})

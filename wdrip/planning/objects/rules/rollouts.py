@@ -21,17 +21,17 @@ class Deployment(Workload):
     """
 
     def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
-        return *super().list_needs(item, backup), *_list_held_replica_sets(item, backup)
+        return *super().list_needs(item, backup), *_list_rollout_replica_sets(item, backup)
 
     def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
         yield from super().list_related(item, backup)
-        if _list_held_replica_sets(item, backup):
+        if _list_rollout_replica_sets(item, backup):
             # `ReplicaSet.can_be_added` must know whether this Deployment exists.
             yield Ref(kinds.DEPLOYMENTS, *kinds.key_of(item))
 
     def create(self, draft: Draft, context: Context) -> None:
         super().create(draft, context)
-        if draft.item["spec"].get("paused") and not _list_held_replica_sets(draft.item, context.backup):
+        if draft.item["spec"].get("paused") and not _list_rollout_replica_sets(draft.item, context.backup):
             draft.warnings.append("it is paused, and gets no pods until `kubectl rollout resume`")
 
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
@@ -39,7 +39,7 @@ class Deployment(Workload):
             draft.warnings.append("it is paused, so its pods keep the template that they have now")
 
     def expect(self, item: Json, backup: BackupFacts) -> Expectation | None:
-        return Expectation(rolled_out=not _list_held_replica_sets(item, backup))
+        return Expectation(rolled_out=not _list_rollout_replica_sets(item, backup))
 
 
 class ReplicaSet(Workload):
@@ -78,9 +78,9 @@ class StatefulSet(Workload):
     """
 
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
-        """Note the revision that a partition holds pods on. Its ControllerRevision adds the template."""
+        """Record the revision of the pods below the partition. `ControllerRevision` adds its template."""
         super().remember(resource, item, backup)
-        if revision := _find_held_revision(item):
+        if revision := _find_partition_revision(item):
             backup.held_templates[revision] = None
 
     def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
@@ -91,7 +91,7 @@ class StatefulSet(Workload):
 
     def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
         # `_build_first_spec` must know whether these pods exist.
-        pods = _list_pods(item) if _find_held_revision(item) else []
+        pods = _list_pods(item) if _find_partition_revision(item) else []
         return *super().list_related(item, backup), *pods
 
     def create(self, draft: Draft, context: Context) -> None:
@@ -108,6 +108,7 @@ class StatefulSet(Workload):
         return (spec, spec | {_RETENTION: _DEFAULT_RETENTION}) if spec else ()
 
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
+        """Refuse a scale-down that would delete claims, and warn if a partition prevents pod updates."""
         spec = draft.content["spec"]
         ordinals = _list_ordinals(spec)
         removed = sum(ordinal not in ordinals for ordinal in _list_ordinals(live_spec))
@@ -130,7 +131,7 @@ class StatefulSet(Workload):
 
 class ControllerRevision(Rule):
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
-        """Store the pod template if a StatefulSet's partition holds pods on this revision."""
+        """Store the pod template if the pods below a StatefulSet's partition run this revision."""
         if (key := kinds.key_of(item)) in backup.held_templates:
             backup.held_templates[key] = without(nested(item, "data", "spec", "template"), ("$patch",))
 
@@ -163,7 +164,7 @@ def describe_missing_claim(stateful_set: Json, refused_claims: Iterable[Key]) ->
     return ""
 
 
-def _list_held_replica_sets(deployment: Json, backup: BackupFacts) -> list[Ref]:
+def _list_rollout_replica_sets(deployment: Json, backup: BackupFacts) -> list[Ref]:
     """Return the ReplicaSets with pods, if the Deployment was paused or in a rollout at the backup."""
     active = backup.replica_sets.get(deployment["metadata"]["uid"], [])
     return active if nested(deployment, "spec").get("paused") or len(active) > 1 else []
@@ -175,7 +176,7 @@ def _has_outdated_pods(stateful_set: Json) -> bool:
     return bool(differs and status.get("updatedReplicas", 0) < stateful_set["spec"].get("replicas", 1))
 
 
-def _find_held_revision(stateful_set: Json) -> Key | None:
+def _find_partition_revision(stateful_set: Json) -> Key | None:
     """Return the ControllerRevision of the pods that a partition keeps on an old template, if any."""
     if kinds.partition_of(stateful_set) and _has_outdated_pods(stateful_set):
         return kinds.key_of(stateful_set)[0], stateful_set["status"].get("currentRevision", "")
@@ -184,7 +185,7 @@ def _find_held_revision(stateful_set: Json) -> Key | None:
 
 def _build_first_spec(draft: Draft, context: Context) -> Json | None:
     """Return a temporary spec with the old template and zero replicas; None if none is needed or safe."""
-    revision = _find_held_revision(draft.item)
+    revision = _find_partition_revision(draft.item)
     template = context.backup.held_templates.get(revision) if revision else None
     # With zero replicas, the controller would delete pods left by `kubectl delete --cascade=orphan`.
     if template and all(_is_gone(pod, context) for pod in _list_pods(draft.item)):

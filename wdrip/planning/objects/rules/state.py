@@ -26,6 +26,7 @@ class Secret(Rule):
     fills in a new token, but deletes the Secret if the ServiceAccount does not exist."""
 
     def clean(self, content: Json) -> None:
+        """Remove a service account token and its generated metadata, so that Kubernetes issues a new one."""
         if _is_token(content):
             kinds.drop_metadata(content, "annotations", (_ACCOUNT_UID,))
             kinds.drop_metadata(content, "labels", _TOKEN_LABELS)
@@ -136,7 +137,7 @@ class Endpoints(_Lockable):
 
 class EndpointSlice(Endpoints):
     def describe_controller(self, item: Json) -> str:
-        """Skip the test for Endpoints: a generated slice is recognized by its owner reference."""
+        """Return no controller, because the caller recognizes a generated slice by its owner reference."""
         return ""
 
 

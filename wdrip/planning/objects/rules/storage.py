@@ -36,6 +36,7 @@ class Claim(Rule):
             context.has_data[draft.key[0]] = True
 
     def export(self, draft: Draft, context: Context) -> None:
+        """Warn if the claim's volume is not exported too. Unbind the claim if that volume is not retained."""
         name = draft.item["spec"].get("volumeName")
         if not name or name in context.claims_by_volume:
             return
@@ -117,6 +118,7 @@ def _bind(draft: Draft, name: str, context: Context) -> str:
 
 
 def _find_source(claim: Json, backup: BackupFacts) -> Ref | None:
+    """Return the claim's data source, e.g. a VolumeSnapshot; None if it has none of a known kind."""
     for source in filter(None, pick(claim["spec"], *_SOURCES).values()):
         if resource := backup.resources.get((source.get("apiGroup") or "", source["kind"])):
             return Ref(resource, source.get("namespace") or kinds.key_of(claim)[0], source["name"])

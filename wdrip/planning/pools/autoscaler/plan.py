@@ -189,7 +189,7 @@ def record_scaling(memory: Memory, scaling: Mapping[str, ScalingDecision]) -> Me
 def _adjust_nodes(
     observed: Observed, workload: Workload, starting: set[str], setup_times: Mapping[str, timedelta]
 ) -> list[NodeCapacity]:
-    """Return the Nodes with their expected GPUs. Starting and reclaimed ones are not Ready."""
+    """Return the Nodes to simulate: add expected GPUs, and mark starting or reclaimed ones NotReady."""
     gpus = {
         machine.node_name: facts.gpus or 0
         for machine in observed.observation.machines
@@ -299,6 +299,7 @@ def _find_zone_labels(nodes: Sequence[NodeCapacity], machines: Sequence[MachineS
 
 
 def _load_state(memory: Memory, pool: NodePoolState) -> AutoscalingMemory:
+    """Return what the autoscaler remembers about the pool from earlier passes."""
     previous, group = (memory.pools or {}).get(pool.name, PoolMemory()), pool_group(pool.name)
     done = [item for item in memory.attempts if item.group == group and item.outcome is Outcome.DONE]
 
@@ -324,6 +325,7 @@ def _reasons_by_pool(scale_ups: Iterable[ScaleUp], pod: PodState) -> dict[str, s
 def _with_unplaced(
     decision: ScalingDecision, pool: str, reported: Sequence[tuple[PodState, Mapping[str, str]]]
 ) -> ScalingDecision:
+    """Return the decision with the pods that no pool can help, each with this pool's reason."""
     unplaced = tuple(
         UnplacedPod(namespace=pod.namespace, name=pod.name, uid=pod.uid, message=reasons[pool])
         for pod, reasons in reported[:MAX_REPORTED_PODS]

@@ -107,6 +107,7 @@ class ScaleDown:
         return f"{subject} under-used, but not for long enough"
 
     def _delayed_until(self) -> datetime | None:
+        """Return when the cooldown after the last scale-up or scale-down ends; None if it is over."""
         memory = self.pool.memory
         delays = ((memory.grew, DELAY_AFTER_SCALE_UP), (memory.shrank, DELAY_AFTER_SCALE_DOWN))
         return max((at + delay for at, delay in delays if at and self.now < at + delay), default=None)

@@ -113,7 +113,7 @@ class ScaleUp:
         pool, bounds = self.pool, self.pool.bounds
         if pool.desired < bounds.min:
             return ScalingDecision(desired=bounds.min, reason=f"min is {bounds.min}"), unplaced
-        if (lowered := self._give_up_failed_launches()) is not None:
+        if (lowered := self._cancel_failed_launches()) is not None:
             return lowered, unplaced
         if pool.unavailable or pool.desired > bounds.max:
             return None, unplaced
@@ -144,7 +144,7 @@ class ScaleUp:
             self.blocked_message = f"{describe_pods(over_limit)} would fit, but {self.limit_message}"
         return None, unplaced
 
-    def _give_up_failed_launches(self) -> ScalingDecision | None:
+    def _cancel_failed_launches(self) -> ScalingDecision | None:
         """Lower the size by the machines that cannot be launched; None if the size stays."""
         pool = self.pool
         missing = pool.desired - pool.machines if pool.unavailable else self._planned

@@ -142,18 +142,20 @@ def policy(name: str, changes: tuple[str, ...], output: str) -> int:
 
     provider = load_config().provider()
     record = require_record(open_bucket(provider), name)
-    wanted = record.config.backup
+    backup_policy = record.config.backup
     if changes:
         previous_policy = asyncio.run(read_requested_policy(record))
-        wanted = apply_policy_changes(previous_policy, changes)
-        if wanted.copy_to is not None and wanted.copy_to != previous_policy.copy_to:
-            require_second_bucket(provider, wanted)
-            warn_of_bucket_settings(second_bucket(provider, wanted.copy_to.bucket, wanted.copy_to.region))
-        asyncio.run(configure(name, Settings(backup=wanted)))
+        backup_policy = apply_policy_changes(previous_policy, changes)
+        if backup_policy.copy_to is not None and backup_policy.copy_to != previous_policy.copy_to:
+            require_second_bucket(provider, backup_policy)
+            warn_of_bucket_settings(
+                second_bucket(provider, backup_policy.copy_to.bucket, backup_policy.copy_to.region)
+            )
+        asyncio.run(configure(name, Settings(backup=backup_policy)))
     if output in TABLES:
-        print(policy_table(wanted, output))
+        print(policy_table(backup_policy, output))
     else:
-        print(format_document("BackupPolicy", wanted.model_dump(mode="json", by_alias=True), output))
+        print(format_document("BackupPolicy", backup_policy.model_dump(mode="json", by_alias=True), output))
     return DONE
 
 

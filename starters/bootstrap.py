@@ -83,7 +83,7 @@ def _choose_kubeconfig(name: str, option: str | None) -> Path:
 
 
 def _is_already_requested(config: "WdripConfig", file: "ClusterFile") -> bool:
-    """True if the cluster has an index entry or, early in a create, only a running workflow."""
+    """True if the cluster exists or is being created. Early in a create, only its workflow exists."""
     from starters.client.management import is_open, workflow_status
     from starters.client.session import cluster_ref, find_record, open_bucket
     from starters.client.temporal import translate_rpc_errors
@@ -116,11 +116,11 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
     log(f"cluster {record.name} exists, and is {record.phase}")
     # `nodeSetup` cannot be compared: the record has revisions where the file has content.
     stored = record.config.model_dump(by_alias=True, exclude={"node_setup"})
-    wanted = file.config.without_token().model_dump(by_alias=True, exclude={"node_setup"})
+    from_file = file.config.without_token().model_dump(by_alias=True, exclude={"node_setup"})
     # An omitted `continuous` means unchanged, and a record omits it when it is off.
     is_continuous = stored["backup"].setdefault("continuous", False)
-    wanted["backup"].setdefault("continuous", is_continuous)
-    if changed := sorted(key for key in stored | wanted if stored.get(key) != wanted.get(key)):
+    from_file["backup"].setdefault("continuous", is_continuous)
+    if changed := sorted(key for key in stored | from_file if stored.get(key) != from_file.get(key)):
         log(f"warning: the cluster differs from the file in {', '.join(changed)}; bootstrap changes nothing")
 
 

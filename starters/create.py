@@ -123,8 +123,8 @@ async def create_cluster(
     if not wait:
         return DONE
     # The uid is taken from the first answer, which must come from this context's cluster.
-    wanted = context_ref(provider)
-    return await follow(client, cluster.clusterid, wanted, provider, printed_notes=accepted.notes)
+    expected = context_ref(provider)
+    return await follow(client, cluster.clusterid, expected, provider, printed_notes=accepted.notes)
 
 
 main = make_main(command)

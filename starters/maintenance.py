@@ -60,6 +60,7 @@ def command(
 
 
 def _parse_windows(schedules: tuple[str, ...], shared: dict[str, str | None]) -> "list[MaintenanceWindow]":
+    """Return a window for each cron schedule. `shared` has the duration and time zone of all of them."""
     from wdrip.models.base.parsing import read_document
     from wdrip.models.config.maintenance import MAX_WINDOWS, MaintenanceWindow, find_reversed_offset
 

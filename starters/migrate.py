@@ -45,9 +45,9 @@ async def _migrate(name: str | None) -> int:
     for cluster in chosen:
         try:
             record = entries[cluster]
-            wanted = session.cluster_ref(provider, record) if record else session.context_ref(provider)
+            expected = session.cluster_ref(provider, record) if record else session.context_ref(provider)
             with translate_rpc_errors():
-                message = await migrate_cluster(client, cluster, wanted, record)
+                message = await migrate_cluster(client, cluster, expected, record)
             log(f"{cluster}: {message}")
         except WdripError as error:
             log(f"{cluster}: not migrated: {error}")

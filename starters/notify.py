@@ -107,6 +107,7 @@ async def _send_tests(settings: "NotificationSettings", only: str | None) -> lis
 
 
 async def _await_delivery(name: str, kind: str, sending: Awaitable[None]) -> tuple[str, str, str]:
+    """Await a test message. Return the receiver's name, its type, and the error (empty on success)."""
     try:
         await sending
     except WdripError as error:

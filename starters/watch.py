@@ -46,8 +46,8 @@ async def watch_cluster(config: "WdripConfig", name: str, forever: bool, *, docu
         record = await asyncio.to_thread(lambda: find_record(open_bucket(provider), name))
         if record is not None and needs_workflow(record.phase):
             raise PermanentError(describe_unmanaged(name, record.phase, status))
-    wanted = await find_expected_ref(provider, name)
-    return await follow(client, name, wanted, provider, forever=forever, documents=documents)
+    expected = await find_expected_ref(provider, name)
+    return await follow(client, name, expected, provider, forever=forever, documents=documents)
 
 
 main = make_main(command)

@@ -77,7 +77,7 @@ class _Builder:
 
     def finish(self) -> _Json:
         """Fill in the schemas that `describe` has returned, and return their definitions."""
-        types = [(number, mode, TypeAdapter(kind)) for number, (_, mode, kind) in enumerate(self._pending)]
+        types = [(number, mode, TypeAdapter(type_)) for number, (_, mode, type_) in enumerate(self._pending)]
         schemas, shared = TypeAdapter.json_schemas(types, schema_generator=_Generator)
         for number, (schema, mode, _) in enumerate(self._pending):
             schema.update(schemas[number, mode])

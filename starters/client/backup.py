@@ -106,6 +106,7 @@ async def read_rehearsals(client: Client, cluster: str, uid: str, count: int) ->
 async def _read_rehearsal(
     client: Client, cluster: str, uid: str, run_id: str | None
 ) -> RehearsalReport | None:
+    """Return the report of a run, by default the latest; None unless it completed for this cluster."""
     handle = client.get_workflow_handle(names.rehearsal_workflow_id(cluster), run_id=run_id)
     with translate_rpc_errors(cluster):
         try:
@@ -170,6 +171,7 @@ async def _start_or_join(
 
 
 def _require_uid(uid: str, workflow_id: str, request: BackupRequest) -> None:
+    """Raise InvalidInput if `uid`, from the joined workflow, is not the uid of the requested cluster."""
     if uid != request.uid:
         raise InvalidInput(
             "--name",

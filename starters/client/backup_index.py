@@ -78,7 +78,7 @@ def read_recording(
 
 
 def report_recording(bucket: "Bucket", index: BackupIndex) -> Recording | None:
-    """Return `read_recording`, and warn of its problem. The snapshots can be listed even if it fails."""
+    """Return the state of the continuous backup, and log its problem. If it is unreadable, only warn."""
     try:
         recording = read_recording(bucket, index)
     except WdripError as error:
@@ -90,7 +90,7 @@ def report_recording(bucket: "Bucket", index: BackupIndex) -> Recording | None:
 
 
 def with_recoverable_times(error: InvalidInput, cluster: str) -> InvalidInput:
-    """Return an error of --at with the cluster's newest recoverable ranges, if they can be read."""
+    """Return this error about --at with the newest recoverable time ranges added, if they can be read."""
     from wdrip.store.backups import BackupStore
     from wdrip.store.timeline import TimelineStore
 

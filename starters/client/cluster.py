@@ -203,11 +203,11 @@ def require_same_cluster(name: str, wanted: ClusterRef, actual: ClusterRef) -> N
         raise _other_cluster_error(name, wanted, actual)
 
 
-def _other_cluster_error(name: str, wanted: ClusterContext, actual: ClusterRef) -> InvalidInput:
+def _other_cluster_error(name: str, expected: ClusterContext, actual: ClusterRef) -> InvalidInput:
     return InvalidInput(
         "--name",
         f"the workflow {name} manages another cluster ({actual.describe()}), not the one of this context "
-        f"({wanted.describe()})",
+        f"({expected.describe()})",
         f"use the intended context; {NAMESPACE_HINT}",
     )
 
@@ -257,6 +257,8 @@ async def _update(client: Client, name: str, update: str, arguments: Sequence[Ba
 async def _update_with_start(
     client: Client, update: str, request: BaseModel, state: ClusterState, answer_type: type[Answer]
 ) -> Answer:
+    """Send an update and return its result. If the cluster has no workflow, start one from `state`."""
+
     async def send(update_id: str) -> Answer:
         start: WithStartWorkflowOperation[object, str] = WithStartWorkflowOperation(
             WORKFLOW,

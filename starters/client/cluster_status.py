@@ -108,6 +108,7 @@ def _list_distinct_contexts(config: WdripConfig) -> tuple[list[tuple[str, Provid
 async def _read_context(
     config: WdripConfig, client: Service | str, context: str, provider: Provider
 ) -> tuple[list[ClusterStatus], dict[str, str]]:
+    """Return the statuses of a context's clusters, and the error of each unreadable index entry by name."""
     bucket = await asyncio.to_thread(lambda: open_bucket(provider))
     records, not_understood = await asyncio.to_thread(lambda: list_records(bucket))
     return await _read_statuses(config, client, bucket, records, context), not_understood
@@ -135,7 +136,7 @@ async def _read_statuses(
 
 
 def _add_recording(bucket: "Bucket", status: ClusterStatus, facts: Facts) -> None:
-    """Add the state of the continuous backup. Its problem is a warning, because the snapshots go on."""
+    """Add the continuous backup to `status`. Its problem is only a warning, because snapshots continue."""
     try:
         recording = read_recording(bucket, facts.backups or BackupIndex(), facts.record)
     except WdripError as error:
@@ -212,6 +213,7 @@ def _read_backups(bucket: "Bucket", record: ClusterRecord) -> BackupIndex:
 
 
 def _read_objects(bucket: "Bucket", record: ClusterRecord) -> StoredObjects | None:
+    """Return the bucket's copy of the MasterSet and NodePools; None if this cluster has none."""
     key = names.stored_objects_key(record.name)
     content = bucket.get(key)
     objects = None if content is None else read_stored(StoredObjects, content, key)

@@ -96,17 +96,18 @@ def gather(provider: Provider, bucket: Bucket, record: ClusterRecord, wanted: Se
     return diagnosis
 
 
-def _find_named(machines: Sequence[Instance], wanted: Sequence[str], cluster: str) -> list[Instance]:
+def _find_named(machines: Sequence[Instance], requested: Sequence[str], cluster: str) -> list[Instance]:
+    """Return the machines with these instance IDs or Node names. Raises InvalidInput for an unknown one."""
     by_name = {
         name: machine
         for machine in machines
         for name in (machine.instance_id, names.node_name(machine.private_ip, machine.instance_id))
     }
-    if unknown := [name for name in wanted if name not in by_name]:
+    if unknown := [name for name in requested if name not in by_name]:
         problem = f"cluster {cluster} has no machine `{unknown[0]}`"
         raise InvalidInput("--machine", problem, f"see `wdrip get {cluster} -o yaml` for its instance ids")
     # A machine may be named twice: by its instance ID and by its Node.
-    return list({by_name[name].instance_id: by_name[name] for name in wanted}.values())
+    return list({by_name[name].instance_id: by_name[name] for name in requested}.values())
 
 
 def _read_objects(bucket: Bucket, record: ClusterRecord) -> StoredObjects | None:

@@ -104,6 +104,7 @@ def _write_config(path: Path, text: str) -> None:
 def _write_snapshot(
     bucket: Bucket, entry: BackupEntry, target: Path, password: str, changes: Iterable[Change] | None
 ) -> None:
+    """Download, verify and decrypt the snapshot, append `changes` to it, and move it to `target`."""
     try:
         with TemporaryDirectory(prefix=f".{target.name}.", dir=target.parent) as folder:
             fetched, decrypted = Path(folder, "object"), Path(folder, "snapshot")

@@ -226,6 +226,7 @@ def _describe_operation(progress: Progress | None) -> str:
 
 
 def _build_change(facts: Facts) -> ChangeProgress | None:
+    """Return the progress of the cluster's latest change; None if there is none, or it has completed."""
     # The workflow may be ahead of the bucket.
     change = facts.progress.change if facts.progress else None
     if change is None and facts.record.change:
@@ -285,11 +286,11 @@ def _build_pools(facts: Facts) -> list[PoolStatus]:
         limits = stored.spec.get("autoscaling") or {}
         machines = sum(pool == stored.name for pool in pool_of.values()) if facts.observed_at else None
         # In an autoscaled pool, machines above `desiredCapacity` stay for as long as pods need them.
-        needed = min(machines or 0, limits.get("max") or 0)
+        autoscaled_size = min(machines or 0, limits.get("max") or 0)
         pools.append(
             PoolStatus(
                 name=stored.name,
-                desired=max(stored.desired, needed),
+                desired=max(stored.desired, autoscaled_size),
                 machines=machines,
                 autoscaling=f"{limits.get('min')}-{limits.get('max')}" if limits else "",
                 outdated=count_outdated(facts.record, facts.memory, stored),

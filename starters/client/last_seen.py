@@ -46,7 +46,10 @@ def read_memory(bucket: "Bucket", record: ClusterRecord) -> StoredMemory | None:
 def assess_freshness(
     record: ClusterRecord, memory: Memory, at: datetime | None, now: datetime, *, observing: bool
 ) -> LastSeen:
-    """Decide which observations stored at `at` are stale. `observing` is True if reconcile passes work."""
+    """Decide which of the observations that were stored at the time `at` are stale.
+
+    observing: True if the reconcile loop is running and can observe the cluster.
+    """
     if at is None:
         return LastSeen()
     masters = {machine.instance_id for machine in record.machines if machine.role == names.ROLE_MASTER}
@@ -71,14 +74,14 @@ def _read_symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
     machines = {
         instance: state
         for instance in memory.machines
-        for kind, state in ((symptoms.STOPPED, STOPPED), (symptoms.GONE, GONE))
-        if symptoms.since(memory, kind, instance)
+        for symptom, state in ((symptoms.STOPPED, STOPPED), (symptoms.GONE, GONE))
+        if symptoms.since(memory, symptom, instance)
     }
     return symptoms.since(memory, symptoms.API_DOWN), machines
 
 
 def _are_members_unread(memory: Memory, at: datetime, *, api_down: bool) -> bool:
-    """True if the pass at `at` had to ask the masters for etcd's members and got no answer."""
+    """True if the reconcile pass at `at` needed etcd's member list from the masters, but did not get it."""
     if memory.members_read is None:
         # No time is stored, so judge by symptoms. `split` means that the masters form two etcd clusters.
         return api_down or memory.split

@@ -102,6 +102,7 @@ def choose_machines(machines: Sequence[Instance], memory: Memory) -> list[Instan
     suspects = {symptom.partition("/")[2] for symptom in memory.first_seen}
 
     def rank(machine: Instance) -> tuple[bool, bool, float]:
+        """Sort key: running machines first; among them, those with a symptom; then the newest."""
         created = machine.created.timestamp() if machine.created else 0
         return machine.status != "Running", machine.instance_id not in suspects, -created
 

@@ -99,6 +99,7 @@ async def workflow_status(client: HasService, name: str, uid: str = "") -> int |
 
 
 async def _describe_own_workflow(client: HasService, name: str, uid: str) -> WorkflowExecutionInfo | None:
+    """Describe the cluster's workflow; None if there is none, or its memo has another cluster's uid."""
     info = await describe_workflow(client, names.cluster_workflow_id(name))
     if info is None:
         return None

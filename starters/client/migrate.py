@@ -200,6 +200,7 @@ class _History:
             self._on_update(update.name, update.args)
 
     def _on_scheduled(self, event_id: int, activity: str, payloads: Payloads) -> None:
+        """Remember a scheduled activity, and read the cluster's state from its input."""
         self._activities[event_id] = activity
         if activity in _RECORD_ACTIVITIES:
             self._record = ClusterRecord.model_validate(_read_json(payloads))
@@ -210,6 +211,7 @@ class _History:
             self._scale_being_written = self._scale
 
     def _on_completed(self, activity: str) -> None:
+        """Clear the pending scale, or the pending cleanup after a recovery, if this activity did it."""
         # Another number of masters may have been requested while this one was written.
         if activity == "set_replicas" and self._scale is self._scale_being_written:
             self._scale = None

@@ -19,9 +19,10 @@ from wdrip.security.encryption import decrypt_object, load_key
 def separate_setups(
     provider: Provider, config: ClusterConfig, record: ClusterRecord | None = None
 ) -> tuple[ClusterConfig, EncryptedUpload]:
-    """Return the configuration with revisions instead of set-ups, and the upload of the new ones.
+    """Replace each secret `nodeSetup` entry with a revision ID. Return that configuration, and the pending
+    upload of the new revisions' content.
 
-    record: the cluster that is changed. A set-up that it already has retains its revision.
+    record: the cluster that is changed. Content that it already has retains its revision.
     Raises InvalidInput if the key file is unusable, or the file names an unknown revision.
     """
     if not any(setup.has_content for setup in config.node_setup.by_field.values()):
@@ -31,6 +32,7 @@ def separate_setups(
     new: dict[str, str] = {}
 
     def choose_revision(field: str, setup: Setup) -> str:
+        """Return the stored revision with the same content, or add a revision with a random ID to `new`."""
         content = setup.reveal()
         # Several revisions may have this content, and any but the present one would replace machines.
         for revision in (present.get(field, setup).revision, *stored):
@@ -48,6 +50,7 @@ def separate_setups(
 
 
 def _read_stored(provider: Provider, record: ClusterRecord) -> Mapping[str, str]:
+    """Return the cluster's decrypted `nodeSetup` content, by revision."""
     key = names.secrets_key(record.name)
     encrypted = open_bucket(provider).get(key)
     if encrypted is None:

@@ -89,7 +89,7 @@ class ObjectsRun(Generic[Result]):
     """The wait that was logged last."""
 
     def result(self) -> Result:
-        """Wait for the workflow's result. The polls only log what it waits for."""
+        """Return the workflow's result. Until it ends, log what it is waiting for."""
         return self._wait(self.started.wait(lambda: self._poll(lambda _: None)))
 
     def await_plan(self: "ObjectsRun[RestoreResult]") -> RestorePlan:

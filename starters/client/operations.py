@@ -55,8 +55,8 @@ def read_operations(
     has_create = any(operation.what == "create" for operation in operations)
     if record and record.phase is not Phase.CREATING and not has_create:
         operations += _infer_create(record)
-    wanted = [operation for operation in operations if since is None or operation.finished >= since]
-    return uid, sorted(wanted, key=lambda operation: (operation.started, operation.finished))
+    selected = [operation for operation in operations if since is None or operation.finished >= since]
+    return uid, sorted(selected, key=lambda operation: (operation.started, operation.finished))
 
 
 def _infer_create(record: ClusterRecord) -> list[Operation]:
@@ -77,10 +77,10 @@ async def query_operations(config: WdripConfig, name: str) -> Operations:
     Raises InvalidInput when the current context has no such cluster, PermanentError without an answer.
     """
     client = await connect_with_worker(config)
-    wanted = await find_expected_ref(config.provider(), name)
+    expected = await find_expected_ref(config.provider(), name)
     with translate_rpc_errors(name):
         answer = await query_in_full(
             client, names.cluster_workflow_id(name), QUERY, Operations, _QUERY_TIMEOUT
         )
-    require_same_cluster(name, wanted, answer)
+    require_same_cluster(name, expected, answer)
     return answer

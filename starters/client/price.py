@@ -87,6 +87,7 @@ def _describe(error: Exception) -> str:
 
 
 def _quote_network(clients: Clients, provider: str, config: ClusterConfig) -> Mapping[str, Quote | None]:
+    """Return the price of each billed resource of the ROS stack, by title; None where ROS gives none."""
     template = stack_template(config)
     quotes = clients.ros(provider).quote(template, stack_parameters(config.clusterid))
     return {
@@ -95,6 +96,7 @@ def _quote_network(clients: Clients, provider: str, config: ClusterConfig) -> Ma
 
 
 def _read_fleet(clients: Clients, record: ClusterRecord, plan: ChangePlan | None, threads: Executor) -> Fleet:
+    """Return the cluster's billed machines with their disks, as they are now and after the plan."""
     ecs = clients.ecs(record.provider)
     machines = machines_in_service(ecs, record)
     if not machines:
@@ -117,7 +119,7 @@ def _read_fleet(clients: Clients, record: ClusterRecord, plan: ChangePlan | None
 def _read_disks(
     ecs: EcsClient, machines: Sequence[MachineState], threads: Executor
 ) -> dict[str, tuple[BilledDisk, ...]]:
-    """Return the disks by instance id. To save calls, one machine stands for all with its pool and spec."""
+    """Return the disks by instance id. To save calls, read only one machine for each pool and spec."""
 
     def read(instance_id: str) -> tuple[BilledDisk, ...]:
         # The system disk, whose `use` is empty, comes first.

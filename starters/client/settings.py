@@ -46,11 +46,11 @@ def apply_policy_changes(policy: BackupPolicy, changes: Iterable[str]) -> Backup
     for change in changes:
         for warning in apply_assignment(BackupPolicy, document, change):
             log(f"warning: {warning}")
-    wanted = read_document(BackupPolicy, document)
-    if wanted.continuous is None:
+    changed = read_document(BackupPolicy, document)
+    if changed.continuous is None:
         # As in a file, no value leaves this setting unchanged.
-        return wanted.model_copy(update={"continuous": policy.continuous})
-    return wanted
+        return changed.model_copy(update={"continuous": policy.continuous})
+    return changed
 
 
 async def read_requested_policy(record: ClusterRecord) -> BackupPolicy:
@@ -131,10 +131,12 @@ async def _read_progress(client: Client, name: str) -> Progress:
 
 
 def _is_step_running(progress: Progress) -> bool:
+    """True if the cluster is paused, but a step has not ended yet."""
     return progress.pause is not None and any(step.status is StepStatus.RUNNING for step in progress.steps)
 
 
 def _describe_membership_change(bucket: "Bucket", record: ClusterRecord) -> str:
+    """Return a warning if a change of etcd's members is unfinished or that is unknown; otherwise empty."""
     try:
         stored = read_memory(bucket, record)
     except WdripError as error:

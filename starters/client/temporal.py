@@ -169,6 +169,7 @@ def warn_no_answer(cause: str, seconds: float) -> None:
 
 
 async def _retry(call: Callable[[], Awaitable[_Answer]], seconds: float) -> _Answer:
+    """Repeat `call` after transient errors for up to `seconds`, and then raise the last error."""
     last: RPCError | None = None
     try:
         async with asyncio.timeout(seconds):

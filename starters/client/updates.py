@@ -91,6 +91,7 @@ class Update(Generic[_Answer]):
         )
 
     async def _send_until_answered(self, initial_run_id: str) -> _Answer:
+        """Send the update and return its result. After a timeout or a transient error, send it again."""
         is_retry = False
         while True:
             try:
@@ -146,6 +147,7 @@ class Update(Generic[_Answer]):
         return self._accepted or may_be_reconnecting
 
     async def _is_accepted(self, run: str = "") -> bool:
+        """True if the workflow run with this ID, by default the latest, has accepted the update."""
         execution = WorkflowExecution(workflow_id=self._workflow_id, run_id=run)
         request = PollWorkflowExecutionUpdateRequest(
             namespace=self._client.namespace,

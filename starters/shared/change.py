@@ -62,6 +62,7 @@ class _Target:
         return cluster_ref(self.provider, self.record)
 
     def complete_request(self, request: ChangeRequest, options: ChangeOptions) -> ChangeRequest:
+        """Return the request with the cluster's reference, the command's options and the user's name."""
         fields = {"rehearse": not options.no_rehearsal, "ignored_checks": list(options.ignored_checks)}
         return request.model_copy(update={**dict(self.ref), **fields, "requested_by": getpass.getuser()})
 
@@ -152,6 +153,7 @@ def _estimate_price(target: _Target, plan: ChangePlan) -> HourlyPrice:
 
 
 def _separate_setups(target: _Target, request: ChangeRequest) -> tuple[ChangeRequest, EncryptedUpload]:
+    """Return the request without the secret content of `nodeSetup`, and the pending upload of it."""
     if request.config is None:
         return request, EncryptedUpload(target.provider, None)
     config, setups = separate_setups(target.provider, request.config, target.record)

@@ -12,7 +12,7 @@ from wdrip.models.apply.rehearsal import RehearsalReport
 from wdrip.models.base.escaping import escape_controls
 from wdrip.planning.change.price import HourlyPrice
 
-_TAKES = {
+_EFFECT_CELLS = {
     Effect.NOTHING: "nothing",
     Effect.SETTING: "a setting",
     Effect.STACK: "a stack update",
@@ -39,7 +39,8 @@ def format_plan(plan: ChangePlan, output: str, price: HourlyPrice | None = None)
             content["hourly_price"] = asdict(price)
         return format_document("ChangePlan", content, output)
     rows = [
-        (row.field, row.present, row.desired, _TAKES.get(row.effect, row.effect)) for row in plan.differences
+        (row.field, row.present, row.desired, _EFFECT_CELLS.get(row.effect, row.effect))
+        for row in plan.differences
     ]
     parts = (
         _wrap(f"{plan.cluster}: {plan.summary}"),

@@ -178,6 +178,7 @@ class ProgressLines(_Lines):
         self._pause: Pause | None = None
 
     def show(self, progress: Progress, rows: Sequence[Row], now: datetime | None = None) -> None:
+        """Print the rows that have ended, and a changed pause or a wait that is slow or needs the user."""
         now = now or datetime.now(UTC)
         lines = list(changed_lines(self._shown, rows, now))
         wait = (progress.waiting_for, progress.waiting_since)
@@ -243,8 +244,10 @@ async def _query_state(client: Client, cluster: str) -> tuple[WorkflowExecutionS
 
 
 async def _log_notes(client: Client, cluster: str, printed_notes: Sequence[str], since: str = "") -> None:
-    """Log the cluster's notes, e.g. manifests that were not applied, from the last one that starts with
-    `since`."""
+    """Log the cluster's notes that were not printed yet, e.g. about manifests that were not applied.
+
+    since: skip the notes before the last one that starts with this text.
+    """
     try:
         notes = (await query_record(client, cluster)).notes
     except RPCError as error:

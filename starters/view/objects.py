@@ -150,6 +150,7 @@ def _print_wrapped(sentence: str, file: TextIO | None = None) -> None:
 
 
 def _format(kind: str, head: Mapping[str, Any], objects: Sequence[ListedObject], output: str) -> str:
+    """Return a report as JSON or YAML: the fields of `head`, followed by the full list of objects."""
     content = {key: value for key, value in head.items() if key not in ("objects", "samples")}
     content["counts"] = {str(state): count for state, count in head["counts"].items()}
     items = [item.model_dump(mode="json", exclude={"routine"}) for item in objects]

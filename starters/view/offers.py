@@ -157,6 +157,7 @@ def _describe_size(plan: RecoveryPlan, sizes: Sizes, size: Size) -> str:
 
 
 def _source_name(plan: RecoveryPlan) -> str:
+    """Name the backup's cluster. "The earlier" marks a deleted cluster whose name has been reused."""
     return f"the earlier {plan.source}" if plan.earlier else plan.source
 
 

@@ -77,9 +77,9 @@ def step_rows(progress: Progress) -> list[Row]:
 def find_earlier_rows(
     progress: Progress, rows: Sequence[Row], *, change: bool = False, scale: bool = False
 ) -> set[Row]:
-    """Return the rows that are left over from earlier operations when a command starts to follow one.
+    """Return the finished rows of earlier operations, which are hidden while a new one is followed.
 
-    `change` and `scale` say what is followed. `wdrip watch` of an idle cluster still shows its create.
+    `change` and `scale` say which operation is followed. `wdrip watch` of an idle cluster hides nothing.
     """
     ended = {row for row in rows if row.has_ended}
     if progress.phase in (Phase.RECOVERING, Phase.DELETING, Phase.DELETED):
@@ -150,6 +150,7 @@ def _grid(shown: Sequence[Row], rows: Sequence[Row], now: datetime, width: int) 
 
 
 def _footer(progress: Progress, rows: Sequence[Row], shown: Sequence[Row], now: datetime) -> Iterator[Text]:
+    """Yield the lines below the table: the number of rows that did not fit, if any, and the summary."""
     left_out = [row for row in rows if row not in shown]
     if left_out:
         done = sum(row.state == "done" for row in left_out)
@@ -203,8 +204,8 @@ def wait_line(progress: Progress, now: datetime) -> str:
         times += f", timeout {format_duration(progress.waiting_until - since)}"
     if any(step.status is StepStatus.RUNNING for step in progress.steps):
         return escape_controls(f"… Waiting for {progress.waiting_for} ({times})")
-    then = f"; then {progress.then}" if progress.then and progress.waiting_until else ""
-    return escape_controls(f"… Waiting: {progress.waiting_for} ({times}){then}")
+    on_timeout = f"; then {progress.then}" if progress.then and progress.waiting_until else ""
+    return escape_controls(f"… Waiting: {progress.waiting_for} ({times}){on_timeout}")
 
 
 def line(row: Row, rows: Sequence[Row], now: datetime) -> str:

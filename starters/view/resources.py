@@ -62,6 +62,7 @@ def cluster_table(
 
 
 def _status_cell(record: ClusterRecord, management: "Mapping[str, ManagementState]") -> str:
+    """Return the phase, plus `not kept` for an unmanaged cluster, or `kept?` if that is unknown."""
     state = management.get(record.name)
     if state is None or state.managed:
         return record.phase

@@ -135,6 +135,7 @@ def _add_change(root: Tree, change: ChangeProgress | None) -> None:
 
 
 def _describe_wait(status: ClusterStatus, text: str) -> str:
+    """Append to `text` the wait's start, its deadline, and what happens at the deadline."""
     if status.waiting_since:
         text += f", since {_format_time(status.waiting_since)}"
     text += f", until {_format_time(status.waiting_until)} at most" if status.waiting_until else ""
@@ -186,6 +187,7 @@ def _add_pools(root: Tree, status: ClusterStatus, now: datetime) -> None:
 
 
 def _describe_pools_age(status: ClusterStatus, now: datetime) -> str:
+    """Return a suffix for the node pools' heading that says how old their data is; empty if current."""
     if status.stale:
         return f": {describe_age(status.observed_at, now)}"
     if status.api_server_down_since:
@@ -227,6 +229,7 @@ def _add_versions(branch: Tree, status: ClusterStatus) -> None:
 
 
 def _describe_management(status: ClusterStatus) -> str:
+    """Say whether wdrip manages the cluster (`status.kept`), and with which Temporal workers."""
     if status.kept is None:
         return "not needed" if status.phase in ("Failed", "Deleted") else "not known"
     if not status.kept:

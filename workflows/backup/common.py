@@ -38,7 +38,10 @@ async def find_cluster(request: BackupRequest) -> OwnedRef:
 
 
 async def find_epoch(request: BackupRequest) -> int:
-    """Return the cluster's epoch, which detects a later takeover. Also set the region search attribute."""
+    """Return the cluster's ownership epoch, and set the region search attribute.
+
+    Activities compare the epoch to detect that another workflow has taken over the cluster.
+    """
     cluster = await find_cluster(request)
     workflow.upsert_search_attributes([_REGION.value_set(cluster.region)])
     return cluster.epoch

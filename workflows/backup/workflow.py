@@ -108,7 +108,7 @@ class Backup:
             )
 
     async def _signal_cluster(self, request: BackupRequest) -> None:
-        """Signal the cluster's workflow; otherwise its status of the backups would be minutes old."""
+        """Tell the cluster's workflow about the new backup, which it would otherwise notice minutes later."""
         handle = workflow.get_external_workflow_handle(names.cluster_workflow_id(request.cluster))
         try:
             await handle.signal(BACKED_UP)

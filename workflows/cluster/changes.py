@@ -190,9 +190,9 @@ def end_change(cluster: ManagedCluster, why: str) -> None:
 
 
 async def is_pass_stale(cluster: ManagedCluster, before: Change | None, *, decided: bool) -> bool:
-    """True if the pass's decision must be discarded, because the cluster's change may have moved on.
+    """True if a reconcile pass's decision must be discarded, because it may be based on an outdated change.
 
-    before: the change when the pass began.
+    before: the cluster's change when the pass began.
     decided: True if the record was saved before the pass, and the pass succeeded.
     """
     if cluster.run.applying and cluster.record.stage_kind is not None:
@@ -241,12 +241,12 @@ def ensure_rehearsal(cluster: ManagedCluster) -> None:
 async def _rehearse(cluster: ManagedCluster, change: Change) -> None:
     """Run the rehearsal, then finish its stage or stop the change. Cancel it if the change ends first."""
 
-    def is_wanted() -> bool:
+    def is_still_needed() -> bool:
         return cluster.record.change == change and cluster.state.delete is None
 
     child = asyncio.create_task(_run_rehearsal(cluster, change))
-    await workflow.wait_condition(lambda: child.done() or not is_wanted())
-    if not is_wanted():
+    await workflow.wait_condition(lambda: child.done() or not is_still_needed())
+    if not is_still_needed():
         child.cancel()
         await asyncio.gather(child, return_exceptions=True)
     elif failure := child.result():
@@ -326,6 +326,7 @@ def _ask_to_stop(cluster: ManagedCluster, why: str) -> None:
 
 
 async def _store_setups(cluster: ManagedCluster, request: ChangeRequest) -> None:
+    """Add the request's new `nodeSetup` revisions to the cluster's secrets."""
     # A recovery or a deletion may have begun during the planning, and these write the secrets too.
     validate_request(cluster, request)
     task = PlanTask(cluster=cluster.record.key.any_copy, request=request)
@@ -345,6 +346,7 @@ def _apply_plan(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRe
         record = record.model_copy(update={"config": approved.config})
         # Make the check of the backups due, which applies a new policy to their schedule.
         cluster.state.reconcile.backups_seen = None
+    # Finalizing an upgrade ends its rollback window (`way_back`).
     store(cluster, record.model_copy(update={"way_back": None}) if approved.finalize else record)
     if approved.stages:
         start_change(
@@ -357,6 +359,7 @@ def _apply_plan(cluster: ManagedCluster, approved: ChangePlan, request: ChangeRe
 
 
 async def _require_saved(cluster: ManagedCluster) -> None:
+    """Write the record to the index now, and fail the update if that is not possible."""
     if problem := await cluster.save_record_now("Update the index"):
         message = f"the index could not be updated, so nothing was changed: {problem}"
         raise ApplicationError(message, type=PERMANENT, non_retryable=True)

@@ -79,7 +79,10 @@ class EventPublisher:
     def _observe(
         self, problems: Iterable[Problem], unknown: Collection[EventKind], decision: Decision
     ) -> None:
-        """Open and close alerts to match the current problems, and queue the resulting events."""
+        """Open and close alerts to match the current problems, and queue the resulting events.
+
+        unknown: the kinds of problem that could not be checked. Their announced alerts stay open.
+        """
         alerts, current = self._stream.alerts, list(problems)
         self._close_approval_if_over()
         if approval := self._find_approval(decision, current):
@@ -98,10 +101,10 @@ class EventPublisher:
     def observe_failure(self, message: str, reason: Reason) -> Wait:
         """Record a failed pass as a problem, keep the other problems open, and return a wait."""
         wait = Wait(message=message, reason_code=reason)
-        # Announced alerts stay open because every kind is passed as unknown. Repeat the others.
-        known = [alert.problem for alert in self._stream.alerts.open if not alert.announced]
+        # Passing every kind as unknown keeps only announced alerts open, so report the others again.
+        unannounced = [alert.problem for alert in self._stream.alerts.open if not alert.announced]
         failure = Problem(kind=EventKind.UNHEALTHY, reason=reason, message=message)
-        self._observe([*known, failure], tuple(EventKind), wait)
+        self._observe([*unannounced, failure], tuple(EventKind), wait)
         return wait
 
     def _find_approval(self, decision: Decision, problems: Sequence[Problem]) -> Problem | None:
@@ -137,6 +140,7 @@ class EventPublisher:
             self.close_approval(self._state.offer.approved_by if self._state.offer else "")
 
     def _record(self, events: Iterable[Event], *, notify: bool = True) -> None:
+        """Log the events, queue them, and wake the publishing loop. If `notify` is False, notify nobody."""
         for event in events:
             # A step gets its Kubernetes Events from its attempts, so it is not reported again.
             dropped = self._stream.add(event, report=event.reason not in _STEPS, notify=notify)
@@ -164,6 +168,7 @@ class EventPublisher:
                 await self._wait(min(filter(None, (self._due, alerts.next_due())), default=None))
 
     async def _wait(self, until: datetime | None) -> None:
+        """Sleep until that time, or until the queue or the alerts change, or an approval request ends."""
         timeout = None if until is None else max(until - workflow.now(), _MIN_PAUSE)
         with suppress(TimeoutError):
             await workflow.wait_condition(

@@ -188,6 +188,7 @@ def _show_cluster(state: ClusterState, run: RunState, tracker: ProgressTracker) 
 
 
 def _show_details(state: ClusterState, run: RunState, tracker: ProgressTracker) -> None:
+    """Show the cluster's phase, warnings, latest change and steps as Current Details in the Web UI."""
     progress, backups = state.progress, state.reconcile.backups
     warnings = [
         f"{health.reason}: {health.message}"
@@ -230,6 +231,7 @@ def _upsert_search_attributes(state: ClusterState, run: RunState) -> None:
 
 
 def _describe_actions_needed(state: ClusterState, run: RunState) -> list[str]:
+    """Return a warning for each problem that a user must resolve."""
     progress = state.progress
     reasons = {action.message: action.reason for action in run.actions_needed}
     # The wait for an approval is the workflow's own, so no pass reports it.

@@ -56,7 +56,7 @@ class Reclaims:
         return self._task is not None and not self._task.done()
 
     def observe_pass(self, result: Pass) -> None:
-        """Start or end the watch, and queue the notices that the pass has found."""
+        """Queue the spot interruption notices of a reconcile pass, and start or end the watch for more."""
         self._uses_spot = result.uses_spot
         self._queue(result.reclaims)
         if not self.is_active and (self._uses_spot or self._queued):
@@ -78,6 +78,7 @@ class Reclaims:
         return bool(self._uses_spot or self._queued or self._batches)
 
     def _queue(self, machines: Mapping[str, str]) -> None:
+        """Queue these spot instances (pool by instance id), unless they are or were already handled."""
         handled = {
             attempt.subject for attempt in self._cluster.state.reconcile.attempts if attempt.is_reclaim
         }
@@ -85,6 +86,7 @@ class Reclaims:
         self._queued |= {machine: pool for machine, pool in machines.items() if machine not in handled}
 
     async def _run(self) -> None:
+        """Watch for spot interruption notices and handle them. While suspended, cancel that work."""
         while self._is_needed:
             await workflow.wait_condition(lambda: not self._is_suspended)
             watch = asyncio.create_task(self._watch())
@@ -121,6 +123,7 @@ class Reclaims:
             self.begun += 1
 
     async def _watch(self) -> None:
+        """Queue each spot instance that gets a new interruption notice, until this task is cancelled."""
         notices: dict[str, str] = {}
         summary = f"Watch the spot instances of {self._cluster.name}"
         while True:
@@ -137,7 +140,7 @@ class Reclaims:
     async def _handle(self, machines: dict[str, str]) -> None:
         """Drain and replace the machines, and record the outcome. A later pass retries a failed launch."""
         cluster, started = self._cluster, workflow.now()
-        # The loop may be writing a newer record just now, which these activities must not insist on.
+        # Accept a stale copy of the record, because the loop may still be writing a newer one.
         task = ReclaimTask(cluster=cluster.record.key.any_copy, machines=machines)
         losses: dict[str, str] = {}
         launches: list[Attempt] = []
@@ -174,7 +177,7 @@ class Reclaims:
 def make_reclaim_attempts(
     machines: Mapping[str, str], losses: Mapping[str, str], started: datetime, finished: datetime
 ) -> list[Attempt]:
-    """Return the attempts that tell the planners that these machines' notices have been handled."""
+    """Return a completed drain attempt for each reclaimed spot instance, so that it is not handled again."""
     return [
         Attempt(
             subject=instance_id,

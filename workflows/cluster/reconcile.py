@@ -93,7 +93,7 @@ class Reconciler:
             return
         self._show(decision)
         if result and isinstance(decision, Act):
-            # A pause, or a notice that the decision does not account for, may have arrived during the pass.
+            # Skip the step if a pause or a spot interruption notice has arrived during the pass.
             has_new_notice = self.reclaims.begun != reclaims_before
             if not interrupted() and cluster.record.pause is None and not has_new_notice:
                 await self._steps.run(decision, result, sizes_failure)
@@ -110,7 +110,7 @@ class Reconciler:
             return
         until = decision.until if isinstance(decision, Wait) else None
         settled = decision.kind == "settled" and self._state.reconcile.scale is None
-        # The watch does not see a user's consent for a held machine, which is an annotation.
+        # Poll while a user must act: the watch misses the annotation that allows a machine's deletion.
         idle = settled and not (result and (result.write_failed or result.actions_needed))
         pause = cluster.record.pause
         await cluster.wakeup.wait(until, idle, interrupted, pause.until if pause else None)
@@ -155,7 +155,7 @@ class Reconciler:
         if result.record is not None:
             self._state.record = result.record.of(cluster.record)
         if save_failure:
-            result = _hold_unless_harmless(result, cluster.record.change, save_failure)
+            result = _allow_only_healing(result, cluster.record.change, save_failure)
         decision = await self._quorum_loss.handle(result.decision)
         cluster.events.observe_pass(task, result, decision)
         return result, decision
@@ -221,13 +221,13 @@ class Reconciler:
             self._cluster.tracker.show_wait(message, until, "wdrip checks again")
 
     def _describe_scale_wait(self, replicas: int, other_wait: str) -> str:
-        """Complete "waiting for …" while the requested number of masters is not written yet."""
+        """Return the text after "waiting for" while the MasterSet does not have the requested replicas."""
         if refusal := find_refusal(self._scale_failure):
             return refusal.describe(f"the MasterSet to accept {replicas} replicas: ")
         return f"the API server, to set {replicas} masters; {other_wait}".removesuffix("; ")
 
 
-def _hold_unless_harmless(result: Pass, change: Change | None, save_failure: str) -> Pass:
+def _allow_only_healing(result: Pass, change: Change | None, save_failure: str) -> Pass:
     """Report that the record could not be saved, and replace any decision except healing with a wait."""
     decision, reason = result.decision, Reason.RECORD_NOT_WRITTEN
     # Setting the backends writes the whole stack, which would get the earlier zones and allow-list again.

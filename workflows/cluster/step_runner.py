@@ -127,7 +127,7 @@ class StepRunner:
         if step.step is StepKind.RUN_STAGE and not failure:
             changes.complete_step(self._cluster, step, note)
 
-    async def _work(self, step: Act, info: steps.DecidedStep) -> StepResult:
+    async def _run_step(self, step: Act, info: steps.DecidedStep) -> StepResult:
         if step.step is StepKind.RUN_STAGE:
             await changes.change_allow_list(self._cluster)
         return await steps.run_step(self._cluster.record, step, info)
@@ -135,11 +135,11 @@ class StepRunner:
     async def _attempt(self, step: Act, info: steps.DecidedStep, task: _StepTask) -> tuple[Attempt, ...]:
         """Run the step and return its attempts. A failure of the activity becomes failed attempts."""
         started = workflow.now()
-        # The count is stored again only if this try stalls too.
+        # Count consecutive stalls: the count is removed here, and put back only if this try stalls too.
         stalls = self._stalls.pop(step.key, 0) + 1
         try:
             async with self._cluster.tracker.step(info) as shown:
-                result = await task.run(self._work(step, info))
+                result = await task.run(self._run_step(step, info))
         except FailureError as error:
             if never_started(error):
                 # Nothing was tried, so this must not count as an attempt without effect.
@@ -214,7 +214,8 @@ def _make_note(step: Act, attempts: tuple[Attempt, ...]) -> str:
     """Return what the cluster's history says about the step besides its outcome."""
     if step.step is StepKind.RUN_STAGE:
         return "".join(attempt.detail for attempt in attempts)
-    if not (step.step.traits.destructive and step.step.traits.needs_bucket):
+    deletes_machine_or_disk = step.step.traits.destructive and step.step.traits.needs_bucket
+    if not deletes_machine_or_disk:
         return ""
     if not attempts:
         return "drained; the deletion waits until the evicted pods are Ready"
@@ -224,7 +225,7 @@ def _make_note(step: Act, attempts: tuple[Attempt, ...]) -> str:
 
 
 def _describe_step_failure(step: Act, attempts: tuple[Attempt, ...]) -> str:
-    """Return why the step failed, after the volumes that it deleted anyway; empty if nothing failed."""
+    """Return why the step failed, prefixed with the volumes that it did delete; empty if nothing failed."""
     failure = _describe_failures(attempts)
     if failure and step.step is not StepKind.RUN_STAGE and (note := _make_note(step, attempts)):
         return f"{note}; {failure}"

@@ -34,18 +34,22 @@ _MAX_NAMED_MACHINES = 5
 
 
 def _by_target(step: Act) -> Subjects:
+    """Return the (subject, group) of the step's only attempt."""
     return [(step.target.subject, step.group)]
 
 
 def _by_zone(step: Act) -> Subjects:
+    """Return an attempt's (subject, group) for each zone in which the step launches machines."""
     return [(zone, step.group) for zone in sorted({launch.zone_id for launch in step.target.launches})]
 
 
 def _by_pool(step: Act) -> Subjects:
+    """Return an attempt's (subject, group) for each node pool in which the step launches machines."""
     return [("", pool_group(pool)) for pool in sorted({launch.node_pool for launch in step.target.launches})]
 
 
 def _by_machine(step: Act) -> Subjects:
+    """Return an attempt's (subject, group) for each machine on which the step acts."""
     return [(instance_id, step.group) for instance_id in step.target.instance_ids]
 
 

@@ -70,6 +70,7 @@ def validate_configure(cluster: ManagedCluster, request: ConfigureRequest) -> No
 
 
 def validate_adopt(cluster: ManagedCluster, request: AdoptRequest) -> None:
+    """Reject adopting an unmanaged cluster that is not Running, unless the request is a takeover."""
     require_same_cluster(cluster, request)
     phase = cluster.record.phase
     is_unmanaged = cluster.state.progress.phase is Phase.PENDING

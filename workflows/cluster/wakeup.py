@@ -82,9 +82,10 @@ class Wakeup:
         interrupted: Callable[[], bool],
         latest: datetime | None = None,
     ) -> None:
-        """Wait for a change, a request or the timer.
+        """Wait until the next reconcile pass is due: after a change, a request or a timeout.
 
-        settled: the last pass found nothing to wait for.
+        until: shortens the backoff, so that the next pass runs by this time.
+        settled: the last pass found nothing to wait for, so wait for IDLE if the cluster is watched.
         latest: the latest end of the wait, even if `settled` is True.
         """
         watch = self._watch
@@ -111,6 +112,7 @@ class Wakeup:
         return due
 
     def _get_backoff(self, until: datetime | None) -> timedelta:
+        """Return the delay before the next pass. It grows while nothing happens, but ends by `until`."""
         backoff = timedelta(seconds=_BACKOFF_SECONDS[min(self._state.quiet, len(_BACKOFF_SECONDS) - 1)])
         if until is None:
             return backoff

@@ -245,7 +245,7 @@ class Cluster:
         """Return the progress without `pause` and `change`, which the command of 0.3.0 would reject."""
         progress = self._state.progress.model_copy(update=dict(self._cluster.ref))
         if self._delete.is_waiting or (self._recover.is_queued and not self._delete.is_queued):
-            # The steps are still those of earlier operations. The queued one waits for those that run.
+            # The queued operation has not begun. Of the earlier steps, show only those that it waits for.
             progress.steps = [step for step in progress.steps if step.status is StepStatus.RUNNING]
         return progress
 

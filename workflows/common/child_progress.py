@@ -44,6 +44,7 @@ class ReportingTracker(ProgressTracker):
             await self._sender
 
     def _publish(self) -> None:
+        """Show the progress in the Web UI, and send it to the parent workflow in the background."""
         workflow.set_current_details(render_details(self))
         self._unsent = True
         if workflow.info().parent and (self._sender is None or self._sender.done()):

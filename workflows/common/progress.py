@@ -208,6 +208,7 @@ def _escape(message: str) -> str:
 
 
 def _render_current(tracker: ProgressTracker) -> list[str]:
+    """Return a headline and the details of the running step or wait; empty if there is neither."""
     progress, step = tracker.progress, tracker.awaited_step
     if not progress.waiting_for or not progress.waiting_since:
         return []

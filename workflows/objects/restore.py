@@ -180,6 +180,7 @@ class RestoreObjects:
         return bool(self._approved)
 
     async def _apply(self, stored: StoredPlan) -> RestoreResult:
+        """Restore the objects and check the workloads. Back up first if any object will be overwritten."""
         backup_date = (await self._back_up()).date if stored.plan.counts[Action.OVERWRITE] else ""
         self._run.show("the objects to be restored")
         task = ApplyTask(request=self._request, steps=stored.steps, backup_before=backup_date)
@@ -190,7 +191,7 @@ class RestoreObjects:
         )
 
     async def _check_workloads(self, stored: StoredPlan, applied: AppliedPlan) -> Readiness | None:
-        """Check whether the workloads are Ready. Return None if the check fails; the restore stands."""
+        """Return the readiness of the workloads; None if the check fails, which does not fail the restore."""
         if not workflow.patched("check-restored-workloads"):
             return None
         # Do not wait if an object was rejected: report it at once, as workloads may never become Ready.

@@ -71,24 +71,24 @@ class ObjectsRun:
         """
         search = await self._plan_search(request, undo)
         problems: dict[str, str] = {}
-        for wanted in search.list_dumps():
-            origin = describe_origin(wanted.date, wanted.point)
+        for candidate in search.list_dumps():
+            origin = describe_origin(candidate.date, candidate.point)
             self.show(f"{origin} of {request.source_name} to be opened in a sandbox")
             try:
-                dump, inspection = await _inspect(request, wanted, namespace_only)
+                dump, inspection = await _inspect(request, candidate, namespace_only)
                 why_unusable = inspection.lack
             except ActivityError as error:
-                if len(search.dates) <= 1 or not await _is_backup_bad(wanted, error):
+                if len(search.dates) <= 1 or not await _is_backup_bad(candidate, error):
                     await close_sandbox(request.cluster)
                     raise
                 why_unusable = "the snapshot is bad"
             if not why_unusable:
-                notes = _explain_choice(search, wanted, problems)
+                notes = _explain_choice(search, candidate, problems)
                 return FoundBackup(dump=dump, notes=(*notes, *inspection.notes))
-            if wanted.point is None:
-                problems[wanted.date] = why_unusable
+            if candidate.point is None:
+                problems[candidate.date] = why_unusable
             elif request.at:
-                # A time that the user chose has no substitute.
+                # The user asked for this exact time, so do not fall back to a snapshot.
                 remedy = f"`wdrip backup log {request.source_name}` shows when objects existed"
                 problem = f"{why_unusable} in {origin} of {request.source_name}"
                 field = blame_field(request, [why_unusable])
@@ -99,6 +99,7 @@ class ObjectsRun:
         raise await self._give_up(request, search.not_found_error(request, problems))
 
     async def _plan_search(self, request: FindRequest, undo: bool) -> BackupSearch:
+        """List the backups to search. For --at, or to undo a deletion, also choose the point in time."""
         search = await run_check(
             ObjectSearches.list_backups_to_search, request, "List the backups", CHECK_DEADLINE
         )
@@ -124,7 +125,7 @@ async def close_sandbox(cluster: str) -> None:
 
 
 def _explain_choice(search: BackupSearch, chosen: DumpRequest, problems: dict[str, str]) -> tuple[str, ...]:
-    """Return why each newer backup is not used, and the search's notes if they are about this state."""
+    """Return why each newer backup is not used, plus the search's notes if its point in time is used."""
     others = sorted((search.passed_over | problems).items(), reverse=True)
     unused = (f"backup {date} is not used: {why}" for date, why in others if date > chosen.date)
     notes = search.notes if chosen.point == search.point else ()
@@ -132,12 +133,15 @@ def _explain_choice(search: BackupSearch, chosen: DumpRequest, problems: dict[st
 
 
 async def _inspect(
-    request: FindRequest, wanted: DumpRequest, namespace_only: bool
+    request: FindRequest, candidate: DumpRequest, namespace_only: bool
 ) -> tuple[ObjectDump, Inspection]:
     """Dump a backup in the sandbox, and check whether it has the selected objects."""
-    dump = await _request_dump(wanted)
+    dump = await _request_dump(candidate)
     task = InspectTask(
-        request=request, dump=dump, cluster_resources=wanted.cluster_resources, namespace_only=namespace_only
+        request=request,
+        dump=dump,
+        cluster_resources=candidate.cluster_resources,
+        namespace_only=namespace_only,
     )
     summary = f"Look for the objects in {describe_origin(dump.date, dump.point)}"
     inspection = await run_activity(
@@ -146,11 +150,11 @@ async def _inspect(
     if not inspection.missing_resources:
         return dump, inspection
     # Dump again with the selected cluster-scoped kinds, which only the first dump could identify.
-    more = (*wanted.cluster_resources, *inspection.missing_resources)
-    return await _inspect(request, wanted.model_copy(update={"cluster_resources": more}), namespace_only)
+    more = (*candidate.cluster_resources, *inspection.missing_resources)
+    return await _inspect(request, candidate.model_copy(update={"cluster_resources": more}), namespace_only)
 
 
-async def _is_backup_bad(wanted: DumpRequest, error: ActivityError) -> bool:
+async def _is_backup_bad(candidate: DumpRequest, error: ActivityError) -> bool:
     """Return True if the sandbox rejected the backup because it is bad, so that another one may work."""
     cause = unwrap(error)
     if cause.type != INVALID_INPUT or list(cause.details[:1]) != ["--backup"]:
@@ -158,8 +162,8 @@ async def _is_backup_bad(wanted: DumpRequest, error: ActivityError) -> bool:
     if not workflow.patched("read-backup-quality"):
         # Only for the histories of wdrip 0.4.0, which decided by the message.
         return " is bad: " in cause.message
-    summary = f"Check whether backup {wanted.date} is bad"
-    return await run_check(ObjectSearches.is_backup_bad, wanted, summary, CHECK_DEADLINE)
+    summary = f"Check whether backup {candidate.date} is bad"
+    return await run_check(ObjectSearches.is_backup_bad, candidate, summary, CHECK_DEADLINE)
 
 
 async def _request_dump(request: DumpRequest) -> ObjectDump:

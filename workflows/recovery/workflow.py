@@ -179,11 +179,12 @@ class Recover:
 
 
 def _make_error(cause: BaseException, rollback_problems: list[str]) -> ApplicationError:
+    """Return the error of a recovery that failed before the switch, with the result of its rollback."""
     why = "it was cancelled" if isinstance(cause, asyncio.CancelledError) else describe_failure(cause)
-    kind = failure_type(cause)
-    if kind not in (BACKUP_REFUSED, QUORUM_BACK):
-        kind = RECOVER_NOT_UNDONE if rollback_problems else RECOVER_FAILED
+    error_type = failure_type(cause)
+    if error_type not in (BACKUP_REFUSED, QUORUM_BACK):
+        error_type = RECOVER_NOT_UNDONE if rollback_problems else RECOVER_FAILED
     outcome = "everything is unchanged"
     if rollback_problems:
         outcome = f"not everything could be rolled back: {'; '.join(rollback_problems)}"
-    return ApplicationError(f"{why}; {outcome}", type=kind, non_retryable=True)
+    return ApplicationError(f"{why}; {outcome}", type=error_type, non_retryable=True)

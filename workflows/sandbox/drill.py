@@ -77,6 +77,7 @@ class FullDrill:
         return result
 
     async def _drill(self, backup: ChosenBackup) -> FullDrillResult:
+        """Recover the backup on a new machine and read every object. Stop at the first stage that fails."""
         await self._report(result=None, problem="")
         began = workflow.now()
         task = await self._resources.provide_machine(backup)
@@ -119,7 +120,7 @@ class FullDrill:
             await self._resources.release_machine()
         except FailureError as error:
             note = f"the sandbox's machine stays until ECS releases it: {describe_failure(error)}"
-        # A failure is harmless: a hold expires, and a dump is deleted with its backup.
+        # A failure is harmless: the backup's retention hold expires, and a dump is deleted with its backup.
         with suppress(FailureError):
             await remove_leftovers(self._resources.leftovers)
         failure = result.reason if result else f"no verdict: {problem}"

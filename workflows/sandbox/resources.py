@@ -72,6 +72,7 @@ class SandboxResources:
         return OpenTask(cluster=self.cluster, machine=self.machine, backup=backup)
 
     async def begin_dump(self, task: OpenTask, request: DumpRequest) -> DumpTask:
+        """Begin the upload of a dump, register it for cleanup, and return the task that writes the dump."""
         upload = await run_activity(
             SandboxDumps.begin_dump, task, "Begin an upload", BUCKET_DEADLINE, Queue.PASSES
         )
@@ -88,6 +89,7 @@ class SandboxResources:
 
 
 async def remove_leftovers(leftovers: Leftovers) -> None:
+    """Delete a sandbox's dumps, and let retention delete the backups that it used."""
     if leftovers.held:
         summary = "Delete the dumps, and release the backups"
         await run_activity(SandboxBackups.remove_sandbox_leftovers, leftovers, summary, _REMOVAL_DEADLINE)

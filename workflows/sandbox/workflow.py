@@ -131,12 +131,12 @@ class Sandbox:
         subject = f"backup {entry.date} of {entry.name}"
         show_text(f"Reading {subject}")
         task = await resources.provide_machine(backup)
-        wanted = entry.path, backup.package, backup.revision
-        if self._open != wanted:
+        backup_to_open = entry.path, backup.package, backup.revision
+        if self._open != backup_to_open:
             await run_activity(
                 SandboxDumps.open_backup, task, f"Open {subject}", OPEN_DEADLINE, Queue.BACKUPS
             )
-            self._open = wanted
+            self._open = backup_to_open
         self._dumps[cache_key] = await run_activity(
             SandboxDumps.dump_objects,
             await resources.begin_dump(task, request),
@@ -175,7 +175,7 @@ class Sandbox:
                 parent_close_policy=ParentClosePolicy.ABANDON,
             )
             return
-        # A failure is harmless, because a hold expires.
+        # A failure is harmless, because a backup's retention hold expires by itself.
         with suppress(FailureError):
             await remove_leftovers(leftovers)
 

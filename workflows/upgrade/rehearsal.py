@@ -77,6 +77,7 @@ class Rehearse:
         return report
 
     async def _rehearse(self) -> RehearsalReport:
+        """Take a backup and test the upgrade on it in a sandbox. If that passes, test the rollback too."""
         date = (await self._take_backup()).date
         backup = await self._resources.choose(DumpRequest(**self._ref, date=date))
         self._show("launching a machine")

@@ -83,7 +83,7 @@ def check_spot_quota(provider: Provider, clients: Clients, clusters: Sequence[Sp
 def _count_missing_vcpus(ecs: EcsClient, cluster: SpotCluster) -> int:
     """Return how many more spot vCPUs the cluster's pools use at their largest size."""
     iaas, zones, types = cluster.record.config.iaas, ecs.zones(), ecs.instance_types()
-    vcpus = {kind.type_id: kind.cpu for kind in types}
+    vcpus = {instance_type.type_id: instance_type.cpu for instance_type in types}
     running = Counter(machine.node_pool for machine in listed_machines(ecs, cluster.record) if machine.spot)
     total = 0
     for name, spec in cluster.pools.items():

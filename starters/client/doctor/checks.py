@@ -115,6 +115,7 @@ def run_checks(
 
 
 def _run_cluster_checks(report: Report, candidate: Candidate) -> None:
+    """Run the preflight checks of a create, three of them adapted for doctor, and then doctor's own."""
     config = candidate.config
     for check in CREATE_CHECKS:
         if check.run is check_name:

@@ -220,6 +220,7 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
             raise ApplicationError(message, type=failure_type(error), non_retryable=True) from error
 
     async def _check_default_addons(self) -> None:
+        """Wait for kube-proxy and CoreDNS. With the user's own pod network, only note kube-proxy's mode."""
         record = self.cluster.record
         if record.config.network.is_ours:
             summary = "Wait until kube-proxy and CoreDNS are running and stable"
@@ -230,6 +231,7 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         self.cluster.add_notes(*notes)
 
     async def _create_objects(self) -> None:
+        """Create wdrip's CRDs and their default objects, and then schedule the backups."""
         summary = "Create the MasterSet and NodePool CRDs and the default objects"
         await self.tracker.run(steps.OBJECTS, Kubernetes.create_default_objects, self.cluster.record, summary)
         self._rollback.append(teardown.SCHEDULE)
@@ -272,8 +274,10 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         await workflow.wait_condition(workflow.all_handlers_finished)
         if self.cluster.run.create_cancelled:
             raise asyncio.CancelledError
-        kind = CREATE_CANCELLED if cancelled else CREATE_FAILED
-        raise ApplicationError(f"{self.state.progress.failure}\n{outcome}", type=kind, non_retryable=True)
+        error_type = CREATE_CANCELLED if cancelled else CREATE_FAILED
+        raise ApplicationError(
+            f"{self.state.progress.failure}\n{outcome}", type=error_type, non_retryable=True
+        )
 
     async def _roll_back(self) -> str:
         """Remove what was created, unless the user asked to preserve it. Return a message on what remains."""

@@ -69,7 +69,7 @@ class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
 
     @property
     def is_waiting(self) -> bool:
-        """True if a delete is queued, and the progress does not have its steps yet."""
+        """True if a delete is accepted but has not begun, so the progress still shows earlier steps."""
         steps = self.state.progress.steps
         return self.is_queued and all(step.name != teardown.MARK_DELETING.name for step in steps)
 
@@ -114,7 +114,7 @@ class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
             raise unwrap(error) from error
 
     async def _log(self, failure: str, *, erase: bool = False) -> None:
-        """Record the delete as the workflow's last event. The history stays for as long as the backups do."""
+        """Record the delete as the last event, and publish all events. erase: also delete the history."""
         by = self.state.delete.requested_by if self.state.delete else ""
         self.cluster.log_request(self.name, by, self._started, failure)
         await self.cluster.events.finish(erase=erase)

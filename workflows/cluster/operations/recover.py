@@ -79,6 +79,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         return describe_stages(self._offer.plan)
 
     async def run(self) -> None:
+        """Run the approved recovery as a child workflow, and record its result."""
         # The watch would compare the restored cluster with the old one.
         self.cluster.wakeup.stop_watch()
         if self.state.offer is None:
@@ -94,7 +95,8 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         )
         unwritten_before = self.state.unwritten
         if Stage.WRITE_SIZES in plan.steps:
-            # Treat the sizes as unwritten until the child says otherwise. A terminated child never does.
+            # The backup may have older MasterSet and NodePool sizes. Mark the current ones as not written
+            # in advance, because a terminated child cannot report that it did not write them.
             self.state.unwritten = task.sizes
         try:
             result: RecoveryResult = await wait_for_completion(

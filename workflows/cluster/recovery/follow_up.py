@@ -23,7 +23,7 @@ _RETIRE_RETRY_INTERVAL = timedelta(minutes=10)
 
 
 async def write_sizes(cluster: ManagedCluster) -> str:
-    """Write the sizes that a recovery could not write. Return why that failed, or an empty string."""
+    """Write the MasterSet and NodePool sizes if a recovery could not. Return the error; empty if none."""
     task = cluster.state.unwritten
     if task is None:
         return ""
@@ -42,7 +42,7 @@ async def write_sizes(cluster: ManagedCluster) -> str:
 
 
 async def retry_unfinished_stages(cluster: ManagedCluster) -> str:
-    """Retry the stages that the recovered cluster refused. Return why one still fails, or an empty string."""
+    """Retry the recovery's unfinished stages. Return why one is still unfinished, or an empty string."""
     state = cluster.state.reconcile
     if state.unfinished is None:
         return ""

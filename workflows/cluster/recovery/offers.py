@@ -52,7 +52,10 @@ class Offers:
 
     @property
     def _change_position(self) -> str:
-        """The running change's position. If it moves, an offer is stale: it may need another package."""
+        """The ID, stage and phase of the cluster's change; empty if it has none.
+
+        An offer is stale once this changes, because the recovery may then need another package.
+        """
         change = self._cluster.record.change
         return change.position if change else ""
 
@@ -152,6 +155,7 @@ class Offers:
         return Offer(request=request, plan=plan, at=workflow.now(), change=position)
 
     def _publish(self, offer: Offer) -> None:
+        """Make this the current offer, and approve it if the request was already confirmed (--yes)."""
         self._state.offer = offer
         if offer.request.consented:
             self.mark_approved(offer, offer.request.requested_by or "--yes")

@@ -101,6 +101,7 @@ class QuorumLossHandler:
             self._state.offer = None
 
     async def _ensure_offer(self) -> None:
+        """Offer a recovery, unless one is already offered or it is too early for the next attempt."""
         now, earliest = workflow.now(), self._offers.next_automatic_offer
         if self._state.offer is not None or (earliest is not None and now < earliest):
             return

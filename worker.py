@@ -386,7 +386,7 @@ def allow_many_clusters() -> None:
 
 
 def main() -> int:
-    """Return 0 after a requested stop, and 1 if the worker cannot start or lacks its encryption key."""
+    """Run the worker. Return 0 after a requested stop, and 1 if it cannot start or lacks its key."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
     # The SDK logs every request and every expected 404, with keys of objects that are gone a second later.
     logging.getLogger("oss2").setLevel(logging.WARNING)

@@ -28,8 +28,10 @@ _MAX_SERVICES = 20
 
 @contextmanager
 def fail_on_refusal() -> Iterator[None]:
-    """Fail the activity if a webhook is unreachable. Otherwise Temporal would retry until the deadline, and
-    delay the steps that bring the webhook back."""
+    """Turn the error of an unreachable admission webhook into a PermanentError.
+
+    Otherwise Temporal would retry until the deadline, and delay the steps that bring the webhook back.
+    """
     try:
         yield
     except TemporaryError as error:
@@ -39,7 +41,7 @@ def fail_on_refusal() -> Iterator[None]:
 
 
 def find_blocking_rule(api: ClusterApi) -> AddonHealth | None:
-    """Report an admission rule that deadlocks the cluster as the add-ons' health; None if there is none."""
+    """Return an add-on health report if an admission rule deadlocks the cluster; otherwise None."""
     deadlock = find_deadlock(api)
     return deadlock.health if deadlock else None
 
@@ -69,7 +71,7 @@ def find_deadlock(api: ClusterApi) -> Deadlock | None:
             partial(_probe_pod, api, namespace, {})
             for namespace in sorted(essential_namespaces)[:_MAX_SERVICES]
         ),
-        *(partial(_probe_own_pod, api, hook) for hook in list(by_service.values())[:_MAX_SERVICES]),
+        *(partial(_probe_webhook_pod, api, hook) for hook in list(by_service.values())[:_MAX_SERVICES]),
     ]
     return find_worst_deadlock(
         webhooks, filter(None, run_parallel(probes, len(probes))), essential_namespaces
@@ -111,7 +113,7 @@ def _list_host_network_namespaces(api: ClusterApi) -> set[str]:
     }
 
 
-def _probe_own_pod(api: ClusterApi, webhook: Webhook) -> RefusedDryRun | None:
+def _probe_webhook_pod(api: ClusterApi, webhook: Webhook) -> RefusedDryRun | None:
     """Test whether a pod that serves the webhook could be created."""
     # A webhook may exempt its pods by their labels.
     service = api.service(webhook.namespace, webhook.service) or {}

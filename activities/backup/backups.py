@@ -112,12 +112,12 @@ class Backups(ActivityGroup):
         recorders = Recorders(self._clients, record)
         snapshots = Snapshots(self._clients.ecs(record.provider), bucket, record, recorders)
         # This is set if an earlier attempt has already uploaded all parts.
-        sent = claim.sent
+        uploaded = claim.sent
         local_file_deleted = False
-        if sent is None:
+        if uploaded is None:
             claim, machine, snapshot = self._take_snapshot(snapshots, store, date, claim, min_revision)
             local_file_deleted = snapshot.is_uploaded
-            sent = UploadedSnapshot(
+            uploaded = UploadedSnapshot(
                 member=machine.node_name,
                 taken_at=claim.taken_at or clock.now(),
                 facts=snapshot.facts,
@@ -125,13 +125,14 @@ class Backups(ActivityGroup):
                 etags=snapshots.upload(machine, date, claim.upload_id, snapshot),
                 spec=machine.spec,
             )
-            claim = claim.model_copy(update={"sent": sent})
+            claim = claim.model_copy(update={"sent": uploaded})
             store.update_claim(date, claim)
-        snapshots.complete_upload(date, claim.upload_id, sent.etags, sent.stored.size)
-        source = record_of_master(record, sent.spec)
-        entry = self._build_entry(source, date, sent, self._save_config(source, date))
-        # Without a marker, etcd accepts no writes. Listing would only time out and delay a recovery.
-        shared = list_shared_resources(self._clients, record) if sent.facts.marker else None
+        snapshots.complete_upload(date, claim.upload_id, uploaded.etags, uploaded.stored.size)
+        source = record_of_master(record, uploaded.spec)
+        entry = self._build_entry(source, date, uploaded, self._save_config(source, date))
+        # The marker is empty if etcd accepted no write just before the snapshot. Listing objects would
+        # then only time out and delay a recovery.
+        shared = list_shared_resources(self._clients, record) if uploaded.facts.marker else None
         copy = self._plan_copy(record, store, entry)
         entry = entry.model_copy(update={"second_copy": copy, "shared_resources": shared})
         if record.config.backup.continuous:
@@ -233,8 +234,8 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
     policy = record.config.backup
     sizes, in_flight = store.sizes_and_busy_dates(clock.now())
     store.require_complete(sizes, index, in_flight)
-    spared = in_flight | {entry.date for entry in list_held_backups(record, index, clock.now())}
-    plan = plan_retention(record.name, record.uid, index, sizes, policy, spared, unreadable)
+    protected = in_flight | {entry.date for entry in list_held_backups(record, index, clock.now())}
+    plan = plan_retention(record.name, record.uid, index, sizes, policy, protected, unreadable)
     surplus_dates = {entry.date for entry in plan.removed}
     lost_dates = [entry.date for entry in plan.lost]
     timeline = TimelineStore(store.bucket, record.name, record.uid, index.without(lost_dates))
@@ -243,7 +244,7 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
         # Plan again, because the retained deltas also need the snapshots on which they are based.
         delta_plan = plan_delta_retention(timeline.load(), policy, clock.now(), in_flight)
         plan = plan_retention(
-            record.name, record.uid, index, sizes, policy, spared | delta_plan.bases, unreadable
+            record.name, record.uid, index, sizes, policy, protected | delta_plan.bases, unreadable
         )
     # Delete entries first, so that no entry is left without its snapshot.
     deleted = _delete_entries(store, record.name, [*plan.removed, *plan.lost])

@@ -82,7 +82,7 @@ class Drills(ActivityGroup):
         with store.use(entry.date):
             proof = prove_deltas(timeline, base, entry, log, replay)
             if entry.delta_proof and entry.delta_doubt and proof.outcome is not ProofOutcome.MATCH:
-                # A comparison that could not be repeated does not refute a mismatch.
+                # Keep an earlier result that casts doubt on the deltas: only a match may replace it.
                 proof = entry.delta_proof
             update = {"delta_proof": proof}
             # The entry may have got its second copy meanwhile.

@@ -205,7 +205,7 @@ async def start_recording_backup(client: Client, record: ClusterRecord, task_que
             _build_request(record).model_copy(update={"reason": "as a base for continuous backup"}),
             id=names.backup_workflow_id(record.name),
             task_queue=task_queue,
-            # Like the first backup, it never stands in for one that a user requests later.
+            # With this memo, a user's later request takes a new backup instead of reusing this one.
             memo={names.MEMO_CLUSTER_UID: record.uid, MEMO_FIRST_BACKUP: True},
             static_summary=f"Base backup of {record.name}",
             rpc_timeout=_RPC_TIMEOUT,

@@ -205,6 +205,7 @@ class Snapshots:
         return readers
 
     def _urls(self, date: str, upload_id: str, parts: Iterable[int]) -> dict[int, str]:
+        """Return a pre-signed upload URL for each part number."""
         key = self._key(date)
         return {part: self.bucket.presigned_part(key, upload_id, part, URL_SECONDS) for part in parts}
 

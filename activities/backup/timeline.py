@@ -31,7 +31,7 @@ def record_new_deltas(clients: Clients, record: ClusterRecord) -> None:
 
 
 def has_mixed_deltas(clients: Clients, record: ClusterRecord) -> bool:
-    """True if a recording cluster's etcd is known to be split. Both sides then have the same history."""
+    """True if continuous backup is on and etcd is split, so that the deltas of both sides may be mixed."""
     # A memory that this version cannot read must not make the backup fail.
     with suppress(PermanentError):
         return bool(record.config.backup.continuous) and read_memory(clients, record.key).memory.split
@@ -52,16 +52,19 @@ def read_timeline(clients: Clients, record: ClusterRecord, index: BackupIndex) -
 
 
 def digest_settings(bucket: Bucket, source: ClusterRecord, entry: BackupEntry) -> str:
-    """Return the `settings_digest` of a new backup. source: the record that is stored with it."""
+    """Hash the versions, settings and secrets that are needed to open a new backup.
+
+    source: the cluster record that is stored with the backup.
+    """
     settings = f"{entry.kubernetes_version} {entry.etcd_version} {source.config.kubernetes.model_dump_json()}"
-    # Only a transition lets an API server read what the masters of the next phase write.
+    # During a change, the transitional settings also determine which data an API server can read.
     settings += source.transition.model_dump_json() if source.transition else ""
     secrets = bucket.get(names.backup_secrets_key(entry.name, entry.date)) or b""
     return hashlib.sha256(settings.encode() + secrets).hexdigest()[:16]
 
 
 def mark_bases(store: BackupStore, entries: Collection[BackupEntry], bases: Collection[str]) -> None:
-    """Set `base_only` of these entries to whether their date is among `bases`."""
+    """Set `base_only` on the entries whose date is in `bases`, and clear it on the others."""
     for known in entries:
         is_outdated = known.base_only != (known.date in bases)
         # The entry is read again, because a drill or a copy may have changed it.
@@ -88,7 +91,7 @@ def _open(clients: Clients, record: ClusterRecord, index: BackupIndex | None = N
 
 
 def _try_recording(store: TimelineStore, seconds: float) -> None:
-    """Record hashes. A failure must not stop the retention or the check that follows."""
+    """Record the hashes of new deltas. A failure is only logged, so that the caller can continue."""
     # Only the snapshots of a continuous backup have a history.
     if not any(entry.history for entry in store.index.entries):
         return

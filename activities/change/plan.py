@@ -117,7 +117,10 @@ def _plan_forward(
 
 
 def _resolve_image(ecs: EcsClient, current_id: str, requested: str) -> tuple[str, list[str]]:
-    """Resolve `iaas.image` to an id, with notes. A family keeps its current image, to avoid a rollout."""
+    """Resolve `iaas.image` to an image id, and return it with notes for the user.
+
+    If the current image belongs to the requested family, it stays in use, which avoids a rollout.
+    """
     if requested == current_id or not is_image_family(requested):
         return requested, []
     current, newest = ecs.image(current_id), ecs.image(requested)

@@ -179,5 +179,7 @@ def _read_coredns(api: ClusterApi, record: ClusterRecord, task: RehearsalTask) -
     deployment = api.system_object("deployments", DNS)
     containers = deployment["spec"]["template"]["spec"]["containers"] if deployment else []
     packages = [task.backup.package, *filter(None, [record.worker_software])]
-    is_own = with_images_of(containers, DNS, image_repository(record.config), task.request.package, packages)
-    return _read_data(api, DNS) if is_own else {}
+    has_packaged_image = with_images_of(
+        containers, DNS, image_repository(record.config), task.request.package, packages
+    )
+    return _read_data(api, DNS) if has_packaged_image else {}

@@ -218,6 +218,7 @@ class AddonWatch:
 
 
 def _describe_proxy_fallback(api: ClusterApi, record: ClusterRecord) -> list[str]:
+    """Return a note if kube-proxy's ConfigMap has a different mode than the user requested."""
     config_map = api.system_object("configmaps", PROXY) or {}
     config = config_map.get("data", {}).get(_PROXY_CONFIG, "")
     return planning.describe_proxy_fallback(record.config.network.mode, config) if config else []

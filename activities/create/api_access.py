@@ -51,7 +51,7 @@ class AllowListChange(BaseModel):
 class ApiAccess(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def probe_private_endpoint(self, record: ClusterRecord) -> None:
-        """Wait until the load balancer's private address answers. This needs no machine behind it."""
+        """Wait until the load balancer's private address is reachable. It needs no backend for that."""
         address = record.endpoints.private
 
         def find_problem() -> str:
@@ -147,16 +147,17 @@ def _await_access(record: ClusterRecord, target: str, find_problem: Callable[[],
     """Wait until `find_problem` returns no problem. Raises PermanentError shortly before the deadline."""
     remedy = _remedy(record)
 
-    def gets_through() -> bool | Pending:
+    def is_reachable() -> bool | Pending:
         problem = find_problem()
         if problem and datetime.now(UTC) + _DEADLINE_MARGIN >= deadline():
             raise PermanentError(f"the Temporal worker cannot reach {target}: {problem}; {remedy}")
         return Pending(seen=problem) if problem else True
 
-    wait_for(f"{target} to answer the Temporal worker", gets_through, remedy)
+    wait_for(f"{target} to answer the Temporal worker", is_reachable, remedy)
 
 
 def _remedy(record: ClusterRecord) -> str:
+    """Return advice for a Temporal worker that cannot reach the cluster's API server."""
     endpoint = record.config.api_endpoint
     remedies = []
     if not endpoint.public:

@@ -122,7 +122,10 @@ def check_network(candidate: Candidate) -> Finding:
 
 
 def check_references(candidate: Candidate, own_vpc_id: str = "") -> Finding:
-    """Check the file's keys and groups. own_vpc_id: the cluster's VPC, if the cluster already exists."""
+    """Check the configured key pair, KMS keys, security groups and resource group.
+
+    own_vpc_id: the cluster's VPC, if the cluster already exists.
+    """
     iaas = candidate.config.iaas
     if not has_references(iaas):
         return Finding.passed("the file names no key pair, KMS key or group")
@@ -155,6 +158,7 @@ def check_template(candidate: Candidate) -> Finding:
 
 
 def check_zone(candidate: Candidate) -> Finding:
+    """Check that the primary zone offers classic load balancers and, if needed, NAT gateways."""
     iaas, clients, key = candidate.config.iaas, candidate.clients, candidate.provider.key
     clb_zones = clients.slb(key).zones()
     availability.require_zone_has("classic load balancers", iaas.zoneid, clb_zones, clb_zones)
@@ -283,18 +287,18 @@ def require_arguments(config: ClusterConfig, bucket: Bucket, package: PackageEnt
 
 def require_vpc(config: ClusterConfig, connect: Callable[[], VpcClient]) -> list[str]:
     """Raise InvalidInput unless the cluster fits into `iaas.vpc`, if set. Return notes for the user."""
-    wanted = config.iaas.vpc
-    if wanted is None:
+    user_vpc = config.iaas.vpc
+    if user_vpc is None:
         return []
     client = connect()
-    vpc = client.vpc(wanted.id)
-    vswitches = {vswitch_id: client.vswitch(vswitch_id) for vswitch_id in wanted.vswitches.values()}
-    if problems := list_problems(config, wanted, vpc.ranges if vpc else None, vswitches):
+    vpc = client.vpc(user_vpc.id)
+    vswitches = {vswitch_id: client.vswitch(vswitch_id) for vswitch_id in user_vpc.vswitches.values()}
+    if problems := list_problems(config, user_vpc, vpc.ranges if vpc else None, vswitches):
         raise problems[0] if len(problems) == 1 else SeveralInvalid(problems)
     if vpc and vpc.nat_gateway_ids:
         return []
     return [
-        f"{wanted.id} has no NAT gateway, and wdrip adds none: without another route, machines cannot pull "
+        f"{user_vpc.id} has no NAT gateway, and wdrip adds none: without another route, machines cannot pull "
         "images from the internet"
     ]
 

@@ -82,6 +82,7 @@ def _require_same_provider(request: CreateRequest, provider: Provider) -> None:
 
 
 def require_size(config: ClusterConfig) -> None:
+    """Raise InvalidInput if the configuration is too large for the workflow's state."""
     size = len(config.model_dump_json())
     if size > MAX_CONFIG_CHARACTERS:
         raise InvalidInput(

@@ -86,8 +86,9 @@ class MachineSteps:
                 for replacement in task.act.target.heirs:
                     carry_over(api, name, replacement)
                 # On another Node, a pod would not start, or would start on an empty hostPath directory.
-                # So pods with local data stay, unless a user requested the removal (`ordered`).
-                keep = () if task.act.target.ordered else list_pods_with_data(api, name)
+                # So pods with local data are not evicted, unless a user requested the removal.
+                user_requested = task.act.target.ordered
+                keep = () if user_requested else list_pods_with_data(api, name)
                 result = drain(api, name, policy, None, keep)
             except WdripError as error:
                 if extract_refusal(error) is None:
@@ -193,7 +194,7 @@ class MachineSteps:
             pool = api.node_pool(machine.node_pool)
         if pool is None:
             raise PermanentError(f"there is no node pool {machine.node_pool}")
-        # Mount the data disks first: the join would take them for a new machine's, and might format them.
+        # Mount the data disks first: the join would treat them as new disks, and might format them.
         prepare_disks(self._clients, _node_task(task, machine), were_used=True)
         self.join_and_await(task, machine.instance_id, machine.node_pool, node_pool_state(pool).spec)
 
@@ -201,7 +202,8 @@ class MachineSteps:
     def delete_machine(self, task: StepCall) -> str:
         """Delete the machine with its disk, and wait until it is gone.
 
-        A former master with local volumes is held instead, so that its replacement does not wait for a user.
+        A former master with local volumes is held (taken out of service, but not deleted), so that its
+        replacement does not wait for a user.
         """
         ecs, target = self._ecs(task), task.act.target
         machine = self._find_machine(task)
@@ -241,6 +243,7 @@ class MachineSteps:
         )
 
     def _tag(self, task: StepCall, instance_id: str) -> str:
+        """Restore one machine's tags, after checking that it belongs to the cluster. Return a note."""
         ecs, record, pool = self._ecs(task), task.record, task.act.target.node_pool
         if find_machine(ecs, record, instance_id) is None:
             raise PermanentError(f"machine {instance_id} is gone, or has another cluster's tags")

@@ -67,7 +67,7 @@ def prepare_disks(
     """Format and mount the data disks with which the machine was launched, whatever its spec says now.
 
     were_used: the machine has run pods before, so unknown content of an encrypted disk may be users' data.
-    expected: the machine's pool has data disks.
+    expected: the machine's pool specifies data disks, so look for them even if no tag counts them.
     """
     machine = task.machine
     has_etcd_disk = machine.role == names.ROLE_MASTER and task.record.config.iaas.etcd_disk is not None
@@ -90,12 +90,12 @@ def _await_data_disks(ecs: EcsClient, machine: MachineRecord) -> list[MachineDis
     known_uses = f"etcd|containers|{patterns.MOUNT_PATH}"
     for seconds in DISK_PAUSES:
         pause(seconds)
-        own = ecs.own_disks(machine.instance_id)
-        disks = [disk for disk in own if re.fullmatch(known_uses, disk.use)]
+        all_disks = ecs.own_disks(machine.instance_id)
+        disks = [disk for disk in all_disks if re.fullmatch(known_uses, disk.use)]
         # A count of 0 may only mean that the tag was lost, so ECS's list decides.
-        if own and machine.data_disks in (0, len(disks)):
+        if all_disks and machine.data_disks in (0, len(disks)):
             return disks
-    if not own:
+    if not all_disks:
         raise PermanentError(f"ECS lists no disk of {machine.instance_id}")
     raise PermanentError(
         f"{machine.instance_id} was launched with {machine.data_disks} data disks, but has {len(disks)}",

@@ -241,7 +241,7 @@ def read_unready(
 ) -> UnreadyWorkload | None:
     """Return the first workload that has fewer Ready pods than before or cannot be read; None if none.
 
-    ready: see `EvictedWorkloads.ready`.
+    ready: the number of Ready pods that each workload must have again.
     """
 
     @cache

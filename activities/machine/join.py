@@ -51,7 +51,7 @@ class NodeJoiner:
         """Run `kubeadm join` for a master, and configure the pod network. The keys are sent again, because
         the machine's client certificate for the join is valid for only an hour.
 
-        Returns the failure of its set-up, if that is optional.
+        With `optional_setup`, a failure of the user's set-up is returned as a message instead of raised.
         """
         self.prepare(node)
         record, machine = node.record, node.machine
@@ -83,6 +83,7 @@ class NodeJoiner:
         return bootstrap.run(self._clients, node, operation)
 
     def _join(self, node: NodeTask, join: NodeOperation) -> None:
+        """Run the join operation, and configure the pod network if wdrip provides it."""
         if not node.record.config.network.is_ours:
             self.run(node, join)
             return

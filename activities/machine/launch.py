@@ -14,7 +14,7 @@ from wdrip.models.cluster.record import ClusterRecord, InfrastructureOutputs
 
 
 def read_outputs(clients: Clients, record: ClusterRecord) -> InfrastructureOutputs:
-    """Return the outputs of the cluster's stack, and wait for them if an update hides them.
+    """Return the outputs of the cluster's stack. If they are missing during an update, wait for them.
 
     Raises PermanentError if the stack is gone.
     """

@@ -259,6 +259,7 @@ def _role(instance: Instance) -> str:
 
 
 def _to_state(instance: Instance, record: ClusterRecord) -> MachineState:
+    """Convert an ECS instance to a MachineState, with the role, pool and spec from its tags."""
     tags = instance.tags
     role, pool = _role(instance), tags.get(names.TAG_NODE_POOL, "")
     has_role_tags = bool(pool) if role == names.ROLE_WORKER else bool(role)

@@ -75,7 +75,7 @@ class MachineSetup:
 
     @property
     def _limits(self) -> tuple[int, int]:
-        """The seconds for each command, and for a whole phase."""
+        """The timeouts in seconds for one command and for a whole phase."""
         phase = RECOVERY_SECONDS if self.staged_secrets_key else MAX_PHASE_SECONDS
         return self.node.record.config.node_setup.timeout_seconds, phase
 
@@ -85,7 +85,10 @@ class MachineSetup:
 
     @property
     def _output_key(self) -> str:
-        """This machine's key for the output. It also salts the archive, whose hash is part of a command."""
+        """The key with which this machine encrypts the set-up's output.
+
+        It also salts the set-up's archive, whose hash is visible in a Cloud Assistant command.
+        """
         purpose = f"wdrip/setup-output/1/{self.node.machine.instance_id}".encode()
         return hmac.new(self._bundle.etcd_ca.key.encode(), purpose, hashlib.sha256).hexdigest()
 

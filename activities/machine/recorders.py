@@ -58,7 +58,10 @@ class Recorders:
         return output
 
     def start(self, instance_id: str) -> None:
-        """After a snapshot on this master: make sure that all masters have the service and a credential."""
+        """Ensure that all masters have the recorder service and a credential to upload deltas.
+
+        instance_id: the master that has just taken a snapshot.
+        """
         if not self._enabled:
             return
         with self._logging_failure(), self._updating_state() as state:
@@ -89,7 +92,7 @@ class Recorders:
             return
         with self._logging_failure(), self._updating_state() as state:
             if masters := sorted(self._masters & state.installed.keys()):
-                # A random choice does not ask the same broken master every time.
+                # Choose at random, so that one broken master cannot block every renewal.
                 self._renew_if_due(state, secrets.choice(masters))
 
     def _install(self, state: RecorderState, masters: Collection[str]) -> None:
@@ -118,7 +121,7 @@ class Recorders:
         return operations.render_credential(form.url, form.fields, folder, form.expires_at), facts
 
     def _encrypt(self, credential: str) -> str:
-        """Encrypt it for the masters. Unlike a pre-signed URL, it lasts days and writes many objects."""
+        """Encrypt the credential for the masters, because it is valid for days and for many uploads."""
         return encrypt_for_command(credential, read_bundle(self._clients, self._record).backup_key)
 
     def _run(self, instance_id: str, operation: NodeOperation) -> str | None:

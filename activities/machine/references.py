@@ -12,12 +12,13 @@ _Checks = list[tuple[str, Callable[[str], None]]]
 
 
 def has_references(iaas: Iaas) -> bool:
+    """True if the configuration names a KMS key, key pair, security group or resource group."""
     has_kms_key = any(disk.kms_key_id for disk in iaas.disks_by_field.values())
     return bool(has_kms_key or iaas.key_pair_name or iaas.security_group_ids or iaas.resource_group_id)
 
 
 def require_references(ecs: EcsClient, iaas: Iaas, vpc_id: str) -> list[str]:
-    """Raise InvalidInput if a machine could not use one of them. Return a note for each failed lookup.
+    """Raise InvalidInput if a configured key or group is unusable. Return a note for each failed lookup.
 
     vpc_id: the cluster's VPC; empty if it does not exist yet.
     """
@@ -42,6 +43,7 @@ def _list_key_checks(ecs: EcsClient, disks: Mapping[str, Disk]) -> _Checks:
 
 
 def _run_checks(checks: _Checks) -> list[str]:
+    """Run the checks, which may raise InvalidInput. Return a note for each lookup that failed."""
     notes = []
     for field, check in checks:
         try:

@@ -28,7 +28,7 @@ _MAX_ROUNDS = 3
 def drain_working_master(api: ClusterApi, machine: MachineState, target: Target, policy: DrainPolicy) -> None:
     """Evict the master's pods, and wait until their workloads have as many Ready pods as before.
 
-    Raises PermanentError if the master must stay.
+    Raises PermanentError if the master cannot be drained safely.
     """
     node = machine.node_name
     check_local_volumes(api, machine, user_requested=target.ordered)
@@ -37,9 +37,9 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
     for _ in range(_MAX_ROUNDS):
         workload = read_workload(api)
         plan = plan_master_evictions(workload, node, target)
-        if plan.blocker and (needed := count_required_ready(workload, node)):
+        if plan.blocker and (required_ready := count_required_ready(workload, node)):
             # For example, a CoreDNS pod was moved to the new master a moment ago.
-            _await_ready(api, workload, needed, policy)
+            _await_ready(api, workload, required_ready, policy)
             continue
         if plan.blocker:
             break

@@ -94,5 +94,6 @@ def _kubeadm_config(record: ClusterRecord, machine: MachineRecord) -> str:
 
 
 def _describe_replaced(output: str) -> list[str]:
+    """Return a note that says where the script saved the content it replaced, if it replaced any."""
     paths = operations.parse_replaced_paths(output)
     return [f"the replaced content is saved on the machine as {', '.join(paths)}"] if paths else []

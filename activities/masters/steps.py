@@ -191,6 +191,8 @@ class MasterSteps:
         return repairs.repair_joins(self._clients, task)
 
     def _launch(self, task: StepCall, number: int, zone_id: str) -> Attempt:
+        """Launch one master's machine and install the binaries. Return an attempt for its zone."""
+
         def launch() -> str:
             record = task.record
             token = names.client_token(record.uid, f"master/{task.attempt_id}/{number}")

@@ -49,8 +49,11 @@ class Observations:
                 del self._entries[oldest]
 
     def get(self, cluster: ListedCluster) -> Sequence[Sample]:
-        """Return the cluster's series, unless they have expired, are of an earlier cluster of that name, or
-        an operation such as a recovery is making them obsolete."""
+        """Return the cluster's latest samples.
+
+        The result is empty if they have expired, if they belong to an earlier cluster with the same name,
+        or if the cluster is unmanaged or not Running.
+        """
         with self._lock:
             entry = self._entries.get(cluster.name)
         if entry is None or entry.expires <= self._clock() or cluster.uid not in ("", entry.uid):
@@ -86,6 +89,7 @@ def _drop_obsolete(page: str, managed: Collection[str], observed: Collection[str
 
 
 def _format(samples: Iterable[Sample]) -> Iterator[str]:
+    """Yield the lines of Prometheus's text format for the samples, grouped by metric."""
     by_metric: dict[str, list[str]] = {}
     for metric, value, labels in samples:
         pairs = ",".join([f'{key}="{text.translate(_ESCAPES)}"' for key, text in labels.items()])

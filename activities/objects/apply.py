@@ -150,7 +150,7 @@ def _list_refused_claims(results: list[RestoredObject]) -> set[Key]:
 
 
 def _refuse_without_claim(step: RestoreStep, refused: set[Key]) -> RestoreStep:
-    """Mark the step as refused if it creates a StatefulSet whose PVC was rejected. Return the step."""
+    """Return the step, marked as refused if it creates a StatefulSet whose PVC was rejected."""
     is_new = step.resource == STATEFUL_SETS and step.planned.action is Action.CREATE
     if is_new and (problem := describe_missing_claim(step.content, refused)):
         planned = step.planned.model_copy(update={"action": Action.REFUSE, "message": problem})

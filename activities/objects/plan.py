@@ -126,9 +126,10 @@ class _PlanBuilder:
         self.warned: list[PlannedObject] = []
 
     def plan(self) -> Iterator[RestoreStep]:
+        """Yield the steps that restore the selected objects in dependency order, and count them."""
         for resources in group_by_rank(self._resources):
-            wanted = (pair for pair in self._dump.objects(resources) if self.planner.wants(*pair))
-            for resource, pairs in groupby(wanted, lambda pair: pair[0]):
+            selected = (pair for pair in self._dump.objects(resources) if self.planner.wants(*pair))
+            for resource, pairs in groupby(selected, lambda pair: pair[0]):
                 raise_if_cancelled()
                 for step in self._plan_resource(resource, (item for _, item in pairs)):
                     self._count(step.planned)

@@ -64,7 +64,7 @@ class ObjectPoints(ActivityGroup):
             return task.search.with_notes(f"only snapshots are searched: {error.problem}")
 
     def _add_time(self, task: PointTask, at: datetime) -> BackupSearch:
-        """Add the point at this time to the search, after waiting for its delta if the time is recent."""
+        """Add the state at time `at` to the search. If `at` is recent, first wait for its delta."""
         bucket, source = self._clients.bucket(task.request.provider), task.request.source_name
         index = BackupStore(bucket, source).index()
         record = bucket.get(names.cluster_key(source))

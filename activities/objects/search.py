@@ -83,24 +83,25 @@ class ObjectSearches(ActivityGroup):
         uid = parse_uid(record) if record else ""
         if request.at:
             # `choose_point_in_time` selects the backup.
-            dates, passed_over = list[str](), dict[str, str]()
+            dates, skipped = list[str](), dict[str, str]()
         elif request.date:
-            dates, passed_over = [choose_backup(index, source, uid, request.date).date], {}
+            dates, skipped = [choose_backup(index, source, uid, request.date).date], {}
         else:
             keys = store.sizes()
             entries = (index.of_cluster(uid) if uid else index).entries
             held = [
                 entry for entry in entries if names.backup_hold_key(source, entry.date, OVERWRITTEN) in keys
             ]
-            dates, passed_over = choose_dates(source, entries, held)
-        # Base snapshots do not count towards the limit: they would displace the backups of the tiers.
+            dates, skipped = choose_dates(source, entries, held)
+        # Snapshots that are retained only as a base for deltas do not count towards the limit, or they
+        # would displace the regular backups.
         bases = {entry.date for entry in index.entries if entry.base_only}
         surplus = [date for date in dates if date not in bases][MAX_SEARCHED_BACKUPS:]
         count = dates.index(surplus[0]) if surplus else len(dates)
         older = dates[count:]
         return BackupSearch(
             dates=tuple(dates[:count]),
-            passed_over=dict(islice(passed_over.items(), MAX_SEARCHED_BACKUPS)),
+            passed_over=dict(islice(skipped.items(), MAX_SEARCHED_BACKUPS)),
             # Only the first and the last date, to show the range.
             unsearched=tuple(sorted({*older[:1], *older[-1:]})),
             dump=DumpRequest(

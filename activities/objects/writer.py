@@ -245,8 +245,10 @@ class ObjectWriter:
                 rejected = error if isinstance(error, RejectedError) else RejectedError(500, "", str(error))
                 is_transient = rejected.status >= 500 or rejected.status in (409, 429)
                 may_retry = is_transient and tries < _MIN_TRIES and not find_refusal(rejected.message)
-                is_early = _is_dependency_pending(rejected) and time.monotonic() < self._settle_deadline
-                if not (may_retry or is_early):
+                awaits_dependency = (
+                    _is_dependency_pending(rejected) and time.monotonic() < self._settle_deadline
+                )
+                if not (may_retry or awaits_dependency):
                     if rejected.status >= 500:
                         # This raises if the whole server is down, so that Temporal retries the activity.
                         self._cluster.check_health()
@@ -274,6 +276,7 @@ def _list_status_writers(item: Json) -> set[str]:
 
 
 def _last_writer(item: Json) -> str:
+    """Return the field manager that last wrote the object, ignoring subresources; empty if none."""
     entries = [entry for entry in item["metadata"].get("managedFields") or () if not entry.get("subresource")]
     _, manager = max(((entry.get("time", ""), entry.get("manager")) for entry in entries), default=("", ""))
     return str(manager)

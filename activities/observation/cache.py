@@ -70,10 +70,10 @@ class PodWatch:
         return len(self._pods)
 
     def read(self, api: ClusterApi) -> tuple[PodState, ...] | None:
-        """Return all pods; None unless the API server confirms which of them are unscheduled.
+        """Return all cached pods; None if the watch has ended, or the cache may not be current.
 
-        Events arrive in order. So the result is at least as new as the scheduler's verdict on each pending
-        pod, and a watch that has stalled can neither cause nor prevent a launch.
+        The cache is current if it is newer than a fresh list of the unscheduled pods, or agrees with that
+        list. A stalled watch can therefore neither cause nor prevent a scale-up.
         """
         self._used = monotonic()
         try:
@@ -116,6 +116,7 @@ class PodWatch:
                     await asyncio.sleep(REOPEN_SECONDS)
 
     async def _watch(self, stream: ClusterStream) -> None:
+        """Apply the events of one watch request. Raises StreamError if events or pods are too many."""
         events_left = self.size + MIN_PODS
         async with aclosing(stream.watch(PODS, str(self._version))) as events:
             async for event in events:

@@ -185,6 +185,7 @@ def _observe_api_with_time(
 
 
 def _read_stack(clients: Clients, record: ClusterRecord) -> Stack | None:
+    """Return the cluster's ROS stack; None if it is unreadable, is deleted or has no outputs."""
     try:
         stack = clients.ros(record.provider).stack(record.stack_id)
     except WdripError:

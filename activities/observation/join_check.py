@@ -51,6 +51,7 @@ def describe_problems(problems: dict[str, str]) -> str:
 
 
 def _check_config_map(config_map: dict[str, Any] | None, key: str, kind: str) -> str:
+    """Return why the ConfigMap has no YAML document of this kind under `key`; empty if it has one."""
     if config_map is None:
         return "is missing"
     text = (config_map.get("data") or {}).get(key)
@@ -72,14 +73,14 @@ def _check_permissions(api: ClusterApi, kubelet: str) -> dict[str, str]:
     It uses access reviews, so a permission that another binding grants counts too.
     """
     read = {"verb": "get", "resource": "configmaps", "namespace": SYSTEM}
-    needed = {
+    permissions = {
         "ClusterRoleBinding kubeadm:kubelet-bootstrap": _CSR,
         "ClusterRoleBinding kubeadm:node-autoapprove-bootstrap": {**_CSR, "subresource": "nodeclient"},
         "ClusterRoleBinding kubeadm:get-nodes": {"verb": "get", "resource": "nodes"},
         f"RoleBinding {SYSTEM}/kubeadm:nodes-kubeadm-config": {**read, "name": KUBEADM_CONFIG},
         f"RoleBinding {SYSTEM}/kubeadm:{kubelet}": {**read, "name": kubelet},
     }
-    reviews = {binding: (BOOTSTRAP_GROUP, attributes) for binding, attributes in needed.items()}
+    reviews = {binding: (BOOTSTRAP_GROUP, attributes) for binding, attributes in permissions.items()}
     if api.minor_version >= _ADMINS_SINCE:
         reviews[f"ClusterRoleBinding {_ADMINS}"] = (_ADMINS, {"verb": "patch", "resource": "nodes"})
     return {

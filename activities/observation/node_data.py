@@ -78,10 +78,10 @@ def _read_groups(
     located = locate_volumes(api)
     locations = located or VolumeLocations((), ())
     # Without volumes, the pods matter only for the order of a rollout.
-    rolling = {
+    pools_in_rollout = {
         pool.name for pool in plane.observation.node_pools or () if find_rollout(plane, pool).is_active
     }
-    groups_to_read = [group for group in groups if located or group[0].node_pool in rolling]
+    groups_to_read = [group for group in groups if located or group[0].node_pool in pools_in_rollout]
     mounted = plane.memory.mounted_claims
     data: dict[str, NodeData] = {}
     for group in groups_to_read:

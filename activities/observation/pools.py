@@ -55,10 +55,10 @@ def _observe_pool(
     if has_new_spec:
         # Machines of another spec may have another size, or come without the startup taint.
         previous = PoolMemory()
-    own_nodes = [node for node in nodes if node.pool == pool.name]
+    pool_nodes = [node for node in nodes if node.pool == pool.name]
 
     # The size of the next Node is measured on Nodes of the same type, or else estimated from ECS's data.
-    same_type = [node for node in own_nodes if node.ready and type_by_node[node.name] == type_id]
+    same_type = [node for node in pool_nodes if node.ready and type_by_node[node.name] == type_id]
     last_known = previous.measured if previous.instance_type == type_id else {}
     setup_time = measure_setup_time(plane, pool.name)
     allocatable = measure_allocatable(same_type, gpus or 0, last_known, now - setup_time)
@@ -69,7 +69,7 @@ def _observe_pool(
     newest_schedulable = None
     if pool.spec.autoscaling is not None:
         previous_newest = previous.opened
-        newest_schedulable = find_newest_schedulable(own_nodes, pool.spec.taints, previous_newest, now)
+        newest_schedulable = find_newest_schedulable(pool_nodes, pool.spec.taints, previous_newest, now)
     node_names = {machine.node_name for machine in plane.machines_by_pool.get(pool.name, ())}
     return PoolObservation(
         loads=_find_loads(view, pool, node_names),
@@ -95,7 +95,7 @@ def list_suitable_types(ecs: EcsClient, config: ClusterConfig, pool: NodePoolSta
 
 
 def _find_loads(view: ApiView, pool: NodePoolState, nodes: Collection[str]) -> dict[str, NodeLoad]:
-    """Return the loads of the pool's Nodes. They are needed only to choose among surplus machines."""
+    """Return the pod counts of the pool's Nodes, which help to choose the machines to remove."""
     bounds = pool.spec.autoscaling
     size = min(pool.desired, bounds.max) if bounds else pool.desired
     if view.pods and (pool.deleting or len(nodes) > size):

@@ -212,6 +212,7 @@ def _read_master_set(api: ClusterApi) -> tuple[Json, MasterSetState] | None:
 
 
 def _read_node_pools(api: ClusterApi) -> tuple[list[Json], tuple[NodePoolState, ...]] | None:
+    """Return all NodePool manifests, and the states of the valid ones; None if the CRD is not served."""
     raw = api.served_node_pools()
     if raw is None:
         return None
@@ -226,6 +227,7 @@ def _read_node_pools(api: ClusterApi) -> tuple[list[Json], tuple[NodePoolState, 
 
 
 def _read_kubelet_events(api: ClusterApi) -> tuple[dict[str, list[datetime]], dict[str, tuple[str, ...]]]:
+    """Return the kubelets' start times and the OOM-killed processes, both by Node name."""
     starts = starts_by_node(api.list_kubelet_events(KUBELET_STARTED))
     return starts, oom_victims_by_node(api.list_kubelet_events(OUT_OF_MEMORY))
 
@@ -260,11 +262,12 @@ def _with_kubelet_state(
 
 
 def _read_api_servers(api: ClusterApi) -> frozenset[str]:
+    """Return the names of the Nodes whose kube-apiserver pod is Ready."""
     return frozenset(filter(None, map(ready_api_server_node, api.list_api_server_pods())))
 
 
 def _with_pods(api: ClusterApi, reads: ApiReads, view: ApiView, pods: tuple[PodState, ...]) -> ApiView:
-    """Add everything that the autoscaler needs."""
+    """Return the view with the pods, attach limits and PodDisruptionBudgets that the autoscaler needs."""
     volumes = reads.get(ApiRead.VOLUMES, lambda: _read_volumes(api, pods))
     budgets = reads.get(ApiRead.BUDGETS, lambda: tuple(map(budget_state, api.list_budgets())))
     # Without the volumes, it is unknown in which zone a pending pod with claims can run.
@@ -299,11 +302,13 @@ def _may_need_joins(view: ApiView, machines: Sequence[MachineState]) -> bool:
 
 
 def _read_renewal(api: ClusterApi, name: str) -> datetime | None:
+    """Return when a Lease in kube-system was last renewed; None if it is missing or has no holder."""
     lease = api.system_lease(name)
     return lease_renewal(lease) if lease and lease["spec"].get("holderIdentity") else None
 
 
 def _read_addons(api: ClusterApi) -> tuple[str, ...]:
+    """Return the known add-ons that exist in kube-system, each as `Kind name`."""
     kinds = {"daemonsets": "DaemonSet", "deployments": "Deployment"}
     titles = {f"{kind} {name}" for plural, kind in kinds.items() for name in api.list_system_names(plural)}
     return tuple(sorted(titles & ADDONS))
@@ -386,7 +391,10 @@ def _classify_shrinking_nodes(
     nodes: Sequence[NodeState],
     failed_removals: Collection[str],
 ) -> tuple[list[list[str]], set[str]]:
-    """Return the ordinary Nodes of each shrinking pool, newest first, and these pools' special Nodes."""
+    """Return the ordinary Nodes of each shrinking pool, newest first, and these pools' other Nodes.
+
+    An ordinary Node is Ready and schedulable, and its machine has its tags and no failed removal.
+    """
     with_machine = {machine.node_name for machine in machines}
     # A finalizer may block the deletion of a deleted machine's Node forever.
     relevant = {node.name for node in nodes if node.deleted is None or node.name in with_machine}

@@ -71,7 +71,7 @@ class ReclaimSteps(ActivityGroup):
         reclaimed = [machine for machine in named if machine.is_reclaimed]
         # No attempt id is needed: a replacement's name derives from the machine that it replaces.
         step = StepCall(task.cluster, record, _grow_step(()), attempt_id="")
-        existing = {instance.name for instance in ecs.instances(tags=cluster_tags(record))}
+        existing_names = {instance.name for instance in ecs.instances(tags=cluster_tags(record))}
         launches: list[Launch] = []
         with cluster_api(self._clients, record) as api:
             for name in sorted({machine.node_pool for machine in reclaimed}):
@@ -80,16 +80,18 @@ class ReclaimSteps(ActivityGroup):
                 if pool is None or _is_refused(plane, pool):
                     continue
                 in_pool = [machine for machine in reclaimed if machine.node_pool == name]
-                wanted = _plan_launches(api, record, pool, in_pool)
-                # An earlier try may have launched some. They count as the pool's, and must still join.
-                begun = [launch for launch in wanted if name_machine(step, launch) in existing]
-                not_begun = [launch for launch in wanted if launch not in begun]
+                planned = _plan_launches(api, record, pool, in_pool)
+                # Machines that an earlier try launched count towards the pool's size, but must still join.
+                begun = [launch for launch in planned if name_machine(step, launch) in existing_names]
+                not_begun = [launch for launch in planned if launch not in begun]
                 launches += begun + not_begun[: count_replacements(plane, pool)]
         if not launches:
             return StepResult(attempts=())
         return PoolSteps(self._clients).add_machines(replace(step, act=_grow_step(launches)))
 
     def _drain(self, record: ClusterRecord, instance_id: str) -> str:
+        """Drain a reclaimed spot instance. Return what is lost with it, or why it was not drained."""
+
         def try_once() -> str | Pending:
             try:
                 machine = find_machine(self._clients.ecs(record.provider), record, instance_id)

@@ -225,10 +225,11 @@ class _Removal:
         return read_unready(self.api, evicted.ready, ready_nodes) is not None
 
     def _delete(self, last_round: DrainRound, volumes_before: str) -> Attempt:
+        """Delete the drained machine and its Node. volumes_before: describes its volumes before the drain."""
         api, machine, record = self.api, self.machine, self.task.record
         ecs = self.clients.ecs(record.provider)
         # Zonal volumes need the later replacement in the same zone. Read them while the Node exists.
-        is_vacated = (
+        needs_same_zone = (
             self.task.act.target.rollout
             and not self._replacement
             and read_node_data(api, machine.node_name).zonal
@@ -247,10 +248,10 @@ class _Removal:
             with ignore_refusal():
                 api.delete_node(machine.node_name)
         detail = "; ".join(filter(None, (volumes_before or volumes_now, last_round.attached)))
-        return self._attempt(Outcome.DONE, detail, vacated_zone=machine.zone_id if is_vacated else "")
+        return self._attempt(Outcome.DONE, detail, vacated_zone=machine.zone_id if needs_same_zone else "")
 
     def _abandon(self, attempt: Attempt) -> Attempt:
-        """Give up the removal and return the Node to service, unless ECS reclaims the machine anyway."""
+        """Cancel the removal and return the Node to service, unless ECS reclaims the machine anyway."""
         ecs, machine = self.clients.ecs(self.task.record.provider), self.machine
         current = find_machine(ecs, self.task.record, machine.instance_id) if machine.spot else machine
         if current is None or current.is_reclaimed:
@@ -389,7 +390,10 @@ def _read_and_predict_replacement(
     workload: Workload,
     old: NodeCapacity,
 ) -> NodeCapacity:
-    """Predict the Node that will replace `old`. A new type's size is read from a Node, or else estimated."""
+    """Predict the Node that will replace `old`.
+
+    If the instance type changes, its allocatable resources come from a Node of that type, or are estimated.
+    """
     config = task.record.config
     machine = find_machine(ecs, task.record, instance_of(old.name))
     types = [choice.type_id for choice in list_suitable_types(ecs, config, pool)]

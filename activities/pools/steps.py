@@ -90,7 +90,7 @@ class PoolSteps:
     def shrink_pool(self, task: StepCall) -> StepResult:
         """Lower `desiredCapacity` if the step has a size, then drain and delete the machines in parallel.
 
-        For each failed removal the size is raised again, or a machine in use would be removed instead.
+        Each failed removal raises the size again. Otherwise a later step would remove a machine in use.
         An unfinished removal records no attempt, and the next step resumes it. That happens if a drain is
         still blocked when another drain is done, or if the evicted pods are not Ready again yet.
         """
@@ -114,9 +114,9 @@ class PoolSteps:
             return StepResult(attempts=tuple(kept))
         attempts = self._remove_machines(task, pool, batch)
         end_batch(self._clients, task, batch)
-        staying = sum(attempt.outcome is Outcome.FAILED for attempt in attempts)
-        if resize is not None and staying:
-            resize = self._restore_size(task, resize, resize.after + staying)
+        failed_count = sum(attempt.outcome is Outcome.FAILED for attempt in attempts)
+        if resize is not None and failed_count:
+            resize = self._restore_size(task, resize, resize.after + failed_count)
         if attempts:
             # The size changed once for the whole step, so only one attempt records it.
             attempts[0] = attempts[0].model_copy(update={"resize": resize})
@@ -199,6 +199,7 @@ class PoolSteps:
         )
 
     def _join(self, task: StepCall, launch: Launch, instance_id: str, pool: NodePoolState) -> None:
+        """Join the machine to the pool, or resume an interrupted join, and wait until its Node is Ready."""
         record, ecs = task.record, self._clients.ecs(task.record.provider)
         # Only a resumed launch has an instance id.
         machine = find_machine(ecs, record, instance_id) if launch.instance_id else None
@@ -219,7 +220,7 @@ class PoolSteps:
     ) -> bool:
         """Finish a resumed launch whose Node is already Ready. Return False if the whole join must run.
 
-        A Ready Node only finishes the set-up that it has. The cluster's may have changed since.
+        The machine completes the set-up that it has received, even if the cluster's has changed since.
         """
         if not (launch.rollout or task.record.config.node_setup.revisions):
             return False
@@ -234,6 +235,8 @@ class PoolSteps:
         return True
 
     def _write_size(self, task: StepCall, before: int | None, after: int) -> Attempt:
+        """Write the pool's `desiredCapacity`. Return an attempt, which records the resize on success."""
+
         def write() -> None:
             with cluster_api(self._clients, task.record) as api:
                 api.set_desired_capacity(task.act.target.node_pool, after)
@@ -244,7 +247,7 @@ class PoolSteps:
         return written.model_copy(update={"resize": Resize(before=before, after=after)})
 
     def _restore_size(self, task: StepCall, written: Resize, size: int) -> Resize:
-        """Write `size`, unless another writer has changed the field. Return the step's net change."""
+        """Set `desiredCapacity` to `size`, unless another writer has changed it. Return the net resize."""
         pool = task.act.target.node_pool
         with cluster_api(self._clients, task.record) as api, ignore_refusal():
             raw = api.node_pool(pool)
@@ -325,7 +328,10 @@ def _launch_key(task: StepCall, launch: Launch, number: int) -> str:
 def _list_offers(
     ecs: EcsClient, task: StepCall, number: int, pool: NodePoolState, instances: Sequence[Instance]
 ) -> list[Offer]:
-    """Return the offers to try for the step's launch with this number. instances: the cluster's."""
+    """Return the instance types and zones to try, in order, for the step's launch with this number.
+
+    instances: all machines of the cluster.
+    """
     choices = list_suitable_types(ecs, task.record.config, pool)
     launches = task.act.target.launches
     if pool.spec.infra.spot is None:

@@ -174,6 +174,7 @@ class PassContext:
 
 
 def _compare_masters(old: ClusterRecord, new: ClusterRecord) -> RecordChange:
+    """Return which masters were added, changed or removed between the two records."""
     before = {master.instance_id: master for master in old.without_workers.machines}
     after = {master.instance_id: master for master in new.without_workers.machines}
     return RecordChange(

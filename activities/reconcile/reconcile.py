@@ -153,7 +153,7 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
     """Decide on the next step, and record in the memory which steps are being repeated."""
     last = task.last_step
     context.memory = count_repeat(context.memory, last.key, last.repeated, context.observed.observation.at)
-    # The last step is held back until its effect shows. After the backoff, it may run again.
+    # The last step is not repeated until its backoff is over, because its effect may not be visible yet.
     released_key = last.key if is_backoff_over(context.memory, last.key, last.quiet) else ""
     plan = _decide(context, released_key, ignore_specs=bool(task.unwritten))
     if plan.pending is not None:

@@ -229,6 +229,7 @@ def upgrade_crds(api: ClusterApi) -> None:
 
 
 def _write_nodes(api: ClusterApi, writes: _ApiWrites, task: StatusTask) -> None:
+    """Update the Nodes' labels and taints, and end their stale exclusions from load balancers."""
     plane = task.plane
     unlabelled = sorted(missing_labels(plane.observation, task.record.region).items())
     for node, labels in unlabelled[:_MAX_LABELLED_NODES]:
@@ -248,6 +249,7 @@ def _add_pod_event(api: ClusterApi, event: Json) -> None:
 
 
 def _write_master_set(api: ClusterApi, task: StatusTask, raw: Json, errors: Sequence[FailedWrite]) -> None:
+    """Write the MasterSet's status, with conditions for blockers, failed writes and the current change."""
     previous = _parse_conditions(raw)
     status = masters_status(task.plane, task.masters, previous, task.backups, task.addons)
     blockers = blocker_conditions((*observed_blockers(task.observed.observation), *write_blockers(errors)))
@@ -258,6 +260,7 @@ def _write_master_set(api: ClusterApi, task: StatusTask, raw: Json, errors: Sequ
 
 
 def _write_node_pool(api: ClusterApi, writes: _ApiWrites, task: StatusTask, raw: Json) -> None:
+    """Add the NodePool's finalizer if it is missing, and write its status if that has changed."""
     name, plane = raw["metadata"]["name"], task.plane
     pool = next((pool for pool in plane.observation.node_pools or () if pool.name == name), None)
     if pool is None:

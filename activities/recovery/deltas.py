@@ -52,7 +52,7 @@ def find_newest_point(
 
     If the deltas cannot be used, this is the snapshot's own state, with a warning.
     split: True if etcd is split now.
-    upgraded: True if versions that the target cannot read wrote some of the deltas.
+    upgraded: True if some deltas were written after an upgrade, so that the target cannot read them.
     """
     if not base.history:
         return None
@@ -81,8 +81,8 @@ def find_newest_point(
 def falling_back(bucket: Bucket, plan: RecoveryPlan, point: PointInTime) -> Iterator[None]:
     """Turn a failed replay into BACKUP_REFUSED, after which the workflow offers another recovery.
 
-    That offer ends before the damaged delta, or has no deltas. A time that the user chose has no substitute,
-    so its failure is a PermanentError.
+    That recovery stops before the damaged delta, or uses no deltas. If the user has requested a point in
+    time, there is no fallback, and the failure becomes a PermanentError.
     """
     try:
         yield

@@ -50,7 +50,7 @@ class RecoveryIdentity(ActivityGroup):
         bundle = with_current_setups(self._clients, record, bundle)
         if not task.plan.in_place:
             bundle = replace(bundle, kubeadm_token=new_token())
-        # The target keeps its own package, so it also keeps its own list of trusted package hashes.
+        # The target cluster still runs its own package, so it needs its own trusted package hashes.
         pinned = read_pinned_hashes(self._clients, record)
         if pinned is not None or not task.plan.in_place:
             bundle = replace(bundle, packages=pinned or ())

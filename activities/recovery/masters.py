@@ -204,8 +204,10 @@ class RecoveryMasters(ActivityGroup):
         raise PermanentError("; ".join(reasons))
 
     def _find_retired(self, task: StageCall, nodes: Sequence[str]) -> dict[str, RetiredMachine]:
-        """Return the retired machines by instance id. Tag the held machines whose Nodes are not in the
-        backup, because a missing Node would otherwise count as deleted by a user."""
+        """Return the retired machines by instance id, and tag the held ones whose Node is not in the backup.
+
+        Without that tag, the missing Node would count as deleted by a user.
+        """
         ecs = self._ecs(task)
         ids_with_node = sorted(set(map(instance_of, nodes)) - {""})
         # Also look the machines up by id, because listing by tags is eventually consistent.

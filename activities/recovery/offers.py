@@ -167,15 +167,15 @@ class RecoveryOffers(ActivityGroup):
         settings_matter = settings.template or settings.follow_up or settings.applied_to(record) != record
         versions = list_version_differences(record, chosen, plan.backup) if record.change else ()
         has_other_source = not plan.in_place and not plan.earlier
-        answers = has_other_source and is_responding(self._clients, source, secrets)
-        if answers and plan.point and not plan.shared_resources.may_conflict:
+        source_responds = has_other_source and is_responding(self._clients, source, secrets)
+        if source_responds and plan.point and not plan.shared_resources.may_conflict:
             plan = self._add_new_shared_resources(plan, source, secrets)
         return plan.model_copy(
             update={
                 "settings": settings if settings_matter else None,
                 "has_setup": settings.applied_to(record).config.node_setup.all is not None,
                 "differences": (*versions, *list_differences(record, source, settings, encrypted=encrypted)),
-                "source_answers": answers,
+                "source_answers": source_responds,
             }
         )
 
@@ -198,6 +198,7 @@ class RecoveryOffers(ActivityGroup):
         return [package.name for package in index.addons]
 
     def _choose_software(self, plan: RecoveryPlan, record: ClusterRecord) -> ClusterRecord:
+        """Return the cluster's record with the software package that the recovery will install."""
         if not plan.in_place:
             return choose_for_transfer(record)
         machines = machines_in_service(self._clients.ecs(record.provider), record) if record.way_back else ()

@@ -79,7 +79,7 @@ class OldMachines(ActivityGroup):
             machine
             for machine in others
             if machine.tags.get(names.TAG_RECOVERY) == task.attempt_id
-            # Such a worker node was retired without the recovery's tags.
+            # A worker node at ECS's limit of tags was retired without the recovery's tags.
             or (_lacks_tag_room(machine) and not task.plan.in_place)
         ]
         for machine in retired:
@@ -94,8 +94,8 @@ class OldMachines(ActivityGroup):
     def retire_old_machines(self, task: RetireTask) -> None:
         """Delete the task's machines that are still tagged as retired, and wait until they are gone.
 
-        After an automatic recovery, machines that have or may have local volumes are held instead. So are
-        subscriptions, after any recovery.
+        After an automatic recovery, machines that have or may have local volumes are held, not deleted.
+        Subscription instances are held after any recovery.
         """
         record = read_record(self._clients, task.cluster, fresh=True)
         ecs = self._clients.ecs(record.provider)

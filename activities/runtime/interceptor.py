@@ -146,14 +146,14 @@ def translate(error: WdripError) -> ApplicationError:
             category=_BENIGN,
         )
     if isinstance(error, PermanentError):
-        kind = _FAILURE_TYPES.get(type(error), failures.PERMANENT)
-        return ApplicationError(message, type=kind, non_retryable=True, category=_BENIGN)
-    after = error.retry_after if isinstance(error, TemporaryError) else None
-    delay = None if after is None else timedelta(seconds=after)
+        failure_type = _FAILURE_TYPES.get(type(error), failures.PERMANENT)
+        return ApplicationError(message, type=failure_type, non_retryable=True, category=_BENIGN)
+    retry_after = error.retry_after if isinstance(error, TemporaryError) else None
+    delay = None if retry_after is None else timedelta(seconds=retry_after)
     return ApplicationError(message, type=failures.TEMPORARY, next_retry_delay=delay, category=_BENIGN)
 
 
 def _translate_unexpected(error: Exception) -> ApplicationError:
     """Convert any other exception to a retryable failure. Only the worker's log has its traceback."""
-    kind = type(error).__name__
-    return ApplicationError(truncate(f"{kind}: {error}"), type=kind, category=_BENIGN)
+    type_name = type(error).__name__
+    return ApplicationError(truncate(f"{type_name}: {error}"), type=type_name, category=_BENIGN)

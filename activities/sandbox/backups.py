@@ -88,6 +88,7 @@ def _holder(token: str) -> str:
 
 
 def _require_selection(request: DumpRequest) -> None:
+    """Raise InvalidInput if the request's namespace or one of its resource names is malformed."""
     if request.namespace and not re.fullmatch(DNS_LABEL, request.namespace):
         problem = f"{request.namespace!r} is not the name of a namespace"
         raise InvalidInput("--namespace", problem, "use lower-case letters, digits and hyphens")

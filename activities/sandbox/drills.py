@@ -108,6 +108,7 @@ class FullDrillStages(ActivityGroup):
         return ""
 
     def _build_master(self, node: NodeTask, entry: BackupEntry) -> None:
+        """Isolate the machine's services, then install the package and deliver the backup's keys."""
         machine, record = node.machine, node.record
         bootstrap.run(self._clients, node, sandbox_operations.isolate_services(machine.private_ip))
         secrets = read_backup_secrets(self._clients, record.provider, entry)

@@ -101,6 +101,7 @@ class SandboxMachines(ActivityGroup):
         name: str,
         task: SandboxTask,
     ) -> str:
+        """Launch the machine in the first zone that can provide one, and return its instance id."""
         iaas, ecs = record.config.iaas, self._clients.ecs(record.provider)
         group_id = self._provide_group(record, outputs, task)
         tags = {
@@ -140,6 +141,7 @@ class SandboxMachines(ActivityGroup):
         )
 
     def _read_host(self, cluster: ClusterKey) -> ClusterRecord:
+        """Return the host cluster's record. Raises InvalidInput if a sandbox cannot use its network."""
         record = read_record(self._clients, cluster, fresh=True)
         require_network(record)
         return record
@@ -165,7 +167,7 @@ def require_network(record: ClusterRecord) -> None:
 def connect(clients: Clients, cluster: ClusterKey, instance_id: str) -> EcsClient:
     """Return the ECS client. On a retry, first check that the sandbox's machine is still running.
 
-    Raises PermanentError if it is not, or its commands would be retried until the activity's timeout.
+    Raises PermanentError if it is not. Otherwise its commands would be retried until the timeout.
     """
     ecs = clients.ecs(cluster.provider)
     if activity.info().attempt > 1:

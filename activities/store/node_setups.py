@@ -21,7 +21,7 @@ from wdrip.store.keys.secrets_lock import lock_secrets
 
 
 def read_uploaded_setups(clients: Clients, provider: str, reference: str | None) -> dict[str, str]:
-    """Return the content by revision that the `wdrip` command uploaded. Raises InvalidInput if it is gone."""
+    """Return the set-ups that the CLI uploaded, by revision. Raises InvalidInput if the upload is gone."""
     if reference is None:
         return {}
     is_upload = reference.startswith(names.TRANSIT_PREFIX)
@@ -46,8 +46,8 @@ def add_setups(clients: Clients, record: ClusterRecord, desired: NodeSetup, refe
 
 def with_current_setups(clients: Clients, record: ClusterRecord, restored: SecretsBundle) -> SecretsBundle:
     """Return a backup's secrets with the set-ups of the recovered cluster, which may be newer."""
-    needed, setups = _list_revisions(record), dict(restored.setups)
-    if needed - setups.keys():
+    revisions, setups = _list_revisions(record), dict(restored.setups)
+    if revisions - setups.keys():
         try:
             setups |= read_bundle(clients, record).setups
         except ForbiddenError:
@@ -55,11 +55,11 @@ def with_current_setups(clients: Clients, record: ClusterRecord, restored: Secre
         except PermanentError as error:
             # Lost or damaged secrets may be the reason for the recovery.
             activity.logger.warning("only the backup's set-ups are recovered: %s", error)
-    return replace(restored, setups=_select(setups, needed))
+    return replace(restored, setups=_select(setups, revisions))
 
 
 def _list_revisions(record: ClusterRecord) -> set[str]:
-    """Return the revisions that the cluster uses, or to which a stop or a rollback can return."""
+    """Return the set-up revisions that are in use, or that the current change or a rollback may need."""
     configs = [record.config]
     if change := record.change:
         templates = (change.origin, change.previous, *(stage.template for stage in change.stages))

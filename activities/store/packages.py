@@ -64,6 +64,7 @@ def _choose_part(clients: Clients, record: ClusterRecord, package: PackageEntry,
 
 
 def _find_parts(bucket: Bucket, package: PackageEntry, *keys: str) -> list[PackageEntry]:
+    """Return an entry for each partial archive among `keys` that is in the bucket and has a hash."""
     heads = ((key, bucket.head(key)) for key in keys)
     return [package.for_part(key, head.size, head.sha256) for key, head in heads if head and head.sha256]
 

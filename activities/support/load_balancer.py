@@ -62,11 +62,11 @@ def update_stack(
     """
     stack = _wait_until_idle(ros, record)
     tags = None if former_tags is None else _other_tags(stack, former_tags) | record.config.iaas.tags
-    wanted = {**_current_parameters(stack, record), **parameters}
+    desired = {**_current_parameters(stack, record), **parameters}
     token = names.client_token(record.uid, attempt_id)
     started = True
     try:
-        ros.update_parameters(record.stack_id, template, wanted, token, may_replace=may_replace, tags=tags)
+        ros.update_parameters(record.stack_id, template, desired, token, may_replace=may_replace, tags=tags)
     except NothingToChangeError:
         started = False
     for seconds in CONFIRM_PAUSES:
@@ -77,7 +77,7 @@ def update_stack(
         if find_incomplete_update(stack) or was_rolled_back:
             reasons = "; ".join(ros.failures(record.stack_id)) or stack.reason
             raise PermanentError(f"stack {stack.name}: {stack.status}: {reasons}", remedy=_REMEDY)
-        stale = [key for key, value in wanted.items() if stack.parameters.get(key, "") != value]
+        stale = [key for key, value in desired.items() if stack.parameters.get(key, "") != value]
         has_tags = all((stack.tags.get(key) or "") == value for key, value in (tags or {}).items())
         if has_tags and not stale:
             return stack

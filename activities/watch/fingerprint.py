@@ -79,14 +79,14 @@ class Fingerprint:
 
         failing: kinds that are not waited for, so that one failing list hides no change of the others.
         """
-        needed = {MASTER_SETS, NODE_POOLS, NODES}
+        required = {MASTER_SETS, NODE_POOLS, NODES}
         if self._autoscaled_pools:
-            needed.add(UNASSIGNED_PODS)
-        needed -= {kind for kind in failing if kind not in self._known}
-        if not needed or not needed.issubset(self._known):
+            required.add(UNASSIGNED_PODS)
+        required -= {kind for kind in failing if kind not in self._known}
+        if not required or not required.issubset(self._known):
             return ""
         parts = [
-            (kind.path, *item) for kind in needed - {UNASSIGNED_PODS} for item in self._known[kind].items()
+            (kind.path, *item) for kind in required - {UNASSIGNED_PODS} for item in self._known[kind].items()
         ]
         # Of the pods, only the latest that has been pending long enough counts. See PODS_SECONDS.
         if newest := max((at for at in self._pod_due_times() if at <= now), default=None):
@@ -98,6 +98,7 @@ class Fingerprint:
         return min((at for at in self._pod_due_times() if at > now), default=None)
 
     def _pod_due_times(self) -> list[datetime]:
+        """Return when the grace period of each pending pod ends; empty unless a pool is autoscaled."""
         pods = self._known.get(UNASSIGNED_PODS, {}) if self._autoscaled_pools else {}
         return [datetime.fromisoformat(at) for at in pods.values()]
 

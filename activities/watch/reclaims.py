@@ -45,7 +45,10 @@ class ReclaimWatch:
 
     @activity.defn
     async def await_reclaims(self, task: ReclaimTask) -> dict[str, str]:
-        """Return all machines with a notice as soon as one is not in the task, or when the time is up."""
+        """Wait for a reclaim notice that the task does not list yet, or for the activity's deadline.
+
+        Returns the pool of every machine that has a notice, by instance id.
+        """
         while not activity.is_worker_shutdown():
             notices = await self._read(task.cluster)
             has_new_notice = bool(notices.keys() - task.machines.keys())
@@ -57,6 +60,7 @@ class ReclaimWatch:
         raise TemporaryError("the worker is stopping; another worker continues the watch", retry_after=0.1)
 
     async def _read(self, cluster: ClusterKey) -> dict[str, str]:
+        """Return the pool of each machine with a reclaim notice, by instance id. Polls ECS when due."""
         poll = self._polls[cluster.provider]
         async with poll.lock:
             if monotonic() >= poll.next_at:
@@ -83,6 +87,7 @@ class ReclaimWatch:
         return poll
 
     def _list_notices(self, provider: str) -> dict[str, dict[str, str]]:
+        """Return the pool of each spot instance that ECS is reclaiming, by cluster uid and instance id."""
         notices: dict[str, dict[str, str]] = {}
         for instance in self._clients.ecs(provider).reclaimed_instances():
             uid, pool = instance.tags.get(names.TAG_CLUSTER_UID), instance.tags.get(names.TAG_NODE_POOL)

@@ -91,6 +91,7 @@ class LivenessMonitor:
                 self._on_change()
 
     async def _read_servers(self, stream: ClusterStream) -> None:
+        """Read the Endpoints of the Service `kubernetes`, and record which API servers have dropped out."""
         # After a failure the second try has a new connection, which may lead to another master.
         for _ in range(2):
             try:
@@ -179,6 +180,7 @@ class ClusterStreams:
         self._changed.set()
 
     async def _follow(self) -> None:
+        """Connect and watch all kinds until cancelled. After an error, back off and reconnect."""
         failures = 0
         while True:
             try:
@@ -194,7 +196,7 @@ class ClusterStreams:
                 await _back_off(failures, error.retry_after)
 
     async def _follow_all(self, stream: ClusterStream) -> None:
-        """Run until the API server becomes unhealthy, then raise StreamError."""
+        """Watch all kinds until the API server becomes unhealthy, then raise StreamError."""
         kinds = (MASTER_SETS, NODE_POOLS, NODES, UNASSIGNED_PODS)
         tasks = [asyncio.create_task(self._follow_kind(stream, kind)) for kind in kinds]
         tasks.append(asyncio.create_task(self._probe(stream)))

@@ -209,7 +209,7 @@ class BackupStore:
         return sizes, {date for marker, date in recent if is_used(marker, date)}
 
     def finishing_dates(self, now: datetime) -> list[str]:
-        """Return the dates of backups that are uploaded but have no entry: they may be copying secrets."""
+        """Return the dates of uploaded backups without an entry yet, which may still be copying secrets."""
         sizes, dates = self.sizes_and_busy_dates(now)
         open_dates = (
             date for date in sorted(dates) if names.backup_entry_key(self._cluster, date) not in sizes
@@ -331,8 +331,8 @@ def _salvage_index(text: bytes, cluster: str) -> BackupIndex:
             entry = BackupEntry.model_validate_json(json.dumps(item))
             entries[entry.date] = entry
     document.pop("not_understood", None)
-    own = [entry for entry in entries.values() if entry.name == cluster]
-    return BackupIndex.model_validate({**document, "entries": BackupIndex.of(own).entries})
+    cluster_entries = [entry for entry in entries.values() if entry.name == cluster]
+    return BackupIndex.model_validate({**document, "entries": BackupIndex.of(cluster_entries).entries})
 
 
 def _serialize_claim(claim: BackupClaim) -> bytes:

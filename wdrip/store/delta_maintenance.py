@@ -75,6 +75,7 @@ def _verify(
 
 
 def _write_manifests(store: TimelineStore, deltas: Iterable[Span]) -> None:
+    """Write a manifest for each run of consecutive deltas."""
     for consecutive in group_consecutive(deltas):
         # A manifest's key says for all its deltas whether the master's clock was right (`timed`).
         for _, alike in groupby(consecutive, lambda delta: delta.timed):
@@ -87,7 +88,7 @@ def _write_manifests(store: TimelineStore, deltas: Iterable[Span]) -> None:
 def copy_deltas(first: TimelineStore, second: TimelineStore, since: datetime, seconds: float) -> None:
     """Copy the recorded deltas that follow a snapshot of the second bucket, and then their manifests.
 
-    The newest are copied first, for about `seconds`. since: older ones are left out.
+    The newest are copied first, for about `seconds`. Deltas that ended before `since` are left out.
     """
     deadline = time.monotonic() + seconds
     copied = group_consecutive(second.list_manifests())
@@ -135,12 +136,12 @@ def _copy_span(first: TimelineStore, second: TimelineStore, span: Span, pool: Th
 
 
 def delete_expired_deltas(store: TimelineStore, plan: DeltaRetention, *, only_old: bool = False) -> None:
-    """Delete the deltas that the plan does not need. An immutable bucket keeps them until it allows that.
+    """Delete the deltas that the retention plan does not need, as far as an immutable bucket allows.
 
-    only_old: also keep whatever was uploaded within the recovery window.
+    only_old: do not delete anything that was uploaded within the recovery window.
     """
     timeline = store.load()
-    # Manifests go first, so that no time is offered without its deltas.
+    # Delete the manifests first, so that no point in time is offered whose deltas are gone.
     with suppress(ImmutableError):
         for folder in (store.folder, store.deltas_folder):
             _delete(store.bucket, _list_expired(store.bucket, folder, plan, only_old))

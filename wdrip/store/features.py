@@ -52,6 +52,7 @@ def read_stored_clusters(
 
 
 def _read_cluster(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredCluster | str:
+    """Return the cluster's stored documents, or a message that says why they cannot be read."""
     record_key, objects_key = names.cluster_key(name), names.stored_objects_key(name)
     try:
         entry, copy = bucket.get(record_key), bucket.get(objects_key)

@@ -93,6 +93,7 @@ def _merge(bucket: "Bucket", folder: str, files: "Sequence[ObjectInfo]") -> None
 
 
 def _write(bucket: "Bucket", folder: str, newest: str, lines: Iterable[bytes]) -> str:
+    """Write the lines to a file named after the newest event's time and their hash. Return its key."""
     content = b"".join(line + b"\n" for line in lines)
     key = f"{folder}{newest}_{hashlib.sha256(content).hexdigest()[:16]}.jsonl"
     bucket.put(key, content)
@@ -109,9 +110,10 @@ def _newest_event_time(file: "ObjectInfo") -> str:
 
 
 def _parse(lines: set[bytes], since: datetime | None) -> History:
+    """Parse the events at or after `since`, drop duplicates, and count the unreadable lines."""
     events: list[Event] = []
     for line in lines:
         with suppress(ValidationError):
             events.append(Event.model_validate_json(line))
-    wanted = {event.id: event for event in events if since is None or event.at >= since}
-    return History(list(wanted.values()), len(lines) - len(events))
+    by_id = {event.id: event for event in events if since is None or event.at >= since}
+    return History(list(by_id.values()), len(lines) - len(events))

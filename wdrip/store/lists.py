@@ -66,6 +66,7 @@ def _serialize(item: BaseModel) -> bytes:
 
 
 def _split(lines: Iterable[bytes]) -> Iterator[list[bytes]]:
+    """Group the lines into parts. A part ends when it reaches PART_ITEMS lines or PART_BYTES."""
     part, size = list[bytes](), 0
     for line in lines:
         part.append(line)

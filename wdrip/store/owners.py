@@ -20,7 +20,7 @@ def find_owner(bucket: Bucket, uid: str) -> Owner | None:
 
 
 def write_owner(bucket: Bucket, uid: str, owner: Owner) -> bool:
-    """Acquire the owner's epoch. False if it is already taken."""
+    """Record the owner of an epoch. Return False if that epoch already has an owner."""
     return bucket.create(names.owner_key(uid, owner.epoch), owner.model_dump_json().encode())
 
 

@@ -114,6 +114,7 @@ class _Database:
             yield _Child(next(_parse_leaf(content)).key, page)
 
     def write_leaves(self, items: Iterable[_Item]) -> Iterator[_Child]:
+        """Pack the items into new leaf pages, and yield the first key and the page id of each."""
         group, used = list[_Item](), _PAGE.size
         for item in items:
             size = _LEAF_ELEMENT.size + len(item.key) + len(item.value)
@@ -161,6 +162,7 @@ class _Database:
         return _Child(children[0].first_key, self._write_page(_BRANCH_PAGE, len(children), elements + data))
 
     def _write_page(self, kind: int, count: int, body: bytearray) -> int:
+        """Append a page, with overflow pages if the body needs them, and return its id."""
         page, size = self._next_page, self.meta.page_size
         pages = ceil((_PAGE.size + len(body)) / size)
         self._file.seek(page * size)

@@ -129,10 +129,15 @@ class TimelineStore:
         return self.read_events(self.list_deltas(history, after, until, since))
 
     def list_deltas(self, history: str, after: int, until: int, since: datetime | None = None) -> list[Span]:
-        """Return the deltas of `events`, in order, each limited to the revisions that it contributes."""
+        """Return the deltas with `after < revision <= until`, in order, trimmed so that none overlap.
+
+        since: skip the deltas that ended earlier. Raises PermanentError at a gap.
+        """
         timeline, deltas = self.load(), []
-        own = (span for span in timeline.spans if span.history == history and span.overlaps(after + 1, until))
-        before_first_gap: list[Span] = next(iter(group_consecutive(own)), [])
+        spans = (
+            span for span in timeline.spans if span.history == history and span.overlaps(after + 1, until)
+        )
+        before_first_gap: list[Span] = next(iter(group_consecutive(spans)), [])
         for span in before_first_gap:
             if span.first_revision > after + 1:
                 break
@@ -160,7 +165,7 @@ class TimelineStore:
                     yield event
 
     def list_manifests(self) -> list[Span]:
-        """List the manifests. The folder also has the marks of damage, whose deltas this call excludes."""
+        """List the manifests. Also exclude each delta that a marker in the same folder reports as damaged."""
         if self._manifests is None:
             manifests = []
             for info in self.bucket.list(self.folder):
@@ -173,7 +178,7 @@ class TimelineStore:
         return self._manifests
 
     def list_unrecorded(self) -> list[Unrecorded]:
-        """List the deltas after the last manifest of each history that has a snapshot, and in its gaps."""
+        """List the deltas that are in no manifest yet, for each etcd history that has a snapshot."""
         if self._unrecorded is None:
             recorded, unrecorded = group_consecutive(self.list_manifests()), list[Unrecorded]()
             for history in dict.fromkeys(entry.history for entry in self.index.entries if entry.history):
@@ -313,7 +318,7 @@ class TimelineStore:
         deltas = self._list_from(history, next_revision, following)
         first_revisions = {delta.first_revision for delta in deltas if delta.key not in self._damaged}
         if before and next_revision not in first_revisions:
-            # After a takeover, the next delta begins among the recorded revisions.
+            # If another master's recorder took over, its first delta overlaps the recorded revisions.
             start = next(span for span in before if span.end >= before[-1].end - _MAX_OVERLAP)
             deltas = self._list_from(history, start.first_revision, following)
         new = [delta for delta in deltas if delta.last_revision >= next_revision]

@@ -133,6 +133,7 @@ def _await_rollout(clients: Clients, record: ClusterRecord, api: ClusterApi, kin
         if unfinished and held_nodes and kind == "DaemonSet" and daemon_set_addon(workload).observed:
             updated_pods, unfinished = _replace_next_pod(api, workload, held_nodes)
         now = monotonic()
+        # Progress means a number of updated pods that has not been seen before.
         last_progress = count_reached_at.setdefault(updated_pods, now)
         stalled = now - last_progress > STALL_SECONDS
         if unfinished and not stalled:
@@ -208,8 +209,8 @@ def _lift_network_policies(
 
     def pods_are_gone() -> bool | Pending:
         pods = map(addon_pod, api.list_system_pods())
-        left = sum(pod.labels.get("k8s-app") == addon.name and pod.node not in held for pod in pods)
-        return Pending(seen=f"{left} pods are left") if left else True
+        pod_count = sum(pod.labels.get("k8s-app") == addon.name and pod.node not in held for pod in pods)
+        return Pending(seen=f"{pod_count} pods are left") if pod_count else True
 
     wait_for(f"the pods of {addon.name} to end", pods_are_gone, _REMEDY)
     operation = lift_network_policies(addon.image)

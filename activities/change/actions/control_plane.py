@@ -108,11 +108,11 @@ def desired_cluster_configuration(record: ClusterRecord, live: Document) -> Docu
     """Return the live ClusterConfiguration, updated for the record's masters."""
     former = [render_shared(state)[0] for state in list_former_records(record)]
     dns_tag = addon_tags(record.software).get(DNS) if record.software else None
-    own_tags = [addon_tags(package).get(DNS, "") for package in list_known_packages(record)]
+    packaged_tags = [addon_tags(package).get(DNS, "") for package in list_known_packages(record)]
     desired = render_shared(record)[0]
     try:
         merged = merge_cluster_configuration(live, desired, former)
-        return with_dns_tag(merged, dns_tag, own_tags) if dns_tag else merged
+        return with_dns_tag(merged, dns_tag, packaged_tags) if dns_tag else merged
     except (KeyError, TypeError, AttributeError) as error:
         problem = f"ConfigMap {SYSTEM}/{KUBEADM_CONFIG} has a field of the wrong shape ({error!r})"
         raise PermanentError(f"{problem}; correct it with kubectl edit") from error

@@ -77,6 +77,7 @@ def check_joins(reads: Reads) -> Iterator[Finding]:
 
 
 def check_members(reads: Reads) -> Iterable[Finding]:
+    """Check that etcd is not split, and that its members are healthy enough to replace masters."""
     reports = query_masters(reads.ecs, reads.machines(), at_once=True)
     if reports.split:
         return [Finding(reports.split, "see `wdrip status`")]
@@ -164,8 +165,10 @@ def check_served_certificates(reads: Reads) -> Iterator[Finding]:
 
 def _require_metrics(reads: Reads) -> None:
     """Raise TemporaryError if a master's metrics are missing. Findings that were yielded before are kept."""
-    if silent := [master for master, metrics in reads.metrics().items() if metrics is None]:
-        raise TemporaryError(f"master {abbreviate_list(silent)} has not returned its API server's metrics")
+    if unresponsive := [master for master, metrics in reads.metrics().items() if metrics is None]:
+        raise TemporaryError(
+            f"master {abbreviate_list(unresponsive)} has not returned its API server's metrics"
+        )
 
 
 def check_alpha_objects(reads: Reads) -> Iterable[Finding]:
@@ -211,7 +214,7 @@ def check_webhooks(reads: Reads) -> Iterator[Finding]:
 
 def check_ca_bundles(reads: Reads) -> Iterable[Finding]:
     """Find weak signatures in the CA bundles of webhooks, CRDs and APIServices."""
-    clients = [
+    client_configs = [
         *(
             (f'webhook "{webhook["name"]}"', webhook["clientConfig"])
             for _, configuration in reads.webhook_configurations()
@@ -221,11 +224,12 @@ def check_ca_bundles(reads: Reads) -> Iterable[Finding]:
         *((f"APIService {item['metadata']['name']}", item["spec"]) for item in reads.list_all(API_SERVICES)),
     ]
     return webhooks.check_ca_bundles(
-        (owner, flaw) for owner, client in clients if (flaw := objects.find_weak_signature(client))
+        (owner, flaw) for owner, client in client_configs if (flaw := objects.find_weak_signature(client))
     )
 
 
 def check_budgets(reads: Reads) -> Iterable[Finding]:
+    """Find the PodDisruptionBudgets that would block the drain of a Node that is replaced."""
     budgets, fully_healthy = [], set()
     for budget in reads.api().list_budgets():
         budgets.append(budget_state(budget))
@@ -277,6 +281,7 @@ def check_pool_specs(reads: Reads) -> Iterator[Finding]:
 
 
 def check_master_stock(reads: Reads) -> Iterator[Finding]:
+    """Check that the masters' instance type is offered, is in stock, and supports the image and disk."""
     candidate = _candidate(reads.clients, reads.scope)
     try:
         for check in (checklist.check_machine, checklist.check_stock, checklist.check_fit):
@@ -299,7 +304,7 @@ def check_quota(reads: Reads) -> Iterable[Finding]:
     limits = reads.clients.account(reads.record.provider).limits()
     if limits.max_vcpus is None or limits.used_vcpus is None:
         raise checklist.NotCheckedError("ECS does not report the quota of vCPUs")
-    vcpus = {kind.type_id: kind.cpu for kind in reads.instance_types().values()}
+    vcpus = {offer.type_id: offer.cpu for offer in reads.instance_types().values()}
     needs = {}
     if reads.scope.replaces_masters:
         new_vcpus = vcpus.get(reads.scope.target.iaas.instance, checklist.MIN_MASTER_VCPUS)

@@ -39,6 +39,7 @@ def configured_arguments(config: ClusterConfig, transition: Transition | None = 
 
 
 def kubeadm_arguments(cluster_configuration: Json) -> Iterator[Argument]:
+    """Yield the `extraArgs` of each control plane component in kubeadm's ClusterConfiguration."""
     for component, section in _SECTIONS.items():
         extra_args: Any = get_map(cluster_configuration, section, "extraArgs")
         # extraArgs is a list since kubeadm's v1beta4, and was a mapping before.

@@ -183,7 +183,7 @@ class Reads(ExitStack):
 
     @_once
     def instance_types(self) -> dict[str, InstanceType]:
-        return {kind.type_id: kind for kind in self.ecs.instance_types()}
+        return {offer.type_id: offer for offer in self.ecs.instance_types()}
 
     def _estimate_growth(self) -> dict[str, Amounts]:
         """Return the CPU, memory and GPUs that each Node's replacement gains, if ECS knows both types."""
@@ -240,8 +240,8 @@ class Reads(ExitStack):
         """Return the Node (or else the address) of each ready endpoint; None for an ExternalName."""
         endpoints = self.objects_api().read(f"/api/v1/namespaces/{namespace}/endpoints/{service}")
         if endpoints is None:
-            kind = get_map(self.api().service(namespace, service) or {}, "spec").get("type")
-            return None if kind == "ExternalName" else []
+            service_type = get_map(self.api().service(namespace, service) or {}, "spec").get("type")
+            return None if service_type == "ExternalName" else []
         subsets = get_list(endpoints, "subsets")
         return [
             item.get("nodeName") or item["ip"] for subset in subsets for item in get_list(subset, "addresses")

@@ -52,8 +52,8 @@ def read_signed(provider: Provider, bucket: Bucket) -> list[str]:
 
 def is_trusted(entry: PackageEntry | AddonEntry, signed: Collection[str], *, unsigned: bool) -> bool:
     """True if the package is signed. `unsigned` also trusts it if no signed package has the same name."""
-    namesakes = [item for item in signed if item.startswith(f"{entry.name}@")]
-    return package_hash(entry) in namesakes or (unsigned and not namesakes)
+    same_name = [item for item in signed if item.startswith(f"{entry.name}@")]
+    return package_hash(entry) in same_name or (unsigned and not same_name)
 
 
 def require_trusted(

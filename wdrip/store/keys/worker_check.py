@@ -160,7 +160,7 @@ class KeyWatch:
             bucket.put(names.key_report_key(self._identity), report.model_dump_json().encode())
 
     def _is_fatal(self, provider: str, error: WdripError | None) -> bool:
-        """A wrong key is always fatal; other key errors only until the provider's key is confirmed."""
+        """True if the provider has the wrong key, or has another key error and has never passed a check."""
         return isinstance(error, WrongKeyError) or (_is_key_error(error) and provider not in self._confirmed)
 
 
@@ -169,8 +169,8 @@ def _is_key_error(error: WdripError | None) -> bool:
 
 
 def _warnings_by_subject(problems: Mapping[str, WdripError], config: WdripConfig) -> dict[str, str]:
-    """Return the lines to log, under subjects that stay the same for as long as a problem lasts."""
-    # The text of a bucket's error cannot be the subject, because it differs with each request.
+    """Return the warnings to log, each under a key that stays the same while its problem lasts."""
+    # The text of a bucket's error cannot be the key, because it differs with each request.
     lines = {f"{key}/{_is_key_error(error)}": _describe(key, error) for key, error in problems.items()}
     return lines | {warning: warning for warning in config.warnings()}
 

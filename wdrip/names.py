@@ -210,6 +210,7 @@ def logs_folder(cluster: str, uid: str) -> str:
 
 
 def log_key(folder: str, at: datetime, subject: str, token: str) -> str:
+    """Bucket key of one log in a `logs_folder`. `log_time` parses the time from it."""
     return f"{folder}{at:{_LOG_TIME}}-{subject}-{token}.log"
 
 

@@ -169,6 +169,7 @@ class OffersClient(EcsSdk):
         self._call(self._send_dry_run, request, f"launch {iaas.instance} in {iaas.zoneid}")
 
     def _send_dry_run(self, request: Any) -> Any:
+        """Send a RunInstances dry run. Return an empty response if the launch would succeed."""
         try:
             return self._ecs.run_instances(request)
         except Exception as error:
@@ -190,8 +191,8 @@ class OffersClient(EcsSdk):
         return {
             zone["ZoneId"]: {
                 offer["Value"]: offer.get("Status") != "SoldOut"
-                for kind in unwrap(zone, "AvailableResources", "AvailableResource")
-                for offer in unwrap(kind, "SupportedResources", "SupportedResource")
+                for available in unwrap(zone, "AvailableResources", "AvailableResource")
+                for offer in unwrap(available, "SupportedResources", "SupportedResource")
             }
             for zone in unwrap(body.to_map(), "AvailableZones", "AvailableZone")
         }

@@ -52,6 +52,7 @@ def explain_refusals(bucket: str, action: str) -> Iterator[None]:
 
 
 def _explain(error: Any, bucket: str, action: str) -> WdripError:
+    """Convert an oss2 denial to an error that names the configuration field to check, and a remedy."""
     details: dict[str, str] = error.details
     code = " ".join(filter(None, (details["Code"], details.get("EC"))))
     if details["Code"] == "PublicEndpointForbidden":

@@ -26,7 +26,7 @@ class MachineOptions:
 
     @classmethod
     def of_sandbox(cls, iaas: Iaas) -> Self:
-        """A sandbox gets no key pair and no additional groups, because they would weaken its isolation."""
+        """Return a sandbox's options. To stay isolated, it gets no key pair or extra security groups."""
         return cls(iaas.disk, iaas.tags, iaas.resource_group_id)
 
     @classmethod

@@ -234,6 +234,7 @@ def classify(error: BaseException, action: str) -> WdripError:
 
 
 def _find_missing_permission(error: BaseException, text: str) -> ForbiddenError | None:
+    """Return an error that names the denied RAM action; None if the SDK's error names none."""
     detail = getattr(error, "access_denied_detail", None)
     if not isinstance(detail, dict) or not (permission := detail.get("AuthAction")):
         return None
@@ -264,6 +265,7 @@ def extract_refusal(error: BaseException) -> Refusal | None:
 
 
 def _classify_code(code: str, status: int, text: str, retry_after: float | None) -> WdripError:
+    """Choose the error class from the error code and HTTP status. `text` is the error's message."""
     if _THROTTLED.search(code) or status == 429 or retry_after is not None:
         return ThrottledError(text, retry_after)
     for codes, error_class, remedy in _ERROR_CLASSES:
@@ -320,6 +322,7 @@ def _is_sdk_or_network_error(error: Exception) -> bool:
 
 
 def _match_reason(error: BaseException, reasons: Mapping[str, str]) -> str:
+    """Return the description of the first pattern in `reasons` that the error matches; empty if none."""
     text = str(error)
     return next(
         (description for expression, description in reasons.items() if re.search(expression, text)), ""

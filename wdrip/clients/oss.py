@@ -133,8 +133,10 @@ class Bucket:
             return None
 
     def get_first(self, key: str) -> bytes | None:
-        """Return the content that `create` wrote, even if a later writer crashed before it deleted its own
-        version. None if there is no such object."""
+        """Return the content of the object's first version, which `create` wrote; None if there is none.
+
+        A later version exists if another caller of `create` crashed before it could delete its own.
+        """
         try:
             with self._calling(f"read {self._url(key)}"):
                 response = self._oss.get_object(key)
@@ -186,6 +188,7 @@ class Bucket:
         return self._list(prefix, after, 20)
 
     def _list(self, prefix: str, after: str, limit: int) -> Iterator[ObjectInfo]:
+        """Yield the objects after the key `after`. `limit` is the size of the first page only."""
         token = ""
         while True:
             try:
@@ -357,6 +360,7 @@ class Bucket:
         return self._client(self._provider.oss_endpoint, session(self._provider))
 
     def _objects_client(self, credentials: object) -> Any:
+        """Return a client for object calls, which uses the bucket's custom domain if one is configured."""
         if (domain := self._provider.endpoints.oss_domain) is None:
             return self._client(self._provider.oss_endpoint, credentials)
         return self._client(domain.replace("{bucket}", self.name), credentials, is_cname=True)

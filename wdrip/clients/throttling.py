@@ -66,8 +66,10 @@ class Throttling:
         usage, now = self._apis[api], time.time()
         usage.start_minute(int(now // _MINUTE))
         usage.calls[cluster] += 0  # The cluster gets a share even if this call is postponed.
-        if (left := usage.blocked_until - now) > 0:
-            raise ThrottledError(f"{api} is throttled for all clusters of this account", _add_jitter(left))
+        if (blocked_for := usage.blocked_until - now) > 0:
+            raise ThrottledError(
+                f"{api} is throttled for all clusters of this account", _add_jitter(blocked_for)
+            )
         first_half_left = _MINUTE / 2 - now % _MINUTE
         if first_half_left > 0 and usage.is_used_up(cluster):
             message = f"{api} is throttled, and other clusters of this account come first"

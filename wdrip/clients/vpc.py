@@ -76,6 +76,7 @@ class VpcClient:
         return {zone["ZoneId"] for zone in body.get("Zones") or ()}
 
     def _find(self, request: Parameters, plural: str, kind: str, resource_id: str) -> dict[str, Any] | None:
+        """Return the entry with this ID from the response's list at `plural`.`kind`, or None."""
         try:
             body = self._call(self._send, request, f"look up {resource_id}")
         except NotFoundError:

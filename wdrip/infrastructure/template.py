@@ -147,7 +147,7 @@ def _tags(config: ClusterConfig) -> list[dict[str, Any]]:
 
 
 def _resource_group(config: ClusterConfig) -> dict[str, str]:
-    """Return the property for the types that have it. A vSwitch or NAT gateway is in the group of its VPC."""
+    """Return the ResourceGroupId property, if configured. vSwitches and NAT gateways inherit the VPC's."""
     return {"ResourceGroupId": config.iaas.resource_group_id} if config.iaas.resource_group_id else {}
 
 
@@ -217,6 +217,7 @@ def _ingress_rule(protocol: str, port: int, source: str) -> dict[str, Any]:
 
 
 def _outbound_access(config: ClusterConfig, first_zones: Sequence[str]) -> dict[str, Any]:
+    """Return the NAT gateway with its address and SNAT entries. Zones added later get their own entry."""
     vswitches = [_vswitch(zone) for zone in first_zones or config.iaas.all_zones]
     added = [_vswitch(zone) for zone in config.iaas.all_zones if _vswitch(zone) not in vswitches]
     return {
@@ -257,6 +258,7 @@ def _snat_entry(vswitches: Sequence[str]) -> dict[str, Any]:
 
 
 def _load_balancer(config: ClusterConfig, changes_allow_list: bool) -> dict[str, Any]:
+    # An update that removes the allow-list must turn access control off explicitly.
     access: dict[str, Any] = {"AclStatus": "off"} if changes_allow_list else {}
     if config.api_endpoint.allowed_sources is not None:
         access = {"AclStatus": "on", "AclType": "white", "AclIds": [_attribute("ApiAllowList", "AclId")]}

@@ -65,7 +65,7 @@ def take_snapshot(
         counted. A full etcd gets no marker either.
     encrypt: encrypt the snapshot with the cluster's backup key, which only masters have.
     urls: pre-signed URLs by part number; those beyond the end of the file are ignored.
-    continuous: False stops the recorders; otherwise, see `with_credential`.
+    continuous: False stops continuous backup. If True, `with_credential` can add the recorders' credential.
 
     Parts are uploaded while the snapshot is written, or afterwards if it is encrypted. A failed part is no
     error: `upload_parts` retries it. The machine deletes the file once every part is uploaded; otherwise
@@ -161,11 +161,12 @@ def verify_snapshot(
     """Download a backup and verify that it restores, on any machine with the package installed.
 
     Checks size, both hashes, structure and revision. Then restores it into a temporary etcd that only root
-    can reach, and checks revision, key count and marker. keep: leave a good file for `restore_etcd`. An
-    encrypted backup needs a master's secrets. Fails with DOWNLOAD_FAILED, NO_SPACE, NOT_IN_TIME,
-    MACHINE_FAILED or WRONG_KEY; none of these makes the backup bad.
+    can reach, and checks revision, key count and marker. An encrypted backup needs a master's secrets. Fails
+    with DOWNLOAD_FAILED, NO_SPACE, NOT_IN_TIME, MACHINE_FAILED or WRONG_KEY; none makes the backup bad.
 
-    changes: are replayed after the checks. hash_keys: finally print what `find_key_digest` reads.
+    keep: leave the verified file on the machine for `restore_etcd`.
+    changes: the recorded changes to replay after the checks.
+    hash_keys: also print a hash of the keys and values, which `find_key_digest` parses.
     """
     return render(
         "verify-snapshot",
@@ -188,12 +189,12 @@ def restore_etcd(
 ) -> NodeOperation:
     """Start a new one-member etcd from a backup. Needs `install_package` and `receive_secrets`.
 
-    cluster_token: must be new, so that no old member joins this cluster. The revision is raised if etcd's
-    tools support that, and the old leader leases are deleted. Other etcd data on the machine is never
-    replaced (DATA_IN_THE_WAY). Also fails with NOT_IN_TIME, NO_SPACE, DOWNLOAD_FAILED, WRONG_KEY or
-    SNAPSHOT_CORRUPTED.
+    The revision is raised if etcd's tools support that, and the old leader leases are deleted. Other etcd
+    data on the machine is never replaced (DATA_IN_THE_WAY). Also fails with NOT_IN_TIME, NO_SPACE,
+    DOWNLOAD_FAILED, WRONG_KEY or SNAPSHOT_CORRUPTED.
 
-    last_revision: that of the changes that will be replayed. The revision is raised from there.
+    cluster_token: must be new, so that no old member joins this cluster.
+    last_revision: the last revision that will be replayed, if any. The revision is raised from there.
     """
     return render(
         "restore-etcd",
@@ -257,6 +258,7 @@ def upload_parameters(upload_id: str, urls: Mapping[int, str], part_bytes: int) 
 
 
 def part_url_files(urls: Mapping[int, str]) -> dict[str, str]:
+    """Return a curl configuration file for each part's pre-signed URL, by file name."""
     return {f"part-{number}": curl_config(url) for number, url in urls.items()}
 
 

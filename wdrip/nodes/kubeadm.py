@@ -164,6 +164,7 @@ def join_config(settings: JoinInput) -> str:
 
 
 def _require_minor(kubernetes_version: str) -> int:
+    """Return the minor version, e.g. 20 for `v1.20.2`. Raises InvalidInput if it is not supported."""
     try:
         version = minor(kubernetes_version)
     except ValueError:

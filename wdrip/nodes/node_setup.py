@@ -44,7 +44,10 @@ def setup_id(setups: Mapping[str, Setup]) -> str:
 
 
 def setup_files(folder: str, setups: Mapping[str, Setup], output_key: str) -> dict[str, str]:
-    """Return the content by path of what `run_before_join` needs. setups: with their content, by field."""
+    """Return the scripts and the output key that a machine needs to run its set-ups, by path.
+
+    setups: the decrypted set-ups, by their field in config.yaml.
+    """
     before, after = _scripts_by_field(setups)
     files = {"output.key": f"{output_key}\n"}
     for phase, scripts in (("pre", before), ("post", after)):

@@ -66,7 +66,7 @@ def with_credential(snapshot: NodeOperation, credential: str) -> NodeOperation:
 
 
 def is_delivered(credential: str, output: str) -> bool:
-    """True if an operation's output confirms this credential. A repeated one may report an earlier run."""
+    """True if the output confirms this exact credential. Cached output may confirm an older one."""
     digest = hashlib.sha256(f"{credential}\n".encode()).hexdigest()
     return f"wdrip-credential {digest}" in output
 

@@ -37,13 +37,14 @@ def clean_after_restore(
 ) -> NodeOperation:
     """Delete the restored Nodes whose machines are gone, and assign this Node a pod range.
 
-    gone: those Nodes' names.
-    all_others: delete every Node but `node_name`, and point kube-proxy to `endpoint_name`, for a recovery
-        onto another cluster. The Nodes' pods, leases and volume attachments are deleted too. So is every
-        bootstrap token but this machine's: a token revoked after the backup would be valid again.
+    The Nodes' pods, leases and volume attachments are deleted too. So is every bootstrap token but this
+    machine's: a token revoked after the backup would be valid again.
 
+    gone: the names of the Nodes to delete.
+    all_others: delete every Node but `node_name`, and point kube-proxy to `endpoint_name`, for a recovery
+        onto another cluster.
     stopped: Nodes that count as gone only if the cluster has no PersistentVolumes. Otherwise they are
-    cordoned, and only their pods without claims are deleted.
+        cordoned, and only their pods without claims are deleted.
     """
     return render(
         "clean-after-restore",

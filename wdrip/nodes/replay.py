@@ -38,6 +38,7 @@ class ReplayFile:
 
     @property
     def private(self) -> dict[str, str]:
+        """The files for `NodeOperation.private`: the pre-signed download URL, if there is one."""
         return {"replay-url": curl_config(self.url)} if self.url else {}
 
 
@@ -52,7 +53,7 @@ class KeyDigest(BaseModel):
 
 
 def replay_changes(changes: ReplayFile, ip: str) -> NodeOperation:
-    """Apply the changes to the member that `restore_etcd` has started, and print a result as that does.
+    """Apply the recorded changes to the restored etcd. The output has the format of `restore_etcd`.
 
     Fails with NOT_IN_TIME, NO_SPACE, DOWNLOAD_FAILED, WRONG_KEY or SNAPSHOT_CORRUPTED.
     """

@@ -24,8 +24,7 @@ _NONCE_BYTES = 12
 
 
 def load_key(provider: Provider) -> MasterKey:
-    """Load the provider's keys for decryption. To encrypt, use `load_active_key`, which selects the right
-    one.
+    """Load the provider's keys for decryption. To encrypt, use `load_active_key` instead.
 
     Raises InvalidInput if the file is missing, unreadable or damaged. A missing file is not generated here,
     since a new key would decrypt nothing.

@@ -117,6 +117,7 @@ def _read(path: Path) -> Source:
 
 
 def _merge_into(existing: Source, kubeconfig: dict[str, Any]) -> bytes:
+    """Return the file's content with `kubeconfig` merged in, preserving its comments if possible."""
     merged = merge_kubeconfig(existing.text, kubeconfig)
     with suppress(NotEditableError):
         return rewrite(existing, merged, read_as_kubectl)

@@ -65,7 +65,8 @@ def master_archive(
         **_bootstrap_certificate(bundle),
         **_kubelet_certificate(bundle, node_name, private_ip),
     }
-    # The bundle decides, not the configuration: a joining master takes its arguments from the cluster.
+    # Include the key even if the configuration has encryption off: a joining master gets its API server
+    # flags from the cluster, and they may refer to this file.
     providers = bundle.encryption_configuration(only_decrypts=only_decrypts)
     encryption = {ENCRYPTION_FILE: providers} if providers else {}
     return _archive({name: files[name] for name in MASTER_SECRET_FILES} | dict(configured) | encryption)

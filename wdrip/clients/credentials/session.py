@@ -95,6 +95,7 @@ class Session:
             ) from None
 
     def _is_due(self) -> bool:
+        """True if it is time to renew the credentials, or if the profile file has changed."""
         return time.time() >= self._renew_at or self._source.file_version() != self._file_version
 
     def _valid_keys(self) -> Keys | None:

@@ -206,6 +206,7 @@ class Source:
         external_id: str | None,
         policy: str | None = None,
     ) -> Keys:
+        """Assume the RAM role `arn` with `keys`, and return its credentials. `name` is the session name."""
         return _fetch_keys(
             _library().RamRoleArnCredentialsProvider(
                 credentials_provider=keys,
@@ -235,6 +236,7 @@ class Source:
 
 
 def _library() -> Any:
+    """Import the credential library's `provider` module, and turn its logging off."""
     from alibabacloud_credentials import provider
 
     # The library logs responses and URLs, which contain secrets.
@@ -259,6 +261,7 @@ def _profile_error(problem: str, remedy: str) -> CredentialsError:
 
 @contextmanager
 def _translate_errors(key: str, what: str, remedy: str) -> Iterator[None]:
+    """Convert any exception to a CredentialsError about the configuration field `key`."""
     try:
         yield
     except CredentialsError:

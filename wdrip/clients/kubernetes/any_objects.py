@@ -96,6 +96,7 @@ class ObjectsApi(ApiTransport):
         return self._write("PATCH", path, patch, "application/merge-patch+json")
 
     def _write(self, method: str, path: str, body: Json, media_type: str = "application/json") -> Json:
+        """Send a write and return the resulting object. Raises RejectedError if the server rejects it."""
         action = f"write to {path}"
         with translate_errors(action):
             response = self._api.call_api(

@@ -202,6 +202,7 @@ class ClusterStream:
         raise StreamError(StreamProblem.UNREADABLE, "a streaming list that is not complete")
 
     async def _list(self, kind: Kind) -> tuple[list[WatchedObject], str]:
+        """Return all objects and their resourceVersion, from one plain list request."""
         async with self._request(f"{_query_prefix(kind)}resourceVersion=0", LIST_SECONDS, kind) as response:
             text = await _read_body(response)
             with reject_malformed():

@@ -120,6 +120,7 @@ async def _send_email(receiver: Receiver, url: str, secret: str, message: Messag
 
 
 def _submit(receiver: Receiver, url: str, secret: str, message: Message) -> None:
+    """Send the e-mail over SMTP. This blocks, so it runs in a thread."""
     address, sender = urlsplit(url), receiver.sender or ""
     mail = _compose_email(receiver, sender, message)
     host, port = address.hostname or "", address.port or _SMTP_PORTS[address.scheme]

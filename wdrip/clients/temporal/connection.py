@@ -157,7 +157,7 @@ def _load_profile(environment: Mapping[str, str], *, disable_file: bool = False)
 
 
 def _section_settings(config: WdripConfig) -> dict[str, Any]:
-    """Return only the settings that the section sets explicitly."""
+    """Return the connection settings that the configuration's `temporal` section sets explicitly."""
     config.require_usable("temporal")
     section = config.file.temporal
     settings: dict[str, Any] = {}

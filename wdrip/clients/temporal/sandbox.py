@@ -79,6 +79,7 @@ async def close_sandbox(client: Client, cluster: str) -> bool:
 
 
 def _translate(cause: BaseException) -> PermanentError:
+    """Convert a failure of the Sandbox workflow, or of its update, to a wdrip error."""
     if not isinstance(cause, ApplicationError):
         return PermanentError(str(cause))
     # Temporal's own type, for an update whose workflow ended without answering.

@@ -273,6 +273,7 @@ def pinned_build(workflow: WorkflowExecutionInfo) -> str:
 
 
 def _keyword(values: object) -> str:
+    """Return the first value of a search attribute; empty if it is not set."""
     return str(values[0]) if isinstance(values, list | tuple) and values else ""
 
 

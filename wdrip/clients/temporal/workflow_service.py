@@ -130,6 +130,7 @@ async def _list_runs(service: HasService) -> AsyncIterator[WorkflowExecutionInfo
 
 
 def _parse_cluster(run: WorkflowExecutionInfo) -> ListedCluster | None:
+    """Convert a run of the Cluster workflow; None unless it is running, was terminated or timed out."""
     if run.status not in (_RUNNING, *_ABANDONED):
         return None
     attributes = run.search_attributes.indexed_fields

@@ -211,7 +211,7 @@ class BackupEntry(SnapshotFacts):
 
     @property
     def delta_doubt(self) -> str:
-        """Why this backup suggests that even intact deltas of its history are wrong; normally empty."""
+        """Why the deltas may be wrong even if they are intact: an etcd split or a mismatch. Else empty."""
         if self.during_split:
             return f"etcd was split at backup {self.date}, so the deltas of both sides may be mixed"
         proof = self.delta_proof

@@ -87,7 +87,7 @@ class Span:
         return self.key.endswith(".json")
 
     def overlaps(self, first: int, last: int) -> bool:
-        """True if it has one of these revisions."""
+        """True if the span includes any revision from `first` to `last`, inclusive."""
         return max(first, self.first_revision) <= min(last, self.last_revision)
 
 
@@ -97,7 +97,7 @@ class DeltaManifest(Stored):
     deltas: tuple[Span, ...] = Field(min_length=1)
 
     def key_in(self, folder: str) -> str:
-        """Return its bucket key, which sums it up, so that a listing alone gives the recoverable range."""
+        """Return the manifest's bucket key. It has the revisions and times, so that a listing shows them."""
         first, last = self.deltas[0], self.deltas[-1]
         return (
             f"{folder}{first.history}/{first.first_revision:019d}-{last.last_revision:019d}-"

@@ -103,6 +103,7 @@ def normalize_cron(expression: str) -> str:
 
 
 def _replace_names(field: str, names: tuple[str, ...], first: int) -> str:
+    """Replace month or weekday names with their numbers, which are counted from `first`."""
     numbers = {name: str(number) for number, name in enumerate(names, first)}
     return re.sub(r"\w+", lambda word: numbers.get(word[0].upper(), word[0]), field)
 

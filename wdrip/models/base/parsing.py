@@ -190,7 +190,7 @@ def _find_reader_causes(
     model_problems: Sequence[FieldProblem],
     warnings: Mapping[Location, FieldProblem],
 ) -> dict[Location, FieldProblem]:
-    """Return the reader's problems, and its warnings about rejected values.
+    """Return the YAML reader's problems, and its warnings about rejected values, by location.
 
     They are reported instead of the model's problem with the same value, because they name the cause.
     """
@@ -235,6 +235,7 @@ def _to_warning(warning: FieldProblem, source: Source) -> FileWarning:
 
 
 def _validate(model: type[Model], document: Mapping[str, Any]) -> tuple[Model | None, list[FieldProblem]]:
+    """Validate user input. Return the model and no problems, or None and the problems."""
     try:
         return model.model_validate(document, extra="forbid", context=_USER_INPUT), []
     except ValidationError as error:
@@ -267,6 +268,7 @@ def _find_similar_key(written: str, known: Sequence[str]) -> str:
 
 
 def _describe_error(error: ErrorDetails, model: type[BaseModel]) -> FieldProblem:
+    """Convert one pydantic error to a problem and a remedy for the user."""
     kind, location, context = error["type"], error["loc"], error.get("ctx", {})
     if kind == _FIELD_ERROR:
         # Split a path such as `files[0].path` into keys and indexes.
@@ -351,6 +353,7 @@ def _format_path(location: Location) -> str:
 
 
 def _shape_at(model: type[BaseModel], location: Location) -> Shape:
+    """Return the types that the model allows at the location of a pydantic error."""
     shape = shape_of(model)
     for part in location:
         below = shape.below(part)

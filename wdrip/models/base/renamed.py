@@ -56,6 +56,7 @@ def alias_members(cls: Any, /, **aliases: str) -> None:
 
 
 def _alias_model_fields(model: Any, aliases: Mapping[str, str]) -> None:
+    """Make a pydantic model accept the old field names, both in its input and in `model_copy`."""
     for old, new in aliases.items():
         model.model_fields[new].validation_alias = AliasChoices(new, old)
     model.model_rebuild(force=True)

@@ -65,7 +65,11 @@ def _sort_key(loc: _Loc) -> list[tuple[int, str]]:
 
 
 def _find_part_to_drop(loc: _Loc, kind: str, memory: Collection[_Loc], notes: Collection[str]) -> _Loc:
-    """Return the path to drop because of a problem at `loc`; empty if nothing may be dropped."""
+    """Return the path to drop because of a pydantic error of type `kind` at `loc`; empty if there is none.
+
+    An unknown field is always dropped. Otherwise the error must be below one of the optional paths in
+    `memory`. A list that is named in `notes` then loses one item, and any other field is dropped whole.
+    """
     if kind == "extra_forbidden":
         return loc
     for number, part in enumerate(loc[:-1]):
@@ -77,7 +81,7 @@ def _find_part_to_drop(loc: _Loc, kind: str, memory: Collection[_Loc], notes: Co
 
 
 def _find_enclosing_path(loc: _Loc, memory: Collection[_Loc]) -> _Loc | None:
-    """Return the longest of the paths that contain `loc`."""
+    """Return the longest path in `memory` that is a prefix of `loc`, or None."""
     paths = [path for path in memory if loc[: len(path)] == path]
     return max(paths, key=len, default=None)
 

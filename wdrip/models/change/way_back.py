@@ -26,4 +26,5 @@ class WayBack(Stored):
     """The end of the rollback window; None until the upgrade has ended."""
 
     def is_open(self, now: datetime) -> bool:
+        """True until the rollback window has ended."""
         return self.until is None or now < self.until

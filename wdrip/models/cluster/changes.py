@@ -113,6 +113,7 @@ def _apply_for_rollout(record: ClusterRecord, template: Template | None) -> Clus
 
 
 def _apply_template(record: ClusterRecord, template: Template | None) -> ClusterRecord:
+    """Apply the template to the record, and update the rollback target if the package changes."""
     return track_rollback(record, record.with_template(template))
 
 

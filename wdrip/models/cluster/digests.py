@@ -54,6 +54,7 @@ class DesiredSpecs:
         )
 
     def is_master_outdated(self, tag: str) -> bool:
+        """True if a master's spec tag differs from the desired one. `tag` is empty if it has no tag."""
         return (tag or self.untagged.masters) != self.masters
 
     def is_behind_cluster(self, tag: str, pool: NodePoolSpec) -> bool:
@@ -186,6 +187,7 @@ def _describe_disk(disk: Disk) -> list[object]:
 
 
 def _list_set_fields(**fields: object) -> list[object]:
+    """Return `[name, value]` for each field that is set, so that unset fields do not change a digest."""
     return [[name, value] for name, value in fields.items() if value]
 
 

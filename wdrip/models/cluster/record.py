@@ -201,7 +201,10 @@ class ClusterRecord(Stored):
         return self.model_copy(update=update)
 
     def _requested_versions(self, template: Template) -> Versions:
-        """Return the requested versions, updated first from the template's package, then from its config."""
+        """Return the versions that count as requested once the template is applied.
+
+        A version changes only if the template's package or config changes it. If both do, the config wins.
+        """
         packaged = Versions.of_package(template.software) if template.software else None
         written = Versions.of_config(template.config) if template.config else None
         asked = self.asked
@@ -240,15 +243,15 @@ class ClusterRecord(Stored):
         return self.model_copy(update={"machines": masters})
 
     def with_workers_of(self, index: "ClusterRecord") -> "ClusterRecord":
-        """Return this record plus the worker nodes of `index`, the stored record, which alone lists them."""
-        own = {machine.instance_id: machine for machine in self.machines}
+        """Return this record with the worker nodes added from `index`, the record in the bucket."""
+        by_id = {machine.instance_id: machine for machine in self.machines}
         # Keep the stored order. This record's entries win, and masters that it lacks are dropped.
         merged = [
-            own.pop(machine.instance_id, machine)
+            by_id.pop(machine.instance_id, machine)
             for machine in index.machines
-            if machine.instance_id in own or machine.role != names.ROLE_MASTER
+            if machine.instance_id in by_id or machine.role != names.ROLE_MASTER
         ]
-        return self.model_copy(update={"machines": [*merged, *own.values()]})
+        return self.model_copy(update={"machines": [*merged, *by_id.values()]})
 
     def ref(self, bucket: str = "") -> ClusterRef:
         """Return a reference to this cluster. The record does not contain the name of its `bucket`."""

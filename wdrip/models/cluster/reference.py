@@ -96,6 +96,7 @@ def is_other_cluster(intended: ClusterRef, actual: ClusterRef) -> bool:
 
 
 def _find_different_field(one: ClusterContext, other: ClusterContext) -> str:
+    """Return the first field that is set in both and differs; empty if there is none."""
     for field in ("uid", "provider", "region", "bucket"):
         here, there = getattr(one, field, ""), getattr(other, field, "")
         if here and there and here != there:

@@ -32,7 +32,7 @@ class Settings(BaseModel):
         changes = {name: value for name, value in self if value is not None}
         if policy := self.backup:
             continuous = config.backup.continuous if policy.continuous is None else policy.continuous
-            # Off is stored as no key, so that 0.4.0 knows the whole policy again.
+            # Omit `continuous` when it is off, because wdrip 0.4.0 does not know this key.
             changes["backup"] = policy.model_copy(update={"continuous": continuous or None})
         return config.model_copy(update=changes)
 

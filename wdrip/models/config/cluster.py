@@ -596,6 +596,7 @@ class ClusterConfig(StoredDocument):
 
 
 def _overlap_error(field: str, cidr: IPv4Network, other: str, taken: tuple[IPv4Network, ...]) -> Exception:
+    """Return the error for overlapping ranges. It suggests a range of the same size outside `taken`."""
     free = cidrs.find_free_range(cidr.prefixlen, taken)
     remedy = f"choose another range, such as {free}" if free is not None else "choose smaller ranges"
     return field_error(f"{cidr} overlaps {other}", remedy, field)

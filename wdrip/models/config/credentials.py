@@ -112,11 +112,12 @@ class Credentials(Document):
 
     @property
     def _sources(self) -> list[str]:
+        """The configuration keys of the credential sources that are set."""
         return [key for name, key in _SOURCES.items() if getattr(self, name) is not None]
 
     @property
     def source(self) -> str:
-        """The key of the source that takes the place of an access key; empty if there is none."""
+        """The configured source: `profile`, `uri`, `oidc` or `instanceRole`; empty if there is none."""
         return next(iter(self._sources), "")
 
     def with_paths(self, expand: Callable[[str], str]) -> Self:
@@ -127,10 +128,10 @@ class Credentials(Document):
         return self.model_copy(update={"profile_file": expand(self.profile_file)}) if self.profile else self
 
     def with_environment(self, environment: Mapping[str, str]) -> Self:
-        """Add the source that the variables of Alibaba's SDKs name, in the SDKs' order. Raises InvalidInput.
+        """Return a copy with the source that the Alibaba SDKs' environment variables select, if any.
 
-        No variable selects the instance's role, and the CLI's current profile is not used unless it is named:
-        it changes with whatever else its user works on.
+        The instance role is never selected this way. Neither is the CLI's current profile, which users
+        switch for other work. Raises InvalidInput if a variable is malformed.
         """
         oidc = {
             "role_arn": environment.get(ENV_ROLE_ARN),

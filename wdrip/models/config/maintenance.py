@@ -71,6 +71,7 @@ class MaintenanceWindow(StoredDocument):
     @field_validator("duration")
     @classmethod
     def _normalize_duration(cls, text: str) -> str:
+        """Rewrite a duration such as `1.5h` to `1h30m`, which wdrip 0.4.0 can also read."""
         try:
             return text if _STORED_DURATION.fullmatch(text) else format_duration(parse_duration(text))
         except ValueError:

@@ -65,7 +65,8 @@ class SetupFile(StoredDocument):
     @model_validator(mode="after")
     def _validate(self) -> Self:
         root, *parts = self.path.split("/")
-        if root or not parts or {"", ".", ".."} & set(parts) or not self.path.isprintable():
+        is_relative = root or not parts
+        if is_relative or {"", ".", ".."} & set(parts) or not self.path.isprintable():
             raise field_error(
                 "is not the absolute path of a file", "write one such as /etc/agent.conf", "path"
             )
@@ -81,6 +82,7 @@ class SetupFile(StoredDocument):
 
 
 def _secret_list(alias: str, description: str) -> Any:
+    """Return a list field that is left out of dumps and reprs, because it may hold secrets."""
     return Field(
         default_factory=list,
         alias=alias,

@@ -61,7 +61,7 @@ def profile_warnings(path: str, name: str) -> list[str]:
 
 
 def _read_profiles(path: str, wanted: str) -> dict[str, list[dict[str, Any]]]:
-    """Return the entries of the file by name."""
+    """Return all profiles in the file, grouped by name. `wanted` is used only in error messages."""
     profiles: dict[str, list[dict[str, Any]]] = {}
     try:
         content = Path(path).read_bytes()

@@ -84,7 +84,10 @@ class Endpoints(Document):
     metadata: _Url | None = Field(default=None, description="Asked only for `credentials.instanceRole`.")
 
     def shared(self, own: str | None) -> str | None:
-        """Return an API's endpoint: `own` if set, else a custom `ecs` endpoint as a gateway, else None."""
+        """Return an API's endpoint: `own` if it is set, and otherwise the `ecs` endpoint as a gateway.
+
+        The `ecs` endpoint counts only if it is outside aliyuncs.com. None means the API's default endpoint.
+        """
         return own or (None if re.search(r"\.aliyuncs\.com\b", self.ecs or "") else self.ecs)
 
 
@@ -375,6 +378,7 @@ class WdripConfig:
                 raise warning.as_error()
 
     def _find_unusable(self, key: str) -> FileWarning | None:
+        """Return the first warning about a value that makes the provider `key` unusable, or None."""
         unusable = (warning for warning in self.file_warnings if warning.unusable)
         return next((warning for warning in unusable if self._is_about_provider(warning, key)), None)
 
@@ -458,7 +462,8 @@ class WdripConfig:
             # The file's token is valid only with the file's key.
             token = SecretStr(self.environment.get(ENV_TOKEN, ""))
         credentials = value.credentials
-        if credentials.source and (value.access_key_id or value.access_key_secret or value.security_token):
+        file_has_key = value.access_key_id or value.access_key_secret or value.security_token
+        if credentials.source and file_has_key:
             problem = "is set beside an access key"
             raise InvalidInput(f"{where}.credentials.{credentials.source}", problem, "keep one of them")
         if not (credentials.source or key_id or secret):

@@ -17,6 +17,7 @@ _NOTE = re.compile(r"[（【，。；、]|\([^()]*\)$|[,;]$|[A-Za-z0-9][\u4e00-\
 
 
 def _normalize_disk_size(text: str) -> str:
+    """Rewrite a size such as `40`, `40Gi` or `40 GB` as `40G`. Other text is left for the model to reject."""
     text = unicodedata.normalize("NFKC", text)
     match = re.fullmatch(r"0*([0-9]{1,9}) ?(?:gi?b?)?", text, re.IGNORECASE)
     if match is None and re.fullmatch(r"\d{10,}\D*", text):

@@ -53,6 +53,7 @@ def _format_cron(expression: str) -> str:
 
 
 def _format_window(window: MaintenanceWindow) -> tuple[str, str, str]:
+    """Return the window's normalized schedule, duration and time zone."""
     hours, minutes = divmod(window.length.seconds // 60, 60)
     parts = ((window.length.days, "d"), (hours, "h"), (minutes, "m"))
     duration = "".join(f"{count}{unit}" for count, unit in parts if count)

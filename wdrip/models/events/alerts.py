@@ -74,7 +74,10 @@ class Alert(BaseModel):
     """Since when the problem has been more severe than `severity`."""
 
     def update_severity(self, severity: int, now: datetime) -> None:
-        """Track the lowest severity of an UNHEALTHY alert, and since when an announced alert exceeds it."""
+        """Record when an announced UNHEALTHY alert gets worse, so that it can be announced again.
+
+        It counts as worse while `severity` exceeds the lowest severity since the announcement.
+        """
         if self.problem.kind is not EventKind.UNHEALTHY:
             return
         is_worse = self.announced is not None and severity > self.severity
@@ -168,7 +171,10 @@ class Alerts(BaseModel):
         return events
 
     def _due(self, alert: Alert, grace: timedelta) -> datetime | None:
-        """Return when the alert must be announced next; None if no announcement is pending."""
+        """Return when the alert must be announced next; None if no announcement is pending.
+
+        grace: extra time for a reconcile pass to confirm a problem that is not urgent.
+        """
         problem = alert.problem
         if self.awaits_approval and problem.kind in _CONSEQUENCES_OF_QUORUM_LOSS:
             return None

@@ -130,6 +130,7 @@ class EventStream(BaseModel):
         self.unsent = [notice for notice in self.unsent if notice.number > sent]
 
     def confirm_reported(self, events: Sequence[Event]) -> None:
+        """Remove the events that were written as Kubernetes Events from their queue."""
         self.unreported = [event for event in self.unreported if event not in events]
 
     def _rank_notice(self, notice: Notice) -> int:

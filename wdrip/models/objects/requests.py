@@ -90,7 +90,7 @@ class RestoreRequest(FindRequest):
 
     @property
     def may_undo_deletion(self) -> bool:
-        """True if a deleted namespace or named object is taken from just before its deletion."""
+        """True if the restore may use the point in time just before a namespace or object was deleted."""
         is_named = self.namespace or any("/" in argument for argument in self.resources)
         return bool(is_named) and not (self.date or self.at or self.overwrite or self.source)
 

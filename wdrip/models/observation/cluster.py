@@ -229,9 +229,10 @@ class CrdState(WorkflowState):
     """None if it does not exist, or this was not recorded."""
 
     def was_created_after(self, deleted: datetime | None) -> bool:
-        """True if this CRD is newer than an object's deletionTimestamp: an earlier CRD's deletion set it.
+        """True if this CRD was created at or after an object's deletionTimestamp.
 
-        Removing the finalizer of a deleted CRD leaves its objects behind, still terminating.
+        The object then counts as deleted with an earlier CRD, and not by a user: removing the finalizer of
+        a deleted CRD leaves its objects behind, still terminating.
         """
         # The API server writes whole seconds. On a tie, assume that no user deleted the object.
         return bool(deleted and self.created and deleted <= self.created)

@@ -107,7 +107,7 @@ class Attempt(WorkflowState):
 
     @property
     def is_reclaim(self) -> bool:
-        """True if this attempt ends the handling of a spot instance's notice."""
+        """True if this attempt drained a spot instance because ECS is reclaiming it."""
         return self.cause is not None and self.cause.reclaimed
 
     def describe_failure(self, prefix: str) -> str:

@@ -21,6 +21,7 @@ class StoredMemory(Stored):
     @model_validator(mode="wrap")
     @classmethod
     def _tolerate_other_versions(cls, document: Any, validate: ModelWrapValidatorHandler[Self]) -> Self:
+        """Drop the parts of the memory that this version cannot parse, instead of failing."""
         return read_workflow_state(document, validate, memory=(("memory",),), needed=(), notes=("attempts",))
 
     cluster_uid: str
@@ -36,8 +37,8 @@ class StoredMemory(Stored):
         members_current = memory.members_read == at
         members_were_current = self.memory.members_read == self.at
         has_symptoms = bool(memory.first_seen)
-        # `wdrip status` tells current members from last known ones by comparing the stored times. That they
-        # are no longer current is worth a write only while something is wrong.
+        # `wdrip status` compares the stored times to see whether the etcd members were read in the last
+        # pass. Write when they become current, but when they become stale only if something is wrong.
         if members_current != members_were_current and (members_current or has_symptoms):
             return True
         return at - self.at >= REWRITE_AFTER or _stable_part(memory) != _stable_part(self.memory)

@@ -172,15 +172,16 @@ class RecoveryPlan(_Model):
         return None if point is None else PointInTime.model_validate(point)
 
     def with_point(self, point: PointInTime) -> "RecoveryPlan":
-        """Return the plan with this point, which is stored in its copy of the backup's entry.
+        """Return a copy of the plan that recovers to this point in time.
 
-        Earlier versions must read the offer after a lost quorum, and accept an unknown field only there.
+        The point is stored inside `backup`, where earlier versions of wdrip accept an unknown field. They
+        must still be able to read the recovery offer after a lost quorum.
         """
         backup = self.backup.model_copy(update={"point": point.model_dump(mode="json")})
         return self.model_copy(update={"backup": backup})
 
     def describe_replay(self) -> str:
-        """Return the words that follow the backup's name in a message; empty for the snapshot alone."""
+        """Return `, with the changes until TIME` for a point-in-time recovery; otherwise empty."""
         return f", with the changes until {self.point.time:%Y-%m-%d %H:%M:%S} UTC" if self.point else ""
 
     @property

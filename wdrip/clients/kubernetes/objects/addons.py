@@ -67,6 +67,6 @@ def _describe_termination(terminated: Json) -> str:
 
 
 def _is_generation_observed(workload: Json) -> bool:
-    seen: int = get_map(workload, "status").get("observedGeneration") or 0
-    wanted: int = workload["metadata"].get("generation") or 0
-    return seen >= wanted
+    observed: int = get_map(workload, "status").get("observedGeneration") or 0
+    generation: int = workload["metadata"].get("generation") or 0
+    return observed >= generation

@@ -36,6 +36,7 @@ def parse_requirements(expressions: Iterable[Json] | None) -> tuple[Requirement,
 
 
 def find_condition(item: Json, kind: str) -> Json:
+    """Return the object's status condition of the type `kind`; empty if it has none."""
     conditions = item.get("status", {}).get("conditions") or ()
     return next((condition for condition in conditions if condition["type"] == kind), {})
 

@@ -131,7 +131,10 @@ def _is_pinned(metadata: Json) -> bool:
 
 
 def _find_workload(pod: Json, owner: Json) -> str:
-    """Return `PodState.workload`. The ReplicaSets of a Deployment count as one workload."""
+    """Return `namespace/Kind/name` of the pod's controller, or of the Deployment behind a ReplicaSet.
+
+    Empty for a pod that has no controller, is a static pod, or runs to completion.
+    """
     kind, name = owner.get("kind"), owner.get("name")
     if not name or kind in ("Job", "Node") or pod["spec"].get("restartPolicy", "Always") != "Always":
         return ""
@@ -158,6 +161,7 @@ def _why_not_ready(pod: Json) -> str:
 
 
 def _find_writable_host_path(spec: Json) -> str:
+    """Return the first hostPath that is mounted writable, except sockets and character devices, or ""."""
     mounts = [
         mount for container in get_list(spec, "containers") for mount in get_list(container, "volumeMounts")
     ]
@@ -209,6 +213,7 @@ def node_terms(required: Json) -> tuple[Selector, ...]:
 
 
 def _affinities(metadata: Json, spec: Json) -> Iterable[PodRule]:
+    """Yield the pod's required anti-affinity (`apart`) and affinity (`together`) rules."""
     for kind, field in (("apart", "podAntiAffinity"), ("together", "podAffinity")):
         for term in get_list(get_map(spec, "affinity", field), _REQUIRED):
             # Namespace labels are not read, so a namespaceSelector counts as all namespaces.
@@ -222,6 +227,7 @@ def _affinities(metadata: Json, spec: Json) -> Iterable[PodRule]:
 
 
 def _spread_constraints(metadata: Json, spec: Json) -> Iterable[PodRule]:
+    """Yield the pod's topology spread constraints that can prevent scheduling (`DoNotSchedule`)."""
     labels = metadata.get("labels") or {}
     for constraint in get_list(spec, "topologySpreadConstraints"):
         if constraint.get("whenUnsatisfiable", "DoNotSchedule") != "DoNotSchedule":

@@ -106,6 +106,7 @@ def _has_data(volume: Json) -> bool:
 
 
 def _find_storage(spec: Json) -> Literal["node", "network", "unknown"]:
+    """Return where a PersistentVolume's data is stored, judging by its type or CSI driver."""
     if "local" in spec or "hostPath" in spec:
         return "node"
     on_network = get_map(spec, "csi").get("driver") in _NETWORK_DRIVERS or not _NETWORK_TYPES.isdisjoint(spec)

@@ -105,6 +105,7 @@ def find_separator(text: str) -> Cause | None:
 
 
 def describe_character(character: str) -> Cause:
+    """Return the problem and the remedy for an unexpected character, e.g. `has a curly quote`."""
     code = f"U+{ord(character):04X}"
     if character in _NAMES:
         name, meant = _NAMES[character]

@@ -221,6 +221,7 @@ class _Editor:
         self.edits.append((first, last, f"{prefix}\n{comments}" if prefix else comments))
 
     def _insert_lines(self, after: int, data: Any, column: int) -> None:
+        """Insert `data` as YAML, indented to `column`, below the line in which the offset `after` lies."""
         position = self._next_line(after)
         self.edits.append((position, position, indent(to_yaml(data), " " * column)))
 
@@ -231,6 +232,7 @@ class _Editor:
         return position - self._line_start(position)
 
     def _next_line(self, end: int) -> int:
+        """Return the offset of the first line that starts at or after the offset `end`."""
         return self.text.index("\n", end - 1) + 1
 
 

@@ -64,7 +64,7 @@ class Lines:
         return f"{self.name}, line {number + 1}" + (f": `{shown}`" if shown else "")
 
     def _is_in_secret_section(self, number: int) -> bool:
-        """True if no known top-level key lies between `nodeSetup` and the line."""
+        """True if the line may belong to `nodeSetup`: it is below that key, with no top-level key between."""
         for line in reversed(self.lines[: number + 1]):
             if _SECRET_SECTION.search(line) and not line.lstrip().startswith("#"):
                 return True
@@ -86,7 +86,8 @@ class Lines:
         # Text that ends with `=` may be a secret in base64, and not a key.
         if begins_with_key and keys[0][2] == "=" and not self.is_public(keys[0][1], parent):
             return line[:start] + _HIDDEN
-        if line[start:].strip("{}[], ") and not begins_with_key and not is_public_item:
+        has_content = line[start:].strip("{}[], ")
+        if has_content and not begins_with_key and not is_public_item:
             return line[:start] + _HIDDEN
         line = self._hide_from_first_secret(line, parent, begins_with_key=begins_with_key)
         return _URL_PATH.sub(rf"\1{_HIDDEN}", _URL_SECRET.sub(_HIDDEN, _hide_keyless_entry(line)))

@@ -52,6 +52,7 @@ def _read_key(node: Node) -> str:
 
 
 def _read_scalar(node: Node) -> Any:
+    """Convert a scalar to None, a boolean, a number or a string, by kubectl's rules."""
     text = node.text
     if not node.plain and node.tag not in _RESOLVED_TAGS:
         return decode_binary(node) if node.tag == f"{TAG_PREFIX}binary" else text

@@ -75,6 +75,7 @@ class Shape:
         return cls(types, tuple(all_markers))
 
     def allows(self, *classes: type) -> bool:
+        """True if one of the value's possible types is one of these classes, or a subclass."""
         return any(issubclass(candidate, classes) for candidate, _ in self.types)
 
     def marker(self, kind: type[_Marker]) -> _Marker | None:

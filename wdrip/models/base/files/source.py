@@ -170,6 +170,7 @@ def _json_as_yaml(text: str) -> str:
 
 
 def _join_surrogates(escape: re.Match[str]) -> str:
+    """Return the character of an escaped surrogate pair, and any other JSON escape unchanged."""
     try:
         return bytes.fromhex(escape[1] + escape[2]).decode("utf-16-be") if escape[1] else escape[0]
     except ValueError:

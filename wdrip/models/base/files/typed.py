@@ -154,23 +154,24 @@ class TypedReader:
     def _find_entries(self, node: Node, at: Location) -> dict[str, tuple[Node, Node]]:
         """Return a mapping's key and value nodes by name, with `<<` merged. Record duplicate keys."""
         merged: dict[str, tuple[Node, Node]] = {}
-        own: dict[str, tuple[Node, Node]] = {}
+        explicit: dict[str, tuple[Node, Node]] = {}
         for key, value in node.pairs():
             if key.kind is not SCALAR:
                 problem = "has a key that is not text, as in an unrendered template's `{{ … }}`"
                 raise NodeError(key.line, problem, "write the value, or put the text in quotes")
-            if key.text in own:
-                problem = f"is a duplicate key, first in line {own[key.text][0].line + 1}"
+            if key.text in explicit:
+                problem = f"is a duplicate key, first in line {explicit[key.text][0].line + 1}"
                 self.problems.append(
                     FieldProblem((*at, key.text), problem, "remove one of the two", key.line)
                 )
-            own[key.text] = key, value
-        if "<<" in own and own["<<"][0].is_merge_key:
-            for mapping in own.pop("<<")[1].merged():
+            explicit[key.text] = key, value
+        if "<<" in explicit and explicit["<<"][0].is_merge_key:
+            for mapping in explicit.pop("<<")[1].merged():
                 merged |= self._find_entries(mapping, at)
-        return merged | own
+        return merged | explicit
 
     def _check_separators(self, node: Node, at: Location) -> None:
+        """Warn about Chinese commas in the unquoted items of a `[…]` list."""
         for index, child in enumerate(node.children):
             if child.plain and (cause := characters.find_separator(child.text)):
                 self.warnings.append(FieldProblem((*at, index), *cause, child.line))
@@ -256,6 +257,7 @@ def find_node(root: Node, location: Location) -> tuple[Node | None, int]:
 
 
 def _read_scalar(node: Node, shape: Shape) -> Any:
+    """Convert a scalar to the field's type. Quoted text is not read as a number or a boolean."""
     text = node.text
     if spelling := shape.marker(Spelling):
         return spelling.normalize(text)
@@ -282,6 +284,7 @@ def _read_unquoted(text: str, shape: Shape) -> str | bool | int | float:
 
 
 def _read_time(text: str) -> datetime | str:
+    """Parse a time that has a time zone. Distant Unix times are returned as text, for pydantic to parse."""
     if _DISTANT_UNIX_TIME.fullmatch(text):
         return text
     try:
@@ -295,7 +298,7 @@ def _read_time(text: str) -> datetime | str:
 
 
 def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignment: str) -> list[str]:
-    """Change `document`, the input of `model`. The value `null` removes the key.
+    """Apply one `--set KEY=VALUE` to `document`, the input of `model`. The value `null` removes the key.
 
     Returns the warnings about the value. Raises InvalidInput.
     """

@@ -29,7 +29,7 @@ _MAX_PARALLEL = 20
 @click.option(
     "--take-over",
     is_flag=True,
-    help="Also adopt clusters that another installation of wdrip manages; it stops changing them.",
+    help="Also adopt clusters that another wdrip installation manages, which then stops managing them.",
 )
 @context_option
 def command(name: str | None, adopt_all: bool, take_over: bool) -> int:

@@ -205,7 +205,7 @@ def verify(file: str) -> int:
     for line in _truncate([*failures, *result.damaged]):
         print_error(line)
     if failures:
-        raise PermanentError(f"{source} is not verified as a complete copy; it decrypts {summary}")
+        raise PermanentError(f"{source} may be an incomplete copy of the key file; it decrypts {summary}")
     print(f"{source} decrypts {'what is intact' if result.damaged else 'everything'}: {summary}")
     for name in set(index.fingerprints(KeyState.RETIRED)) - set(keys.ids):
         log(f"warning: {source} lacks the retired key {name}, which copies of deleted backups may still need")

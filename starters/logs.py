@@ -50,7 +50,7 @@ def command(first: str | None, operation: str | None, name: str | None, listed: 
     else:
         print(format_list("Log", log_items(logs), output))
     if not logs:
-        log(f"cluster {name} has no logs: one is stored when a script fails on a machine")
+        log(f"cluster {name} has no logs, because logs are stored only when a script fails on a machine")
     return DONE
 
 

@@ -97,7 +97,7 @@ class Snapshots:
         machines = machines_in_service(self.ecs, self.record)
         members = read_members(self.ecs, machines)
         if members is None:
-            message = "no master lists etcd's members, so no backup can be taken"
+            message = "etcd's member list cannot be read from any master, so no backup can be taken"
             # After a permanent loss of the quorum, a retry cannot help.
             raise TemporaryError(message) if min_revision is None else PermanentError(message)
         running = {machine.node_name: machine for machine in machines if machine.status == "Running"}
@@ -162,7 +162,7 @@ class Snapshots:
             self.bucket.complete_parts(key, upload_id, etags)
         uploaded = self.bucket.head(key)
         if uploaded is None or uploaded.size != size:
-            raise PermanentError(f"{key} did not arrive complete in the bucket; take another backup")
+            raise PermanentError(f"{key} was not uploaded completely; take another backup")
 
     def verify(
         self,
@@ -199,8 +199,8 @@ class Snapshots:
         }
         if not readers:
             raise PermanentError(
-                f"backup {backup.date} is from etcd {backup.etcd_version}, which no running master reads; "
-                "a full drill uses the backup's own package"
+                f"backup {backup.date} is from etcd {backup.etcd_version}, which no running master can read; "
+                "run a full drill, which installs the backup's own version"
             )
         return readers
 

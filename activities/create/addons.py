@@ -192,7 +192,9 @@ class AddonWatch:
         if observation.runs != self._runs:
             self._runs, self._since = observation.runs, now
         if now - self._since < observation.steady_seconds:
-            return Pending(seen=f"all are Ready, but so far for less than {observation.steady_seconds:.0f} s")
+            return Pending(
+                seen=f"all are Ready, but have to stay Ready for {observation.steady_seconds:.0f} s"
+            )
         if observation.has_dns and (message := self._check_services()):
             self.problems = (AddonProblem("Services", message),)
             return Pending(seen=message)

@@ -100,7 +100,9 @@ def check_machine(candidate: Candidate) -> Finding:
 def check_image(candidate: Candidate) -> Finding:
     if minor(candidate.config.kubernetes.version) > minor(BUILT_MINORS[-1]):
         # The version is probably mistyped, which `check_package` reports.
-        return Finding.passed("wdrip does not know what this version needs; it will check the first machine")
+        return Finding.passed(
+            "wdrip does not know this version's OS requirements; it will check the first machine"
+        )
     summary = require_image_runs(candidate.config)
     requested = candidate.config.iaas.image
     notes = [f"image {requested} is {candidate.image_id}"] if candidate.image_id != requested else []
@@ -335,6 +337,6 @@ def require_registries(config: ClusterConfig) -> None:
     except ValueError:
         raise InvalidInput(
             "runtime.registries",
-            "is too long for a command to a machine",
+            "is too long to be sent to a machine with Cloud Assistant",
             "shorten each `ca` to the one root certificate that is needed",
         ) from None

@@ -195,7 +195,7 @@ def read_membership(ecs: EcsClient, machines: Sequence[MachineState]) -> Members
     """Read the members. Raises PermanentError if no master lists them."""
     members = read_members(ecs, machines)
     if members is None:
-        raise PermanentError("no master lists etcd's members; its quorum may be lost")
+        raise PermanentError("etcd's member list cannot be read from any master; its quorum may be lost")
     return Membership(members, tuple(machines))
 
 

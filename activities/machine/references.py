@@ -82,7 +82,9 @@ def _require_security_group(ecs: EcsClient, group_id: str, vpc_id: str, field: s
     if group.vpc_id != vpc_id:
         raise InvalidInput(field, f"{group_id} belongs to {group.vpc_id or 'no VPC'}", remedy)
     if not group.is_basic:
-        problem = f"{group_id} is an advanced group, which ECS does not combine with the cluster's basic one"
+        problem = (
+            f"{group_id} is an advanced security group, and cannot be combined with the cluster's basic group"
+        )
         raise InvalidInput(field, problem, remedy)
 
 

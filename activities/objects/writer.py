@@ -145,7 +145,7 @@ class ObjectWriter:
         if not step.status or FIELD_MANAGER in writers:
             return []
         if (managers := kinds.managers_of(created)) and FIELD_MANAGER not in managers:
-            return ["without its status: it was created after the plan was made"]
+            return ["its status was not restored, because it was created after the plan was made"]
         write = partial(self._api.merge, f"{step.path}/status")
         patch = {"status": step.status}
         if not writers:

@@ -96,7 +96,7 @@ class ReclaimSteps(ActivityGroup):
             try:
                 machine = find_machine(self._clients.ecs(record.provider), record, instance_id)
                 if machine is None or not machine.is_reclaimed:
-                    return "it was not drained, because the machine or its reclaim notice is gone"
+                    return "it was not drained, because the machine or its reclaim notice no longer exists"
                 with cluster_api(self._clients, record) as api:
                     return _drain_node(api, machine)
             except TemporaryError as error:

@@ -205,16 +205,16 @@ def _prepare_memory(loaded: LoadedMemory, task: Task, notes: list[str]) -> Memor
     stored = loaded.document
     memory = stored.memory if stored else task.seed or Memory()
     if stored is None and task.memory_version:
-        notes.append("the cluster's memory is gone from the bucket; all grace periods restart")
+        notes.append("the reconciliation state is gone from the bucket; all grace periods restart")
     elif stored is not None and stored.version < task.memory_version:
         if not loaded.fresh:
             # Another Temporal worker may have cached the current memory; this copy would lose attempts.
             raise TemporaryError(
-                "the cluster's memory cannot be read, and this worker's cached copy is stale"
+                "the reconciliation state cannot be read, and this worker's cached copy is stale"
             )
         # The symptoms in the stale copy may have ended since.
         memory = memory.model_copy(update={"first_seen": {}})
-        notes.append("a stale copy of the cluster's memory was read; all grace periods restart")
+        notes.append("a stale copy of the reconciliation state was read; all grace periods restart")
     if task.forget is Forget.ALL:
         memory = Memory()
     elif task.forget is Forget.MASTERS:

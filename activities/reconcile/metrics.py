@@ -54,7 +54,7 @@ def record_etcd_metrics(cluster: str, observation: ClusterObservation, memory: M
     largest = max(members, key=lambda member: member.db_size or 0)
     gauges = (
         (names.METRIC_ETCD_SIZE, "The largest database file of a member", largest.db_size),
-        (names.METRIC_ETCD_IN_USE, "The part of the largest file that holds data", largest.db_in_use),
+        (names.METRIC_ETCD_IN_USE, "Bytes in use in the largest etcd database", largest.db_in_use),
         (names.METRIC_ETCD_LIMIT, "The size at which etcd rejects writes", largest.db_limit or QUOTA_BYTES),
         (names.METRIC_ETCD_FULL, "1 during the alarm NOSPACE", int(any(member.full for member in members))),
         (

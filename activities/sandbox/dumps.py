@@ -118,14 +118,14 @@ def upload_dump(clients: Clients, task: DumpTask, build: Callable[[str], NodeOpe
     instance_id = task.machine.instance_id
     operation = build(bucket.presigned_part(upload.key, upload.upload_id, 1, URL_SECONDS))
     output = run_operation(connect(clients, task.cluster, instance_id), instance_id, operation)
-    with parsing_output(f"{instance_id} did not report its dump of the objects"):
+    with parsing_output(f"{instance_id} did not report the result of exporting the objects"):
         facts, etags = parse_ciphertext_facts(output), parse_uploaded_parts(output)
     # NotFoundError means that an earlier attempt completed the upload.
     with suppress(NotFoundError):
         bucket.complete_parts(upload.key, upload.upload_id, etags)
     uploaded = bucket.head(upload.key)
     if uploaded is None or uploaded.size != facts.size:
-        raise PermanentError(f"{upload.key} did not arrive complete in the bucket; repeat the command")
+        raise PermanentError(f"{upload.key} was not uploaded completely; repeat the command")
     return ObjectDump(
         provider=task.cluster.provider,
         source=entry.name,

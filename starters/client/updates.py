@@ -174,4 +174,4 @@ class Update(Generic[_Answer]):
             description = await self._client.get_workflow_handle(self._workflow_id).describe()
             if description.history_length <= _EVENTS_BEFORE_ANY_WORK:
                 handle = self._client.get_workflow_handle(description.id, run_id=description.run_id)
-                await handle.terminate(reason="no worker took the request that started this run")
+                await handle.terminate(reason="no worker accepted the request that started this run")

@@ -296,7 +296,7 @@ async def _deploy_version(address: str, pid: int | None) -> list[str]:
         if state.deployment.current and own_version is not None:
             break
         if asyncio.get_running_loop().time() > deadline:
-            return ["the worker takes no tasks yet; its log says why"]
+            return ["the worker is not polling for tasks yet; see its log"]
         await asyncio.sleep(0.2)
     lines = list[str]()
     build = own_version.version.build_id

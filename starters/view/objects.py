@@ -129,7 +129,9 @@ def _print_rows(
     if rows:
         print(table((column, "NAMESPACE", "OBJECT", "DETAILS"), rows, output, below="DETAILS"), file=file)
     if hide:
-        _print_wrapped(f"{routine} more exist or are left to their controllers; -o wide lists them", file)
+        _print_wrapped(
+            f"{routine} more already exist or are left to their controllers; -o wide lists them", file
+        )
 
 
 def _name_cells(item: ListedObject) -> tuple[str, str]:

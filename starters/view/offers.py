@@ -110,8 +110,10 @@ def describe_sizes(plan: RecoveryPlan) -> list[str]:
         lines.append("the backup's sizes are restored: surplus machines are deleted (--sizes backup)")
         lines += _describe_poolless_machines(plan, sizes)
     elif not plan.in_place:
-        lines.append(f"each size is the larger of the two, so that {plan.target} does not shrink; "
-                     f"--sizes backup restores those of {_source_name(plan)}")  # fmt: skip
+        lines.append(
+            "each size is the larger of the current one and the backup's, "
+            f"so that {plan.target} does not shrink; --sizes backup restores those of {_source_name(plan)}"
+        )
     elif sizes.seen is None:
         lines.append("the current sizes are not known: nothing is scaled down")
     else:

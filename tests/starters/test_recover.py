@@ -266,7 +266,8 @@ def test_offer_onto_another_cluster_says_whose_sizes_they_are() -> None:
         "masters: 1 of old at the backup, 3 of x now",
         "node pool gone: 2 of old at the backup, none of x now",
         "node pool since: none of old at the backup, 1 of x now",
-        "each size is the larger of the two, so that x does not shrink; --sizes backup restores those of old",
+        "each size is the larger of the current one and the backup's, "
+        "so that x does not shrink; --sizes backup restores those of old",
     ]
 
 

@@ -119,7 +119,9 @@ class ReconcileActivities:
         now = datetime.now(UTC)
         with self._world.call("take_backup"):
             if task.from_survivor and not self._cluster.masters():
-                raise PermanentError("no master lists etcd's members, so no backup can be taken")
+                raise PermanentError(
+                    "etcd's member list cannot be read from any master, so no backup can be taken"
+                )
             self._cluster.backups += 1
             if task.from_survivor:
                 self._world.replaced.append(task.reason)

@@ -58,7 +58,7 @@ def _explain(error: Any, bucket: str, action: str) -> WdripError:
     if details["Code"] == "PublicEndpointForbidden":
         return InvalidInput(
             "endpoints.ossDomain",
-            f"this account may not use bucket {bucket} by OSS's default public domain ({code})",
+            f"this account may not access bucket {bucket} through OSS's default public domain ({code})",
             "bind a custom domain to the bucket and write it here; or run wdrip inside the region with "
             "endpoints.oss: https://oss-REGION-internal.aliyuncs.com; or use a region outside the mainland",
         )

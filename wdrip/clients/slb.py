@@ -112,7 +112,7 @@ class Reachability(Enum):
     REACHED = "it answers"
     NO_ROUTE = "there is no route to it"
     SILENT = "it answers neither TCP nor ping"
-    UNKNOWN = "it does not answer TCP, and this process may not ping"
+    UNKNOWN = "it does not answer TCP, and this process is not permitted to ping it"
 
 
 def probe(address: str, port: int) -> Reachability:

@@ -72,7 +72,7 @@ class Throttling:
             )
         first_half_left = _MINUTE / 2 - now % _MINUTE
         if first_half_left > 0 and usage.is_used_up(cluster):
-            message = f"{api} is throttled, and other clusters of this account come first"
+            message = f"{api} is throttled, and other clusters of this account are ahead in the queue"
             raise ThrottledError(message, _add_jitter(first_half_left))
         usage.calls[cluster] += 1
 

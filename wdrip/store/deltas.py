@@ -82,7 +82,9 @@ def _read_events(delta: Delta, ciphertext: bytes, password: str) -> Iterator[Del
             yield event
     except (PermanentError, ValueError, KeyError, TypeError, OverflowError, zlib.error):
         # The cause is dropped, because it may quote a value.
-        raise DamagedDeltaError(delta, "its content is not a list of those revisions' events") from None
+        raise DamagedDeltaError(
+            delta, "its content is not a list of events with the expected revisions"
+        ) from None
 
 
 def _decompress_lines(chunks: Iterable[bytes]) -> Iterator[bytes]:

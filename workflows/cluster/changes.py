@@ -368,7 +368,7 @@ async def _require_saved(cluster: ManagedCluster) -> None:
 async def _save_and_accept(cluster: ManagedCluster, operation: str) -> Accepted:
     notes = []
     if problem := await cluster.save_record_now("Record the change in the index"):
-        notes.append(f"the request is accepted, but not in the bucket yet: {problem}")
+        notes.append(f"the request is accepted, but not saved in the bucket yet: {problem}")
     if step := cluster.tracker.running_step:
         notes.append(f"the request begins after the running step: {step.title}")
     if pause := cluster.record.pause:

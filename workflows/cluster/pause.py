@@ -97,4 +97,4 @@ def _set_pause(cluster: ManagedCluster, new: Pause | None) -> None:
 async def _try_save(cluster: ManagedCluster) -> list[str]:
     """Write the record to the index now. Return a note for the user if that fails."""
     problem = await cluster.save_record_now("Record the pause in the index")
-    return [f"the request has taken effect, but is not in the bucket yet: {problem}"] if problem else []
+    return [f"the request has taken effect, but is not saved in the bucket yet: {problem}"] if problem else []

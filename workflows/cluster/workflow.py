@@ -152,7 +152,7 @@ class Cluster:
     def _validate_stop_change(self, request: StopRequest) -> None:
         changes.validate_stop(self._cluster, request)
 
-    @workflow.update(description="Begin no step and no automatic recovery for a while")
+    @workflow.update(description="Pause healing, scaling and automatic recovery for a limited time")
     async def pause(self, request: PauseRequest) -> Accepted:
         """Pause the cluster at once. If a step is still running, a note in the result names it."""
         return await pause.pause(self._cluster, request)

@@ -13,7 +13,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.config.optional_addon import enabled_addons
 from workflows.common.progress import StepInfo
 
-_ROLLED_BACK = "the create fails and what it created is removed"
+_ROLLED_BACK = "the create fails and its resources are removed"
 
 
 def _step(name: str, title: str, waiting_for: str, minutes: int, then: str = _ROLLED_BACK) -> StepInfo:

@@ -26,7 +26,9 @@ class Removal:
 
 
 def _step(name: str, title: str, waiting_for: str = "the bucket to answer", minutes: int = 5) -> StepInfo:
-    then = "what remains is reported and the index entry stays, so that the delete can be repeated"
+    then = (
+        "the remaining resources are reported and the index entry is kept, so that the delete can be repeated"
+    )
     return StepInfo(name, title, waiting_for, timedelta(minutes=minutes), then)
 
 

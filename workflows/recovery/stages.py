@@ -30,8 +30,8 @@ with workflow.unsafe.imports_passed_through():
 from workflows.common.failures import describe_failure, failure_type
 from workflows.common.progress import StepInfo
 
-_ROLLED_BACK = "the recovery ends, what it built is removed, and the old machines are unchanged"
-_CONTINUES = "the recovery continues, and what is left to do is reported"
+_ROLLED_BACK = "the recovery ends, its new resources are removed, and the old machines are unchanged"
+_CONTINUES = "the recovery continues, and the remaining work is reported"
 
 _ADDONS_SECONDS = 18.0
 """The time for the add-ons to become Ready and stay Ready. The rest of the stage's time is for reading the
@@ -126,7 +126,7 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
     Stage.BUILD_MASTER: StageSpec(
         RecoveryMasters.build_recovery_master,
         "Build a new master beside the old machines",
-        "the machine to run, and the software and keys on it",
+        "the machine to start, and its software and keys to be installed",
         "Start a machine, install the software, send the secrets",
         minutes=30,
         rollback=Rollback(
@@ -176,22 +176,22 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
     Stage.START_CONTROL_PLANE: StageSpec(
         RecoveryMasters.start_restored_control_plane,
         "Start a private API server",
-        "an API server without admission on the restored etcd, and the new master's Node",
-        "Start an API server that no client reaches, and register the new master",
+        "a private API server to start on the restored etcd, and the new master's Node to register",
+        "Start a private API server, and register the new master",
         minutes=20,
     ),
     Stage.CLEAN_STALE: StageSpec(
         RecoveryMasters.remove_stale_nodes,
         "Remove stale objects",
-        "Nodes and leases of machines that are gone to be removed",
+        "the removal of the Nodes and leases of deleted machines",
         "Remove Nodes, leases and tokens of machines that no longer exist",
         minutes=30,
     ),
     Stage.CHECK_API: StageSpec(
         RecoveryMasters.check_restored_node,
         "Start the control plane",
-        "the new master's Node to be Ready, and then its API server with admission in force",
-        "Replace the private API server by the control plane",
+        "the new master's Node to be Ready, and its API server to restart with admission control",
+        "Replace the private API server with the regular control plane",
         minutes=20,
     ),
     Stage.ADOPT_IDENTITY: StageSpec(
@@ -237,9 +237,9 @@ STAGE_SPECS: Mapping[Stage, StageSpec] = {
         RecoverySizes.write_sizes,
         "Write the current sizes",
         "the API server to accept the MasterSet and NodePools with the sizes that were last requested",
-        "Write the sizes of masters and workers that were last requested",
+        "Restore the last requested numbers of masters and workers",
         minutes=5,
-        then="the recovery continues, and nothing acts on MasterSet and NodePools before they are written",
+        then="the recovery continues, and scaling waits until the MasterSet and NodePools have been updated",
         task=lambda task: task.sizes,
     ),
     Stage.RENEW_WATCHERS: StageSpec(

@@ -132,7 +132,8 @@ def check_edited_flags(reads: Reads) -> Iterator[Finding]:
         known = read_manifest(reads.clients.bucket(reads.record.provider), package).arguments
         if edits and not known:
             raise PermanentError(
-                f"the package of {version} does not list its arguments, because an older wdrip uploaded it"
+                f"the package of {version} does not list the flags of its components, "
+                "because an older wdrip uploaded it"
             )
         yield from arguments.check_flags(edits, version, known)
 

@@ -150,7 +150,10 @@ def check_dry_run(candidate: Candidate) -> Finding:
         if not caused_by_network:
             raise
         if network is None:
-            problem = f"a complete dry run needs the network of a machine in {iaas.zoneid}, and there is none"
+            problem = (
+                "the dry run is incomplete, "
+                f"because there is no machine in {iaas.zoneid} whose network it could use"
+            )
             raise NotCheckedError(problem) from error
         raise NotCheckedError(f"in the network of another machine, {network.vswitch_id}: {error}") from error
     return Finding.passed("ECS would launch the first master")

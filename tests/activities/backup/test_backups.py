@@ -187,7 +187,7 @@ def test_aborted_upload_creates_no_entry(
         complete(self, key, upload_id, etags)
 
     monkeypatch.setattr(MemoryBucket, "complete_parts", too_late)
-    with pytest.raises(PermanentError, match="did not arrive complete"):
+    with pytest.raises(PermanentError, match="was not uploaded completely"):
         harness.take("first")
     assert harness.store.index().entries == ()
 
@@ -682,9 +682,9 @@ def test_survivor_backup_with_a_quorum_has_a_marker(harness: Harness) -> None:
 
 def test_survivor_backup_is_not_retried_if_no_master_lists_members(harness: Harness) -> None:
     harness.cloud.machines.broken = {"i-m1", "i-m2"}
-    with pytest.raises(PermanentError, match="no master lists"):
+    with pytest.raises(PermanentError, match="cannot be read from any master"):
         harness.take("first", from_survivor=True)
-    with pytest.raises(TemporaryError, match="no master lists"):
+    with pytest.raises(TemporaryError, match="cannot be read from any master"):
         harness.take("second")
 
 

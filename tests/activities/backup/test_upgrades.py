@@ -73,7 +73,7 @@ def test_drill_never_gives_a_newer_backup_to_an_older_etcd(harness):
     entry = backup("20260101-0010", V37)
     store(harness, entry)
     tag(harness, OLD_MASTER.spec, OLD_MASTER.spec)
-    with pytest.raises(PermanentError, match="no running master reads"):
+    with pytest.raises(PermanentError, match="no running master can read"):
         harness.verify()
     assert harness.store.entry(entry.date).good
 

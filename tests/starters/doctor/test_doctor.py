@@ -133,7 +133,7 @@ def test_missing_permissions(account):
             {},
             "fit",
             "iaas.disk.type",
-            "does not take a cloud_ssd disk",
+            "does not support a cloud_ssd disk",
         ),
         ({}, {"max_vcpus": 3}, "quota", "quota", "a master needs 4"),
     ],

@@ -34,7 +34,7 @@ async def test_a_lost_cluster_comes_back_with_the_masters_and_workers_that_it_ha
     assert offered.offer
     assert offered.offer.plan.backup.date == NEWEST
     assert offered.offer.plan.wanted_masters == 2
-    assert "no master lists" in offered.notes[0], "the note says why no last backup was taken"
+    assert "cannot be read from any master" in offered.notes[0], "the note says why no last backup was taken"
     progress = await until_recovery_ends(stage)
 
     assert (progress.phase, progress.failure) == (Phase.RUNNING, "")

@@ -65,7 +65,7 @@ class Session:
         seconds_left = int(keys.expires - time.time())
         if seconds_left < min(seconds, MIN_URL_SECONDS):
             raise self._unusable_error(
-                f"the token expires in {seconds_left} s, too soon for a machine to use a URL"
+                f"the token expires in {seconds_left} s, too soon for a machine to use a signed URL"
             )
         return keys, min(seconds, seconds_left)
 

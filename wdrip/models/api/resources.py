@@ -163,7 +163,7 @@ def node_pool_crd() -> dict[str, Any]:
                     },
                     "deleteLocalVolumes": {
                         "type": "boolean",
-                        "description": "If true, machines are replaced although that destroys their local "
+                        "description": "If true, machines are replaced even if that destroys their local "
                         "PersistentVolumes. Set it only if the data is replicated.",
                     },
                     "workloadTimeoutSeconds": _integer(

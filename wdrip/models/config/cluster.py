@@ -245,7 +245,8 @@ class Iaas(StoredDocument):
     vpccidr: Cidr = Field(
         default=IPv4Network("192.168.0.0/16"),
         description="Range of the VPC; pods and services must not overlap it. With `vpc` it is required, and "
-        "may be a part of the VPC that contains the vSwitches. It can reach every port of the machines.",
+        "may be a part of the VPC that contains the vSwitches. "
+        "Its addresses can reach all the machines' ports.",
     )
     vpc: ExistingVpc | None = Field(default=None, exclude_if=lambda vpc: vpc is None)
     deployment_set: Annotated[bool, Strict()] = Field(
@@ -537,7 +538,7 @@ class ClusterConfig(StoredDocument):
         default_factory=list,
         alias="maintenanceWindows",
         max_length=MAX_WINDOWS,
-        description="When work that can wait may begin; by default at any time. Healing never waits.",
+        description="When non-urgent work may begin; by default at any time. Healing never waits.",
         exclude_if=lambda windows: not windows,
     )
 

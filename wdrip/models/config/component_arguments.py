@@ -78,7 +78,7 @@ class Oidc(StoredDocument):
     issuer_url: Annotated[str, Ascii(), spellings.URL] = Field(
         alias="issuerUrl", description="The provider's address, `https://…`."
     )
-    client_id: str = Field(alias="clientId", description="The client for which its tokens must be issued.")
+    client_id: str = Field(alias="clientId", description="The client ID that tokens must be issued for.")
     username_claim: str = Field(default="sub", alias="usernameClaim")
     username_prefix: str = Field(
         default="",

@@ -79,7 +79,7 @@ class Receiver(Document):
     """A chat, mailbox or webhook that gets notifications."""
 
     name: Annotated[str, AfterValidator(_validate_name)] = Field(
-        description="Stands for the receiver in logs and errors, which never show its address."
+        description="Identifies the receiver in logs and errors, which never show its address."
     )
     type: Literal["dingtalk", "feishu", "wecom", "slack", "email", "webhook"] = Field(
         description="The service, which determines the format of the messages."
@@ -150,7 +150,7 @@ class Heartbeat(Document):
     """A monitor that raises an alarm when wdrip's workers stop calling it."""
 
     url: Annotated[SecretStr, AfterValidator(_validate_http_url), spellings.URL] = Field(
-        description="Every worker requests it with GET for as long as it gets its tasks from Temporal."
+        description="Every worker sends GET requests to this URL while it receives tasks from Temporal."
     )
     every_seconds: Annotated[int, Strict(), BeforeValidator(duration_to_seconds)] = Field(
         default=60, ge=5, le=3600, alias="everySeconds", description="The time between two requests."

@@ -65,7 +65,10 @@ def find_host_mistake(text: str) -> Cause | None:
 def find_url_mistake(text: str) -> Cause | None:
     """Find a mistake in a URL: text that was pasted with it, an unexpanded variable, or an invalid host."""
     if "://" in text and _NOTE.search(text):
-        return "has a note or punctuation that is sent as part of the URL", "remove it, or put ` #` before it"
+        return (
+            "has a comment or punctuation that would be sent as part of the URL",
+            "remove it, or put ` #` before it",
+        )
     if "&amp;" in text:
         return "has `&amp;`, as in the source of a web page", "write `&`"
     return find_variable(text) or find_host_mistake(text)

@@ -67,7 +67,7 @@ def evaluate_backup_health(
         (
             now - last_drill > max_drill_age,
             Reason.DRILL_MISSED,
-            f"no backup was restored in a drill since {last_drill:{DATE_FORMAT}}",
+            f"no backup has been restored in a drill since {last_drill:{DATE_FORMAT}}",
         ),
         (
             bool(index.not_understood),

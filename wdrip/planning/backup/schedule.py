@@ -105,10 +105,10 @@ def choose_surviving_member(
     """
     newer = [member for member in _list_voters(members) if (member.revision or 0) > min_revision]
     if not newer:
-        raise PermanentError(f"no etcd member that answers has a revision above {min_revision}")
+        raise PermanentError(f"no reachable etcd member has a revision above {min_revision}")
     intact = [member for member in newer if not member.corrupt]
     if not intact:
-        raise PermanentError("etcd has raised the alarm CORRUPT, which a snapshot would contain")
+        raise PermanentError("etcd has raised the alarm CORRUPT, and a snapshot would include that alarm")
     return max(
         intact, key=lambda member: (member.id not in different, member.revision or 0, member.name in old)
     )

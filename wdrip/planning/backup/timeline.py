@@ -293,7 +293,7 @@ def _explain(timeline: Timeline, at: datetime, now: datetime) -> str:
     if at > now:
         return "is in the future"
     if any(chain.bases[0].uploaded_at <= at <= chain.end for chain in timeline.chains):
-        return "cannot be recovered: the clock of the recording master was wrong then"
+        return "cannot be recovered: the clock of the recording master was wrong at that time"
     if not timeline.spans and not timeline.damaged:
         return "cannot be recovered: no changes are recorded (see `backup.continuous`)"
     base = next((entry for entry in timeline.snapshots if entry.uploaded_at <= at), None)

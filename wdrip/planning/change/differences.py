@@ -69,7 +69,9 @@ FIXED: Mapping[str, str] = MappingProxyType(
         "cloudType": _ONE_VALUE,
         "kubernetes.name": _ONE_VALUE,
         "etcd.name": _ONE_VALUE,
-        "kubernetes.auditPolicyFile": "the worker reads no files; send the policy as kubernetes.auditPolicy",
+        "kubernetes.auditPolicyFile": (
+            "the worker cannot read your files; send the policy as kubernetes.auditPolicy"
+        ),
         "iaas.region": "the network and the machines cannot leave their region",
         "iaas.zoneid": "the load balancer is in that zone",
         "iaas.vpccidr": "the machines have their addresses from that range",

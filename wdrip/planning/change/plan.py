@@ -171,13 +171,18 @@ def _list_notes(desired: ClusterConfig, differences: Sequence[Difference]) -> li
     fields = [difference.field for difference in differences]
     notes = []
     if "addons.manifests" in fields:
-        notes.append("only a create applies addons.manifests; apply those files with kubectl")
+        notes.append(
+            "addons.manifests is applied only when the cluster is created; apply those files with kubectl"
+        )
     if "iaas.workerCount" in fields:
         notes.append("iaas.workerCount adds no machines; set a NodePool's desiredCapacity")
     if desired.token() is not None:
         notes.append("kubernetes.kubeadmToken is not used: the cluster's token does not change")
     if any(field.startswith("kubernetes.oidc") for field in fields):
-        notes.append("until all masters are replaced, each accepts only the OIDC tokens of its own settings")
+        notes.append(
+            "until all masters are replaced, "
+            "old masters use the old OIDC settings and new masters use the new ones"
+        )
     if "kubernetes.encryptSecrets" in fields:
         notes.append("the Secrets in earlier backups are not re-encrypted")
     return notes

@@ -153,7 +153,7 @@ def require_disk_fits(config: ClusterConfig, zone: str, disks: Mapping[str, bool
     iaas = config.iaas
     if not disks or disks.get(iaas.disk.type):
         return
-    problem = f"instance type {iaas.instance} does not take a {iaas.disk.type} disk in {zone}"
+    problem = f"instance type {iaas.instance} does not support a {iaas.disk.type} disk in {zone}"
     if iaas.disk.type in disks:
         problem = f"{iaas.disk.type} is out of stock in {zone}"
     others = ", ".join(sorted(category for category, has_stock in disks.items() if has_stock))

@@ -121,7 +121,7 @@ def _rank(item: Item) -> tuple[bool, bool, bool, float]:
     """Return the sort key: approvals, other problems, failures, then good news; the newest first."""
     event = item.event
     is_approval = event.kind is EventKind.APPROVAL_NEEDED and not event.resolved
-    # "The cluster is well again" is not minor news: it comes before the failures that preceded it.
+    # "The cluster is healthy again" is not minor news: it comes before the failures that preceded it.
     is_cluster_health = event.kind is EventKind.UNHEALTHY and not event.subject
     is_minor = event.is_good and not is_cluster_health
     return not is_approval, is_minor, event.kind.is_operation or event.resolved, -event.at.timestamp()
@@ -162,7 +162,7 @@ LABELS = {
     "more": _both("(and {count} more)", "（另有 {count} 条）"),
     "rest": _both("{count} more are not shown: {command}", "还有 {count} 条未列出：{command}"),
     "paused": _both(
-        "The cluster is paused until {until}: wdrip begins no step and no recovery by itself.",
+        "The cluster is paused until {until}: wdrip does not start any step or recovery automatically.",
         "集群已暂停至 {until}：在此之前 wdrip 不会自行开始任何步骤或恢复。",
     ),
 }
@@ -183,7 +183,8 @@ _BEGUN = {
     EventKind.OPERATION_FAILED: Wording(
         _FAILED,
         _both(
-            "wdrip repeats its own steps or tries another remedy. It does not repeat what a user requested.",
+            "wdrip retries automatic steps or tries another remedy. "
+            "It does not retry operations that a user requested.",
             "wdrip 会重试自己发起的步骤或改用其他办法；用户发起的操作不会自动重试。",
         ),
         _OPERATIONS,
@@ -199,7 +200,7 @@ _BEGUN = {
     EventKind.UNHEALTHY: Wording(
         _UNHEALTHY,
         _both(
-            "wdrip heals what it safely can, and tells you when the cluster is well again.",
+            "wdrip heals what it safely can, and tells you when the cluster is healthy again.",
             "wdrip 会在安全的前提下尝试修复，并在集群恢复正常后通知您。",
         ),
         _STATUS,
@@ -252,7 +253,7 @@ _RESOLVED = {
         ),
         _STATUS,
     ),
-    EventKind.UNHEALTHY: Wording(_both("the cluster is well again", "集群已恢复正常"), _WATCHING, _STATUS),
+    EventKind.UNHEALTHY: Wording(_both("the cluster is healthy again", "集群已恢复正常"), _WATCHING, _STATUS),
     EventKind.BACKUPS_FAILING: Wording(_both("backups work again", "备份已恢复正常"), _WATCHING, _BACKUPS),
     EventKind.CIRCUIT_BREAKER: Wording(
         _both("the circuit breaker no longer stops healing", "熔断已解除"), _WATCHING, _STATUS
@@ -270,7 +271,7 @@ _RESOLVED = {
 _APPROVED = Wording(
     _both("{by} has approved the recovery", "{by} 已批准集群恢复"),
     _both(
-        "wdrip recovers the cluster, and tells you when it is well again.",
+        "wdrip recovers the cluster, and tells you when it is healthy again.",
         "wdrip 开始恢复集群，并在集群恢复正常后通知您。",
     ),
     "wdrip watch {cluster}",

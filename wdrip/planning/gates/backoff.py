@@ -147,7 +147,7 @@ def _wait_for_backoff(act: Act, until: datetime, repeat: Repeat | None, failure:
             "a mutating webhook reverts it"
         )
     else:
-        message = f"{step} has run, and its effect is not observed yet"
+        message = f"{step} has run, but its effect has not been observed yet"
     return Wait(message=message, until=until, reason_code=Reason.NOT_SEEN_YET)
 
 

@@ -92,8 +92,9 @@ def plan_split(plane: ControlPlane) -> Wait | None:
     if not (masters := plane.observation.split):
         return None
     message = (
-        f"{masters} belong to two etcd clusters that both accept writes; wdrip changes nothing until you "
-        "release the machines of the side whose data you can discard (see `etcdctl member list`)"
+        f"{masters} belong to two etcd clusters that both accept writes (split brain); "
+        "wdrip changes nothing until you release the machines of the side whose data you can discard "
+        "(see `etcdctl member list`)"
     )
     return Wait(message=message, until=plane.at + timedelta(minutes=1), reason_code=Reason.ETCD_SPLIT)
 

@@ -61,8 +61,8 @@ def terminating_error(request: RestoreRequest) -> InvalidInput:
     return InvalidInput(
         "--to-namespace" if request.to_namespace else "--namespace",
         f"namespace {namespace} of {request.cluster} is still Terminating",
-        f"wait until it is gone (`kubectl describe namespace {namespace}` shows what holds it), or restore "
-        "into another namespace with --to-namespace",
+        f"wait until it is gone (`kubectl describe namespace {namespace}` shows what blocks the deletion), "
+        "or restore into another namespace with --to-namespace",
     )
 
 

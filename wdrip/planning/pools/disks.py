@@ -41,7 +41,7 @@ def find_disk_problems(infra: PoolInfrastructure) -> Iterator[Finding]:
 
 def _check_size(disk: DataDisk, field: str) -> Iterator[Finding]:
     if disk.type not in _SIZES:
-        problem = f"ECS sells no data disk of the category {disk.type}"
+        problem = f"ECS does not offer data disks of the category {disk.type}"
         yield Finding(problem, "choose a category such as cloud_essd", field=f"{field}.type")
         return
     least, most = _SIZES[disk.type]

@@ -29,7 +29,7 @@ MAX_LISTED_BACKUPS = 5
 MAX_LISTED_VOLUMES = 10
 
 _UNVERIFIED = "it has not been verified yet"
-_NOT_UNDERSTOOD = "this version of wdrip does not understand its entry; use the version that took it"
+_NOT_UNDERSTOOD = "this version of wdrip does not understand its entry; use the version that took the backup"
 
 PODS_STOP = "the recovery also stops every pod newer than the backup, such as those on replaced worker nodes"
 """The warning for a recovery that rolls back an upgrade."""

@@ -71,7 +71,7 @@ def require_active_key(
     raise WrongKeyError(
         field,
         f"{source} is not the key of bucket {bucket}: the bucket {difference}",
-        "use this bucket's key file: the saved copy, or the file of a worker that has it",
+        "use this bucket's key file, either from your saved copy or from a worker",
     )
 
 

@@ -234,7 +234,8 @@ class Rotation:
                 FIELD,
                 f"a rotation to key {index.rotating_to} was started with another key file, and "
                 f"{self._path} lacks that key",
-                "copy that file here or continue there; if it is lost, run `wdrip key rotate --abort`",
+                "copy that file here, or continue on the machine that has it; if it is lost, "
+                "run `wdrip key rotate --abort`",
             )
         if missing:
             raise InvalidInput(

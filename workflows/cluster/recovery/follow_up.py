@@ -33,7 +33,8 @@ async def write_sizes(cluster: ManagedCluster) -> str:
         notes = await run_activity(stage.activity, task, stage.summary, _DEADLINE)
     except FailureError as error:
         return refusal.describe_failure(
-            "the sizes from before the recovery are not written yet: ", describe_failure(error)
+            "the MasterSet and NodePool sizes from before the recovery are not restored yet: ",
+            describe_failure(error),
         )
     cluster.state.unwritten = None
     why = "the recovery could not write the sizes"

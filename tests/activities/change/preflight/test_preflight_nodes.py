@@ -137,7 +137,9 @@ def test_replacements_count_as_room_and_smaller_ones_cause_only_a_warning(cluste
     types = [*ecs.instance_types(), InstanceType("ecs.c6.2xlarge", 8, 8.0, "X86")]
     monkeypatch.setattr(ecs, "instance_types", lambda: types)
     ecs.machines["i-w1"] = replace(ecs.machines["i-w1"], type_id="ecs.c6.2xlarge")
-    assert_finds(cluster.upgrade(), ("nodes", "Warning", "pod default/web-1 may fit on no Node", "more cpu"))
+    assert_finds(
+        cluster.upgrade(), ("nodes", "Warning", "pod default/web-1 may not fit on any Node", "more cpu")
+    )
 
 
 def test_selector_that_matches_no_node_even_today_does_not_refuse_the_change(cluster):

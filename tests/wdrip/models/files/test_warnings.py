@@ -158,13 +158,13 @@ def test_lost_password_is_the_cause_of_the_error_that_it_is_missing():
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        (f"{HOOK}https://a.example/?token=Zq9x（值班群）", "url: has a note"),
-        (f"{HOOK}https://a.example/?token=Zq9x(oncall)", "url: has a note"),
-        (f"{HOOK}https://a.example/?token=Zq9x值班群", "url: has a note"),
+        (f"{HOOK}https://a.example/?token=Zq9x（值班群）", "url: has a comment"),
+        (f"{HOOK}https://a.example/?token=Zq9x(oncall)", "url: has a comment"),
+        (f"{HOOK}https://a.example/?token=Zq9x值班群", "url: has a comment"),
         (f"{HOOK}https://a.example/?a=1&amp;token=Zq9x", "write `&`"),
         (f"{HOOK}'https://a.example/?token=${{Zq9x}}'", "an unexpanded variable"),
         (f"{HOOK}http://10.0.0.256/Zq9x", "not an IP address"),
-        (f"{ACCESS}notifications:\n  heartbeat:\n    url: https://a.example/Zq9x,", "url: has a note"),
+        (f"{ACCESS}notifications:\n  heartbeat:\n    url: https://a.example/Zq9x,", "url: has a comment"),
         (edited(MAIL, "smtps://a.example", "smtp://a.example:465"), "begin it with smtps://"),
         (edited(MAIL, "smtps://a.example", "smtps://a.example:587"), "begin it with smtp://"),
         (edited(ACCESS, "LTAIexample", "$KEY_ID"), "accessKeyId: looks like a shell variable"),

@@ -93,7 +93,7 @@ def test_an_application_without_its_data_does_not_count_as_initialized(claims, f
     steps = plan([DATABASE, CARTS, lock, *claims], [SHOP], namespace="shop", **fields)
     assert steps["Cart/db"].status is None
     assert "status is left out" in warnings(steps["Cart/db"])
-    assert "without its data" in steps["Endpoints/db-config"].planned.message
+    assert "with empty volumes" in steps["Endpoints/db-config"].planned.message
     assert "Endpoints/db-config" not in created(steps)
 
 
@@ -253,7 +253,7 @@ def test_the_allocations_of_a_pod_network_are_restored_only_when_named(kind):
     assert plan(old, live, all_namespaces=True, overwrite=True) == export(old) == {}
     step = plan(old, live, resources=[kind], overwrite=True)[f"{kind}/a"]
     assert step.planned.action == "overwrite"
-    assert "addresses that running pods have" in warnings(step)
+    assert "addresses that running pods already use" in warnings(step)
 
 
 WEB = item("Deployment", "web", spec={"template": template("a", priorityClassName="a", runtimeClassName="a")})

@@ -170,7 +170,7 @@ def check_static_pods(
         )
     for name, nodes in sorted(custom_pods.items()):
         text = f"the static pod {name} on {abbreviate_list(nodes, 1)} is not copied to a new machine"
-        yield Finding(text, "run it from a DaemonSet, unless the image has it", Status.WARNING)
+        yield Finding(text, "run it from a DaemonSet, unless it is part of the OS image", Status.WARNING)
     if unseen:
         missing = sorted(f"{name}-{node}" for node, name in unseen)
         text = f"not checked: the API has no mirror pod {abbreviate_list(missing, 1)}"

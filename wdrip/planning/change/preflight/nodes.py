@@ -234,7 +234,10 @@ def check_subscriptions(machines: Iterable[MachineState], replaced: Collection[s
     """Warn about machines that the change cannot replace yet. replaced: the names of the Nodes to replace."""
     subscribed = [machine for machine in machines if machine.subscribed_until]
     if ids := [machine.instance_id for machine in subscribed if machine.node_name in replaced]:
-        text = f"the change will wait at {abbreviate_list(ids)}, because ECS does not delete a subscription"
+        text = (
+            f"the change will wait at {abbreviate_list(ids)}, "
+            "because ECS does not delete subscription instances"
+        )
         yield Finding(text, subscriptions.REMEDY, Status.WARNING)
 
 
@@ -271,7 +274,7 @@ def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterat
     for lost, names in sorted(by_lost_selector.items()):
         yield _report_lost_selector(f"pod {abbreviate_list(names)}", lost)
     for reason, names in sorted(by_reason.items()):
-        text = f"pod {abbreviate_list(names)} may fit on no Node after the change: {reason}"
+        text = f"pod {abbreviate_list(names)} may not fit on any Node after the change: {reason}"
         yield Finding(text, "change the pod or the NodePool, or add a Node that fits the pod", Status.WARNING)
 
 

@@ -23,7 +23,7 @@ _BALANCER_LABELS = ("service.beta.kubernetes.io/hash", "service.k8s.alibaba/load
 _BALANCER_ID = re.compile(r"service\.beta\.kubernetes\.io/(alibaba-cloud|alicloud)-loadbalancer-id")
 _DNS_NAME = re.compile(r"external-dns\.(alpha\.)?kubernetes\.io/(internal-)?hostname")
 
-_ADDRESSES_IN_USE = "the pod network may give out addresses that running pods have"
+_ADDRESSES_IN_USE = "the pod network may assign addresses that running pods already use"
 
 
 class Service(Rule):

@@ -92,7 +92,7 @@ class _Lockable(Rule):
 
     def create(self, draft: Draft, context: Context) -> None:
         if _is_lock(draft.item) and context.starts_empty(draft.key[0]):
-            draft.skip_unless_named("it has the state of an application that starts without its data")
+            draft.skip_unless_named("it holds the state of an application that will start with empty volumes")
 
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
         if _is_lock(draft.item):
@@ -132,7 +132,7 @@ class Endpoints(_Lockable):
     def create(self, draft: Draft, context: Context) -> None:
         super().create(draft, context)
         if _refers_to_pods(draft.item) and not draft.omission:
-            draft.warnings.append("it has the addresses that its pods had at the backup")
+            draft.warnings.append("it lists the pod addresses from the time of the backup")
 
 
 class EndpointSlice(Endpoints):

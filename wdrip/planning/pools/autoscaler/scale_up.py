@@ -159,7 +159,7 @@ class ScaleUp:
         if self.pool.unavailable:
             return self.pool.unavailable
         if pod.uid in self._unhelped:
-            return "a machine was added for this pod and stayed empty; change the pod or the pool"
+            return "a machine was added for this pod but stayed empty; change the pod or the pool"
         if lacks_gpus(pod, self.pool.template.allocatable):
             return GPUS_MISSING
         zones, mismatch = self._find_zones(pod)

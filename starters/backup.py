@@ -3,7 +3,6 @@
 import asyncio
 import getpass
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
@@ -30,6 +29,7 @@ from starters.shared.options import (
 from starters.view.documents import TABLES, format_document
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.base.escaping import escape_controls
+from wdrip.models.base.files.paths import expand_argument
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
@@ -94,6 +94,8 @@ def command(context: click.Context, name: str | None, wait: bool, output: str) -
     if context.invoked_subcommand is not None:
         if name := context.meta.get(_NAME_ARGUMENT) or name:
             raise click.UsageError(f"write `-n {name}` after `{context.invoked_subcommand}`")
+        if output != "table":
+            log(f"warning: -o is ignored here; write it after `{context.invoked_subcommand}`")
         return DONE
     chosen = resolve_name(context.meta.get(_NAME_ARGUMENT), name)
     return asyncio.run(_back_up(chosen, wait, output))
@@ -199,8 +201,9 @@ def download_command(name: str, date: str, at: datetime | None, path: str, confi
     entry = index.find_entry(date) if date else next((entry for entry in index.entries if entry.good), None)
     if entry is None:
         raise InvalidInput("--name", f"{name} has no good backup", f"see `wdrip get -r backup {name}`")
-    target = Path(path).expanduser()
-    download(provider, bucket, entry, target, Path(config_path).expanduser() if config_path else None, point)
+    target = expand_argument("--write", path)
+    config_target = expand_argument("--write-encryption-config", config_path) if config_path else None
+    download(provider, bucket, entry, target, config_target, point)
     log(f"write backup [{entry.date}] of cluster [{name}] to file [{target}]")
     return DONE
 

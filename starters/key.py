@@ -17,6 +17,7 @@ from starters.shared.options import Seconds, context_option, output_option
 from starters.view.documents import TABLES, format_document
 from starters.view.tables import table
 from wdrip.errors import InvalidInput, PermanentError, WdripError
+from wdrip.models.base.files.paths import expand_argument
 from wdrip.process_exit import exit_process
 
 if TYPE_CHECKING:
@@ -158,7 +159,7 @@ def export(file: str | None, write: str | None) -> None:
     if name in (None, "-"):
         print(keys.text(), end="")
         return
-    target = Path(str(name)).expanduser()
+    target = expand_argument("FILE", str(name))
     try:
         if not create_file(target, keys):
             raise InvalidInput("FILE", f"{target} exists", "name a new file")
@@ -293,7 +294,7 @@ def _read_saved_copy(file: str, provider: "Provider") -> tuple["MasterKey", str,
     from wdrip.security.key_file import MAX_FILE_BYTES, parse_keys, read_keys
 
     # The comparisons below raise OSError on a machine without the configured key file.
-    path, is_original = Path(file).expanduser(), False
+    path, is_original = expand_argument("FILE", file), False
     if file == "-":
         source = "standard input"
         keys = parse_keys(sys.stdin.buffer.read(MAX_FILE_BYTES + 1), source, "FILE")

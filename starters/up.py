@@ -7,6 +7,7 @@ import click
 
 from starters.local.stack import DEFAULT_STATE, LocalStack
 from starters.runtime.run import make_main
+from wdrip.models.base.files.paths import expand_argument
 from wdrip.process_exit import exit_process
 
 
@@ -29,8 +30,8 @@ def command(state: Path) -> None:
 
 def local_stack(state: Path) -> LocalStack:
     """Return the stack of a state directory, with the configuration file that the environment names."""
-    config = Path(os.environ.get("WDRIP_CONFIG") or "~/.wdrip/config").expanduser()
-    return LocalStack(state.expanduser().resolve(), config)
+    config = expand_argument("WDRIP_CONFIG", os.environ.get("WDRIP_CONFIG") or "~/.wdrip/config")
+    return LocalStack(expand_argument("--state", state).resolve(), config)
 
 
 main = make_main(command)

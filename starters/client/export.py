@@ -13,6 +13,7 @@ from typing import IO, Any
 import yaml
 
 from wdrip.errors import InvalidInput
+from wdrip.models.base.files.paths import expand_argument
 from wdrip.models.objects.reports import Action, group_warnings
 from wdrip.models.objects.requests import FindRequest
 from wdrip.planning.objects.export import plan_export
@@ -49,7 +50,7 @@ def create_file(path: str) -> Iterator[IO[str]]:
     if path == STANDARD_OUTPUT:
         yield sys.stdout
         return
-    target = Path(path).expanduser()
+    target = expand_argument("--write", path)
     if os.path.lexists(target):
         raise InvalidInput("--write", f"{target} exists", "name another file")
     try:

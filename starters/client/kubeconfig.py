@@ -1,11 +1,10 @@
 """Signs a kubeconfig with the cluster's CA, and writes it."""
 
-from pathlib import Path
-
 from starters.client.session import open_bucket, require_record
 from starters.runtime.logging import log, log_verbose
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.base.files.paths import expand_argument
 from wdrip.models.config.provider import Provider
 from wdrip.security.access import KubeconfigUser
 
@@ -39,7 +38,7 @@ def write_kubeconfig(
             raise InvalidInput("--merge", "nothing can be merged into standard output", "leave it out")
         print(to_yaml(kubeconfig), end="")
         return
-    target = Path(path).expanduser()
+    target = expand_argument("--write", path)
     try:
         write(target, kubeconfig, merge=merge)
     except OSError as error:

@@ -133,6 +133,11 @@ def test_wrong_usage(arguments: list[str], line: str, capsys: Output) -> None:
     assert capsys.readouterr().err.splitlines() == [line]
 
 
+def test_output_format_before_a_subcommand_is_not_ignored_silently(capsys: Output) -> None:
+    backup.main(["-o", "json", "verify"])
+    assert "-o is ignored here; write it after `verify`" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("command", [[], ["verify"]])
 @pytest.mark.usefixtures("worker")
 def test_no_such_cluster(command: list[str], user: User, name: str, capsys: Output) -> None:

@@ -163,6 +163,13 @@ def test_export_writes_a_private_key_file_and_overwrites_nothing(team: Team, cap
     assert capsys.readouterr().out == team.keys.text()
 
 
+@pytest.mark.parametrize("command", ["export", "verify"])
+def test_path_in_an_unknown_home_directory_is_invalid_input(team: Team, capsys, command):
+    team.fill()
+    assert key.main([command, "~nobody-here/saved.key"]) == 2
+    assert "the home directory in ~nobody-here/saved.key is unknown" in capsys.readouterr().err
+
+
 def test_export_works_on_a_file_system_without_links(team: Team, monkeypatch):
     def refuse(*_):
         raise OSError(errno.EPERM, "Operation not permitted")

@@ -21,6 +21,15 @@ def expand_home(path: str, environment: Mapping[str, str]) -> Path:
     return Path(os.path.expanduser(path))  # noqa: PTH111 - pathlib raises an error for an unknown user
 
 
+def expand_argument(field: str, path: str | Path) -> Path:
+    """Expand `~` in a command's argument. Raises InvalidInput if it names an unknown user."""
+    try:
+        return Path(path).expanduser()
+    except RuntimeError:
+        problem = f"the home directory in {path} is unknown"
+        raise InvalidInput(field, problem, "begin the path with `~/`, or write it in full") from None
+
+
 def expand_path(field: str, text: str, folder: Path, environment: Mapping[str, str]) -> Path:
     """Expand `~` and variables in a path, relative to `folder`. Raises InvalidInput for unset variables."""
 

@@ -45,7 +45,7 @@ def command(
             "--rehearse", problem, f"write `wdrip upgrade {name} --kubernetes VERSION --rehearse`"
         )
     from wdrip.models.apply.plan import ChangeRequest
-    from wdrip.planning.change.chain import require_version
+    from wdrip.planning.change.upgrade_versions import require_version
 
     if version is not None:
         require_version(version)

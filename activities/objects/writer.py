@@ -123,7 +123,10 @@ class ObjectWriter:
         """
         live = self._await(step.path, lambda item: item["spec"]["replicas"] or kinds.is_observed(item))
         if live is None:
-            problem = "it has no replicas, because its controller did not act; restore it again"
+            problem = (
+                "it was created with 0 replicas and not scaled up, "
+                "because its controller did not process it in time; restore it again"
+            )
             raise _NotRestoredError(Outcome.REFUSED, problem)
         if not live["spec"]["replicas"]:
             self._api.replace(step.path, build_replacement(step.resource, step.content, live))

@@ -17,7 +17,7 @@ from wdrip.models.config.provider import Provider
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
 from wdrip.security.snapshot_cipher import decrypt
-from wdrip.store.replay import Change, merge_events
+from wdrip.store.replay import KeyChange, merge_events
 from wdrip.store.second_copies import second_bucket, select_source_bucket
 from wdrip.store.snapshot_file import append_changes
 from wdrip.store.timeline import TimelineStore
@@ -102,7 +102,7 @@ def _write_config(path: Path, text: str) -> None:
 
 
 def _write_snapshot(
-    bucket: Bucket, entry: BackupEntry, target: Path, password: str, changes: Iterable[Change] | None
+    bucket: Bucket, entry: BackupEntry, target: Path, password: str, changes: Iterable[KeyChange] | None
 ) -> None:
     """Download, verify and decrypt the snapshot, append `changes` to it, and move it to `target`."""
     try:

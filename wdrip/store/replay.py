@@ -26,7 +26,7 @@ MAX_TRANSACTION_BYTES = 1024 * 1024
 _NONCE_BYTES = 12
 
 
-class Change(NamedTuple):
+class KeyChange(NamedTuple):
     """The last change of a key."""
 
     key: bytes
@@ -36,7 +36,7 @@ class Change(NamedTuple):
     """None for a deletion."""
 
 
-def merge_events(events: Iterable[DeltaEvent]) -> Iterator[Change]:
+def merge_events(events: Iterable[DeltaEvent]) -> Iterator[KeyChange]:
     """Yield the last change of each key, in the events' order. All events are read before the first result.
 
     A key with a lease counts as deleted: the snapshot may lack the lease, and nothing would renew it. Raises
@@ -62,7 +62,7 @@ def merge_events(events: Iterable[DeltaEvent]) -> Iterator[Change]:
             # REPLACE deletes the key's earlier row and appends the new one, so rowids follow the events.
             database.executemany("REPLACE INTO changes VALUES (?, ?, ?, ?)", rows)
             for key, revision, created, value in database.execute("SELECT * FROM changes ORDER BY rowid"):
-                yield Change(key, revision, created, _decrypt_value(cipher, value))
+                yield KeyChange(key, revision, created, _decrypt_value(cipher, value))
     except sqlite3.OperationalError as error:
         raise PermanentError(f"the changes cannot be merged in the temporary folder: {error}") from error
 
@@ -76,7 +76,7 @@ def _decrypt_value(cipher: AESGCM, stored: bytes | None) -> bytes | None:
     return None if stored is None else cipher.decrypt(stored[:_NONCE_BYTES], stored[_NONCE_BYTES:], None)
 
 
-def write_replay_file(changes: Iterable[Change], path: Path, password: str) -> ReplayFile:
+def write_replay_file(changes: Iterable[KeyChange], path: Path, password: str) -> ReplayFile:
     """Write the file that `replay.sh` applies, and return its description without a URL."""
     count = size = 0
 
@@ -97,7 +97,7 @@ def write_replay_file(changes: Iterable[Change], path: Path, password: str) -> R
     return ReplayFile(count, size, digest.hexdigest())
 
 
-def _group_operations(changes: Iterable[Change]) -> Iterator[list[bytes]]:
+def _group_operations(changes: Iterable[KeyChange]) -> Iterator[list[bytes]]:
     """Yield the operations of each transaction."""
     group, size = list[bytes](), 0
     for operation in map(_render_operation, changes):
@@ -110,7 +110,7 @@ def _group_operations(changes: Iterable[Change]) -> Iterator[list[bytes]]:
         yield group
 
 
-def _render_operation(change: Change) -> bytes:
+def _render_operation(change: KeyChange) -> bytes:
     if change.value is None:
         return b'{"request_delete_range":{"key":"%s"}}' % b64encode(change.key)
     return b'{"request_put":{"key":"%s","value":"%s"}}' % (b64encode(change.key), b64encode(change.value))

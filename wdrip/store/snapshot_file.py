@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from wdrip.errors import PermanentError
-from wdrip.store.replay import Change
+from wdrip.store.replay import KeyChange
 
 _PAGE = struct.Struct("<QHHI")
 """A page's id, kind, number of elements, and number of overflow pages."""
@@ -57,7 +57,7 @@ class _Child(NamedTuple):
     page: int
 
 
-def append_changes(path: Path, changes: Iterable[Change]) -> None:
+def append_changes(path: Path, changes: Iterable[KeyChange]) -> None:
     """Add changes to the snapshot. They must be newer than the snapshot, and sorted by revision.
 
     Each keeps its revision. Raises PermanentError if the file has an unknown format.
@@ -182,7 +182,7 @@ def _parse_leaf(content: bytes) -> Iterator[_Item]:
         )
 
 
-def _encode_changes(changes: Iterable[Change]) -> Iterator[_Item]:
+def _encode_changes(changes: Iterable[KeyChange]) -> Iterator[_Item]:
     """Yield the changes as etcd stores them: the revision is the key, and a KeyValue message the value."""
     for revision, transaction in groupby(changes, lambda change: change.revision):
         for number, change in enumerate(transaction):

@@ -12,9 +12,9 @@ from wdrip.models.change.template import Template
 from wdrip.models.cluster.record import ClusterRecord, Versions
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.package import PackageEntry
-from wdrip.planning.change.chain import list_version_differences, plan_chain, resolve_version
 from wdrip.planning.change.differences import complete_config, list_differences, with_differences, with_value
 from wdrip.planning.change.stages import has_pending_worker_upgrade, list_stages
+from wdrip.planning.change.upgrade_versions import list_version_differences, plan_chain, resolve_version
 from wdrip.planning.create.versions import Policy
 
 

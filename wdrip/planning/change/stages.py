@@ -19,7 +19,7 @@ from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS, enabled_addons
 from wdrip.models.package import PackageEntry
 from wdrip.planning.change.differences import VERSIONS, with_differences, with_fields, with_value
-from wdrip.planning.change.phases import plan_phases
+from wdrip.planning.change.encryption_and_issuer import plan_phases
 
 _BACK_UP = ChangeStage(kind=StageKind.BACK_UP, title="Take a backup")
 _STRATEGY_POOLS = ChangeStage(

@@ -36,7 +36,7 @@ def prove_deltas(
     log: str,
     replay: Callable[[ReplayFile], tuple[Verification, str]],
 ) -> DeltaProof:
-    """Replay the deltas from `base` to `entry`, and compare all keys and values. Errors are results too.
+    """Check that snapshot `base` plus the deltas equals snapshot `entry`. Errors are returned as outcomes.
 
     log: the output of the drill of `entry`, which includes a hash of its keys and values.
     replay: runs a drill of `base` with the given changes, and returns its result and such a log.

@@ -168,6 +168,7 @@ def _plan_round(
     rejected: Mapping[str, Rejection],
     keep: Collection[str],
 ) -> DrainRound:
+    """Read the Node's pods and plan the next evictions, except of `keep`. Give up if the listing fails."""
     state = api.node(node)
     pods = read_pods(api, node)
     if isinstance(pods, str):

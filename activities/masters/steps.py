@@ -77,24 +77,24 @@ class MasterSteps:
         # A user's commands may restart containerd, which would interrupt the import of the images.
         self._joiner.prepare(node, wait_for_images=task.record.config.node_setup.all is not None)
         optional = node.machine.instance_id in task.act.target.optional_setup
-        note = MachineSetup(self._clients, node).run_on_master(
+        setup_warning = MachineSetup(self._clients, node).run_on_master(
             MachineSetup.run_before_join, optional=optional
         )
         # Load the images while etcd starts: etcd needs none of them, and mostly waits. They must be loaded
         # before the promotion, because a voter whose disk fills up could cost the quorum.
         run_both(partial(self._start_learner, task, node), partial(install_package, self._clients, node))
-        return note
+        return setup_warning
 
     def _start_learner(self, task: StepCall, node: NodeTask) -> None:
         """Add the machine to etcd as a learner, unless an earlier attempt has, and start its etcd."""
         ecs, members = self._read_etcd(task)
         name, ip = node.machine.node_name, node.machine.private_ip
         existing_member = members.member_on(node.machine.instance_id)
-        besides = (existing_member.id,) if existing_member else ()
+        own_id = (existing_member.id,) if existing_member else ()
         member_id = existing_member.id if existing_member else ""
         if not member_id:
             member_id = etcd.parse_added_member(run_on_voter(ecs, members, etcd.add_etcd_learner(name, ip)))
-        endpoints = [member.client_url for _, member in members.healthy_voters(besides) if member.client_url]
+        endpoints = [member.client_url for _, member in members.healthy_voters(own_id) if member.client_url]
         operation = etcd.start_joining_etcd(name, ip, task.record.uid, member_id, endpoints)
         self._joiner.run(node, operation)
 
@@ -146,7 +146,7 @@ class MasterSteps:
         member_id = _member_id(task, members)
         voting_members = voters(members.members)
         projected = project_change(members.members, MembershipChange(ChangeKind.INTERRUPT, member_id))
-        # A full etcd serves only reads, and has no other way to get space.
+        # Defragmenting pauses the member. Accept that risk if etcd is full: it already rejects all writes.
         is_full = any(member.full for member in members.members)
         if len(voting_members) > 1 and not is_full and not projected.safe:
             raise PermanentError(f"pausing its etcd member would risk the quorum: {projected.reason}")
@@ -166,6 +166,7 @@ class MasterSteps:
             projected = project_change(members.members, MembershipChange(ChangeKind.REMOVE, member_id))
             if not projected.safe:
                 raise PermanentError(f"its etcd member was not removed: {projected.reason}")
+            # The planner leaves the zone empty if it found no machine for the member.
             was_planned_as_gone = not target.zone_id
             if machine is not None and was_planned_as_gone:
                 raise PermanentError(
@@ -253,9 +254,9 @@ def _stopped_api_server(ecs: EcsClient, instance_id: str) -> Iterator[None]:
 
 
 def _member_id(task: StepCall, members: Membership, missing: str | None = None) -> str:
-    """Return the id of the target's etcd member, or else of the member on the target's machine.
+    """Return the id of the etcd member that the step names, or else of the one on the step's machine.
 
-    missing: returned if there is no such member. If it is None, raises PermanentError.
+    If etcd has no such member, return `missing`, or raise PermanentError if that is None.
     """
     target = task.act.target
     member_id = target.member_id

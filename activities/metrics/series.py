@@ -42,7 +42,7 @@ class Observations:
         """Replace all series of the cluster, and forget the clusters whose series have expired."""
         with self._lock:
             now = self._clock()
-            # Reinsert the entry to move it to the end. It has not expired, so the loop stops there.
+            # Reinsert the entry to keep the oldest first. The loop stops at this new entry at the latest.
             self._entries.pop(cluster, None)
             self._entries[cluster] = _Entry(uid, now + MAX_AGE_SECONDS, samples)
             while self._entries[oldest := next(iter(self._entries))].expires <= now:
@@ -67,7 +67,7 @@ OBSERVATIONS = Observations()
 def render_page(
     from_sdk: str, clusters: Sequence[ListedCluster], listed_at: float, observations: Observations
 ) -> str:
-    """Return the SDK's page without its obsolete series, followed by the series of these clusters."""
+    """Return the metrics page: the Temporal SDK's series that still apply, then those of these clusters."""
     samples = [Sample(names.METRIC_LISTED, listed_at, {})]
     observed = set[str]()
     for cluster in clusters:
@@ -80,7 +80,10 @@ def render_page(
 
 
 def _drop_obsolete(page: str, managed: Collection[str], observed: Collection[str]) -> Iterator[str]:
-    """Filter out the series of deleted or unobserved clusters, because the SDK never removes a series."""
+    """Yield the page's lines, except the series of unmanaged clusters, which the Temporal SDK never removes.
+
+    A cluster's etcd series stay only while it is in `observed`.
+    """
     for line in page.splitlines():
         match = _OF_A_CLUSTER.match(line)
         current_clusters = observed if match and match["etcd"] else managed

@@ -134,7 +134,7 @@ def _await_ready(workloads: Workloads, end: float) -> list[ListedObject]:
 
 
 def _restore_part(cluster: LiveObjects, steps: list[RestoreStep], claims: set[Key]) -> list[RestoredObject]:
-    """Restore one part of the plan in dependency order, and add its rejected PVCs to `claims`."""
+    """Restore one part of the plan in dependency order. claims: the PVCs rejected so far; it is updated."""
     results: list[RestoredObject] = []
     for _, batch in groupby(steps, lambda step: rank(step.resource)):
         writer = ObjectWriter(cluster)

@@ -79,21 +79,21 @@ class PodWatch:
         try:
             with reject_malformed():
                 items, version_text = api.list_unscheduled_pods()
-                listed = {pod.full_name: pod for pod in map(pod_state, items)}
-                version = int(version_text)
+                listed_unscheduled = {pod.full_name: pod for pod in map(pod_state, items)}
+                listed_version = int(version_text)
         except WdripError:
             return None
 
         def is_current() -> bool:
-            if self._version > version:
+            if self._version > listed_version:
                 return True
-            return listed == {name: pod for name, pod in self._pods.items() if not pod.node}
+            return listed_unscheduled == {name: pod for name, pod in self._pods.items() if not pod.node}
 
         with self._changed:
             in_time = self._changed.wait_for(lambda: self._ended or is_current(), CATCH_UP_SECONDS)
             if self._ended or not in_time:
                 return None
-            # In the order of a list, so that the status is the same whichever worker runs the pass.
+            # Sort by name like the API server's list, so that a worker without a cache gets the same result.
             return tuple(self._pods[name] for name in sorted(self._pods))
 
     def end(self) -> None:
@@ -116,7 +116,7 @@ class PodWatch:
                     await asyncio.sleep(REOPEN_SECONDS)
 
     async def _watch(self, stream: ClusterStream) -> None:
-        """Apply the events of one watch request. Raises StreamError if events or pods are too many."""
+        """Apply one watch request's events. Raises StreamError if listing is cheaper or the cache is full."""
         events_left = self.size + MIN_PODS
         async with aclosing(stream.watch(PODS, str(self._version))) as events:
             async for event in events:
@@ -153,12 +153,13 @@ class NodeCache:
         """When all Nodes were last read in full."""
 
     def read(self, api: ClusterApi, *, full: bool) -> tuple[Sequence[Json], tuple[NodeCapacity, ...]]:
-        """Return the Nodes, as summaries unless `full` is set, and their capacities."""
+        """Return the Nodes and their capacities. Unless `full`, an unchanged Node may have only metadata."""
         now, known = clock.now(), self._known
         is_recent = self._listed is not None and self._listed <= now < self._listed + MAX_NODE_AGE
         nodes = _read_changed_nodes(api, known) if is_recent and not full else None
         if nodes is None:
             nodes, self._listed = api.list_nodes(), now
+        # Each entry is (signature, capacity). A summary means that the cached entry is still valid.
         entries = [
             known[node["metadata"]["name"]]
             if _is_summary(node)
@@ -166,13 +167,18 @@ class NodeCache:
             for node in nodes
         ]
         self._known = {
-            node.name: (signature, node) for signature, node in entries if signature and _is_steady(node, now)
+            capacity.name: (signature, capacity)
+            for signature, capacity in entries
+            if signature and _is_steady(capacity, now)
         }
-        return nodes, tuple(node for _, node in entries)
+        return nodes, tuple(capacity for _, capacity in entries)
 
 
 def _read_changed_nodes(api: ClusterApi, known: dict[str, tuple[object, NodeCapacity]]) -> list[Json] | None:
-    """Return summaries of the unchanged Nodes, and the others in full; None if a full list is needed."""
+    """Return only the metadata of Nodes whose signature is unchanged in `known`, and the others in full.
+
+    None if too many have changed or one has vanished, so that the caller must list all Nodes.
+    """
     nodes = {node["metadata"]["name"]: node for node in api.list_node_summaries()}
     changed = [
         name
@@ -216,14 +222,14 @@ class WorkloadCache:
             self._watch, self.nodes = found
 
     def cached_pods(self, api: ClusterApi) -> tuple[PodState, ...] | None:
-        """Return all pods; None if they must be listed."""
+        """Return the cached pods; None if the cache is missing or stale, so the caller must list them."""
         pods = self._watch.read(api) if self._watch else None
         if pods is None:
             self.discard()
         return pods
 
     def list_pods(self, api: ClusterApi) -> tuple[PodState, ...]:
-        """List all pods. If they are many, watch them from now on."""
+        """List all pods, and start a watch that caches them if they are many and the cache has room."""
         items, version = api.list_pods_with_version()
         pods = tuple(map(pod_state, items))
         is_worthwhile = MIN_PODS <= len(pods) <= MAX_PODS - _count_cached_pods()
@@ -250,6 +256,7 @@ class WorkloadCache:
             self._remove(watch)
 
     def _remove(self, watch: PodWatch) -> None:
+        """End the watch and drop the cluster's cache, unless that already belongs to a newer watch."""
         watch.end()
         with _lock:
             if self._uid in _caches and _caches[self._uid][0] is watch:

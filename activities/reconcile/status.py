@@ -334,7 +334,8 @@ def build_cluster_events(
 
 def _build_attempt_event(attempt: Attempt, uids: Mapping[tuple[str, str], str]) -> Json:
     """Return an Event on the attempt's NodePool, or on the MasterSet."""
-    pool = attempt.group.removeprefix(pool_group("")) if attempt.group not in ("", MASTERS) else ""
+    pool_prefix = pool_group("")
+    pool = "" if attempt.group in ("", MASTERS) else attempt.group.removeprefix(pool_prefix)
     return _build_object_event(Event.of_attempt(attempt), pool, uids)
 
 
@@ -361,7 +362,7 @@ def _build_pod_events(scaling: Mapping[str, ScalingDecision], now: datetime) -> 
     events = []
     for (namespace, name, uid), per_pool in reasons.items():
         message = f"another machine would not help this pod; node pool {'; '.join(per_pool)}"
-        # The digits in the message change with every Node and every minute.
+        # Hash without the digits, which change with every Node and every minute and would cause new Events.
         suffix = _hash(re.sub(r"\d", "", message) + uid)
         metadata = {"name": f"{name[:_MAX_POD_NAME_LENGTH]}.{suffix}", "namespace": namespace}
         involved = {"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": name, "uid": uid}

@@ -75,13 +75,13 @@ class Owners:
 
     @activity.defn(no_thread_cancel_exception=True)
     def take_cluster(self, task: OwnershipTask) -> ClusterRecord:
-        """Make the workflow the owner. Return the record with the new epoch, without the worker nodes.
+        """Make the workflow the cluster's owner by raising the epoch. Return the record, without workers.
 
         The previous owner is rejected at its next step. Raises InvalidInput if another installation manages
         the cluster and `take_over` is not set.
         """
         any_epoch = task.cluster.model_copy(update={"epoch": 0, "as_of": None})
-        # Writing a stale copy back would lose the changes made since.
+        # Bypass the cache: the record is written back below, and a stale copy would undo later changes.
         record = read_record(self._clients, any_epoch, fresh=True)
         bucket, now = self._clients.bucket(record.provider), datetime.now(UTC)
         owner, installation = find_owner(bucket, record.uid), self._clients.installation()

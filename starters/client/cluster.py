@@ -278,7 +278,7 @@ async def _update_with_start(
                 rpc_timeout=_UPDATE_TIMEOUT,
             )
         except (RPCError, WorkflowUpdateRPCTimeoutOrCancelledError):
-            # The start fails with the same error, and asyncio logs an exception that is never retrieved.
+            # The start has failed too. Await it, or asyncio would log "exception was never retrieved".
             with suppress(RPCError, WorkflowUpdateRPCTimeoutOrCancelledError, TimeoutError):
                 await asyncio.wait_for(start.workflow_handle(), 0.1)
             raise

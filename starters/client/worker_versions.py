@@ -144,6 +144,7 @@ async def undo(client: Client, build_id: str, *, force: bool = False) -> str:
 
 
 async def _require_features(client: Client, moving: Sequence[OpenWorkflow], build: str, force: bool) -> None:
+    """Raise InvalidInput if a cluster in `moving` may need a feature that version `build` lacks."""
     if blockers := await _find_blockers(client, moving, build, force):
         raise missing_features_error(build, blockers)
 
@@ -161,7 +162,7 @@ async def _find_blockers(
     with translate_rpc_errors():
         builds = {build, *(workflow.build_id for workflow in moving)} if moving else set()
         features = {version: await retry_read(partial(get_features, client, version)) for version in builds}
-    # If the target has every feature, the bucket need not be read.
+    # Read the bucket only for workflows whose version, or this command, has a feature that `build` lacks.
     moving = [workflow for workflow in moving if (SUPPORTED | features[workflow.build_id]) - features[build]]
     if not moving:
         return {}
@@ -270,7 +271,7 @@ async def _signal_clusters(client: Client) -> None:
             try:
                 await client.get_workflow_handle(cluster.id).signal(_SIGNAL)
             except RPCError as error:
-                # The workflow has ended in the meantime.
+                # NOT_FOUND is harmless: the workflow has ended in the meantime.
                 if error.status is not RPCStatusCode.NOT_FOUND:
                     raise
 

@@ -79,7 +79,7 @@ def find_earlier_rows(
 ) -> set[Row]:
     """Return the finished rows of earlier operations, which are hidden while a new one is followed.
 
-    `change` and `scale` say which operation is followed. `wdrip watch` of an idle cluster hides nothing.
+    change, scale: whether the command follows that operation. `wdrip watch` of an idle cluster hides nothing.
     """
     ended = {row for row in rows if row.has_ended}
     if progress.phase in (Phase.RECOVERING, Phase.DELETING, Phase.DELETED):
@@ -182,12 +182,12 @@ def _short_name(row: Row) -> str:
 
 def changed_lines(before: Sequence[Row], after: Sequence[Row], now: datetime) -> Iterator[str]:
     """Yield a line for each row that has ended since `before`: resources, then steps and stages by time."""
-    # The same step may run several times.
+    # The start time tells apart several runs of the same step.
     known = {(row.kind, row.name, row.started, row.status) for row in before}
     stages = {row.name for row in after if row.kind == STAGE}
 
     def print_order(row: Row) -> tuple[bool, datetime, bool]:
-        # A stage follows the step that ended at the same time.
+        """Sort key: stack resources first, then by end time; in a tie, a step before a stage."""
         return row.kind in (STEP, STAGE), row.finished or now, row.kind == STAGE
 
     for row in sorted(after, key=print_order):
@@ -233,7 +233,7 @@ def format_count(rows: Sequence[Row]) -> str:
 
 def summary(progress: Progress, now: datetime) -> str:
     """Return the phase of the operation and what it waits for, in a sentence."""
-    # A delete also shows the stack's resources, which are as old as the cluster.
+    # Time only the steps: in a delete, the stack's resources are as old as the cluster.
     started = [step.started for step in progress.steps if step.started]
     finished = [step.finished for step in progress.steps if step.finished]
     is_step_running = any(step.status is StepStatus.RUNNING for step in progress.steps)
@@ -320,13 +320,13 @@ def _resource_row(resource: "StackResource") -> Row:
     state = _row_state(resource.status)
     # ROS reports when a resource was created and last changed, but not when an update or a delete began.
     is_create = resource.status.startswith("CREATE_")
-    started = resource.updated if state == "running" else None
+    running_since = resource.updated if state == "running" else None
     return Row(
         kind=resource.type,
         name=resource.name,
         status=resource.status,
         state=state,
-        started=resource.created if is_create else started,
+        started=resource.created if is_create else running_since,
         finished=resource.updated if state != "running" else None,
         detail=resource.reason,
     )

@@ -100,7 +100,7 @@ def member_items(memory: Memory, seen: LastSeen = _CURRENT) -> list[dict[str, ob
         {
             **member.model_dump(mode="json"),
             "health": _format_health(member, seen),
-            "dataDiffers": member.id in memory.different_members or default_differs,
+            "dataDiffers": True if member.id in memory.different_members else default_differs,
             "lastHealth": str(member.health),
             "remembered": seen.members_stale,
             "seen": seen.members_seen and seen.members_seen.isoformat(),

@@ -27,7 +27,7 @@ class EgressRule:
 
 
 def sandbox_egress(config: ClusterConfig, outputs: InfrastructureOutputs, oss_url: str) -> list[EgressRule]:
-    """Return the outbound rules. oss_url: the endpoint at which machines reach the bucket."""
+    """Return the sandbox's outbound rules; the lowest matching number wins. oss_url: the OSS endpoint."""
     endpoints = [
         f"{address}/32" for address in (outputs.private_endpoint, outputs.public_endpoint) if address
     ]
@@ -56,6 +56,6 @@ def _allow_custom_endpoint(oss_url: str) -> list[EgressRule]:
     try:
         cidr = f"{IPv4Address(host)}/32"
     except ValueError:
-        # Only the VPC can resolve the name.
+        # The host is a name that only the VPC can resolve, so allow its port at any address.
         cidr = _ANYWHERE
     return [EgressRule(2, "accept", cidr, "tcp", port)]

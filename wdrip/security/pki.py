@@ -101,7 +101,7 @@ def issue_client(
 
 
 def new_signing_request(common_name: str, organizations: Sequence[str]) -> str:
-    """Return a certificate signing request (PEM) whose key is discarded, so its certificate is useless."""
+    """Return a certificate signing request (PEM) to test the cluster's signer. Its key is discarded."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(_subject(common_name, organizations))
     request = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
     return request.public_bytes(serialization.Encoding.PEM).decode()
@@ -188,7 +188,7 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
 
 
 def _load_key(pem: str) -> rsa.RSAPrivateKey:
-    """Load one of wdrip's own keys. RSA validation is skipped: it takes 40 ms, and every session signs."""
+    """Load a key that wdrip generated. RSA validation is skipped: it would cost every API session 40 ms."""
     key = serialization.load_pem_private_key(pem.encode(), password=None, unsafe_skip_rsa_key_validation=True)
     if not isinstance(key, rsa.RSAPrivateKey):
         raise TypeError("not an RSA key")

@@ -49,7 +49,7 @@ def encrypt(chunks: Iterable[bytes], password: str) -> Iterator[bytes]:
 
 
 def encrypt_for_command(text: str, password: str) -> str:
-    """Return the text compressed, encrypted and in base64. Cloud Assistant retains a command's content."""
+    """Compress, encrypt and base64-encode text for a command, because Cloud Assistant stores commands."""
     return base64.b64encode(b"".join(encrypt([gzip.compress(text.encode())], password))).decode()
 
 

@@ -33,7 +33,7 @@ _MAX_REWRITES = 5
 
 class BackupStore:
     def __init__(self, bucket: Bucket, cluster: str, *, indexed: bool = True) -> None:
-        """Open a cluster's backups. `indexed` is False for second copies, which are never overwritten."""
+        """indexed: False for the second bucket, which has no index because nothing there is overwritten."""
         self._bucket = bucket
         self._cluster = cluster
         self.indexed = indexed
@@ -47,7 +47,7 @@ class BackupStore:
         return self.inspect_index()[0]
 
     def inspect_index(self) -> tuple[BackupIndex, str]:
-        """Return `index()` and the problem with the stored index, which is empty if there is none."""
+        """Return the backups, and why the stored index is unusable; "" if it is intact or not needed yet."""
         stored, problem = self._read_index()
         if stored is None or problem:
             index = self._refresh_index(stored, known=(), dates=self._entry_dates())
@@ -78,7 +78,7 @@ class BackupStore:
         try:
             return self._parse_entry(date, content)
         except NotUnderstoodError:
-            # Every version writes JSON, so anything else is damaged, and the index may have a copy.
+            # Valid JSON may be from a newer wdrip. Anything else is damaged, so use the index's copy of it.
             index = None if is_json(content) else self._read_index()[0]
             if index is None or (copy := index.find_entry(date)) is None:
                 raise
@@ -101,11 +101,11 @@ class BackupStore:
         return updated
 
     def store_drill_log(self, date: str, log: str) -> None:
-        """Store the log of the backup's latest drill beside it."""
+        """Store the log of the backup's latest drill (restore test) in the backup's folder."""
         self._bucket.put(names.backup_drill_log_key(self._cluster, date), log.encode())
 
     def hold(self, date: str, user: str) -> None:
-        """Protect the backup from retention for `IN_FLIGHT`. Each `user` has a hold of its own."""
+        """Protect the backup from retention for the period `IN_FLIGHT`. user: the holder, e.g. `copy`."""
         self._bucket.put(names.backup_hold_key(self._cluster, date, user), b"")
 
     @contextmanager
@@ -262,7 +262,7 @@ class BackupStore:
         return entry
 
     def _read_claim(self, date: str) -> BackupClaim | None:
-        """Return the claim on this date; None if it is missing, or unreadable and therefore not ours."""
+        """Return the claim that reserves this date for one backup attempt; None if missing or unreadable."""
         key = names.backup_claim_key(self._cluster, date)
         content = self._bucket.get(key)
         with suppress(NotUnderstoodError):
@@ -309,7 +309,7 @@ class BackupStore:
         return tuple(date for date in self._dates(keys) if key_of(self._cluster, date) in keys)
 
     def _dates(self, keys: Iterable[str]) -> list[str]:
-        """Return the dates of these objects, oldest first."""
+        """Return the dates of the backups that these object keys belong to, oldest first."""
         return sorted({self._date(key) for key in keys} - {""})
 
     def _date(self, key: str) -> str:

@@ -146,6 +146,7 @@ class _Database:
         self._file.write(hashlib.file_digest(self._file, "sha256").digest())
 
     def _write_leaf(self, items: Sequence[_Item]) -> _Child:
+        """Write a leaf page: a header per item, then keys and values. Offsets count from each header."""
         elements, data = bytearray(), bytearray()
         for number, item in enumerate(items):
             offset = (len(items) - number) * _LEAF_ELEMENT.size + len(data)
@@ -154,6 +155,7 @@ class _Database:
         return _Child(items[0].key, self._write_page(_LEAF_PAGE, len(items), elements + data))
 
     def _write_branch(self, children: Sequence[_Child]) -> _Child:
+        """Write a branch page: a header per child, then the keys. Offsets count from each header."""
         elements, data = bytearray(), bytearray()
         for number, child in enumerate(children):
             offset = (len(children) - number) * _BRANCH_ELEMENT.size + len(data)
@@ -209,6 +211,7 @@ def _encode_message(*fields: bytes | int) -> bytes:
 
 
 def _varint(number: int) -> bytes:
+    """Encode a protobuf varint: 7 bits per byte, lowest first, with the top bit set if more bytes follow."""
     rest, low = divmod(number, 0x80)
     return bytes([low | 0x80]) + _varint(rest) if rest else bytes([low])
 

@@ -138,7 +138,7 @@ class ReconcileState(BaseModel):
         self.operations = [*self.operations, operation][-MAX_OPERATIONS:]
 
     def remember_attempts(self, attempts: Iterable[Attempt], now: datetime) -> None:
-        """Add a step's attempts; the oldest are dropped."""
+        """Add a step's attempts, dropping the oldest. A successful removal resets the time spent stalled."""
         new = list(attempts)
         self.attempts_at = now
         self.attempts = list(latest_attempts([*self.attempts, *new], MAX_ATTEMPTS))
@@ -150,9 +150,10 @@ class ReconcileState(BaseModel):
         """Update the state from the result of a pass."""
         self.looked = found.looked
         if found.memory_version is not None:
-            # The pass has saved the memory, so drop what the workflow kept only until then.
+            # The pass has saved the memory to the bucket, so drop the changes that were waiting for that.
             self.memory_version = max(self.memory_version, found.memory_version)
             self.forget, self.seed = Forget.NOTHING, None
+            # Keep recent attempts: a cancelled activity may still overwrite them in the bucket.
             if self.attempts_at is None or now - self.attempts_at > _LATE_WRITE_WINDOW:
                 self.attempts = []
         if found.reported:

@@ -125,9 +125,10 @@ async def close_sandbox(cluster: str) -> None:
 
 
 def _explain_choice(search: BackupSearch, chosen: DumpRequest, problems: dict[str, str]) -> tuple[str, ...]:
-    """Return why each newer backup is not used, plus the search's notes if its point in time is used."""
+    """Return notes for the user: why each backup newer than `chosen` is not used, and the search's notes."""
     others = sorted((search.passed_over | problems).items(), reverse=True)
     unused = (f"backup {date} is not used: {why}" for date, why in others if date > chosen.date)
+    # The search's notes are about its point in time, so omit them if a snapshot was chosen instead.
     notes = search.notes if chosen.point == search.point else ()
     return (*unused, *notes)
 
@@ -157,6 +158,7 @@ async def _inspect(
 async def _is_backup_bad(candidate: DumpRequest, error: ActivityError) -> bool:
     """Return True if the sandbox rejected the backup because it is bad, so that another one may work."""
     cause = unwrap(error)
+    # The first detail of an InvalidInput error is the field that it blames.
     if cause.type != INVALID_INPUT or list(cause.details[:1]) != ["--backup"]:
         return False
     if not workflow.patched("read-backup-quality"):

@@ -74,7 +74,7 @@ def _update_image(
             raise PermanentError(f"{problem}; {name} still has its new image, because {error}") from error
         _set_image(api, record, name, record.worker_software)
         if name == PROXY and _list_held_nodes(clients, record, api):
-            # With held Nodes, wdrip must evict the pods itself: see `plan_rollout_without`.
+            # A held Node's pod never becomes Ready and stalls the rollback, so this call evicts the others.
             _await_rollout(clients, record, api, _KINDS[name], name)
         problem = f"{name} was rolled back to its previous image: {problem}"
     if problem:
@@ -191,7 +191,7 @@ def _remove(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: Opt
         if existing is None:
             continue
         ours = is_ours(existing)
-        # The ServiceAccount's owner is unknown. It comes last, and stays if a user's object may need it.
+        # None means a ServiceAccount of unknown origin. It comes last, and stays if a user's object stayed.
         if ours or (ours is None and not notes):
             objects.delete(manifest)
         elif ours is False:

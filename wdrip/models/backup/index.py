@@ -182,7 +182,7 @@ class BackupEntry(SnapshotFacts):
         return self.quality in (Quality.SOUND, Quality.VERIFIED)
 
     def with_verdict(self, verdict: Verification) -> "BackupEntry":
-        """Return this entry with a new verification, which replaces those that it supersedes."""
+        """Return this entry with `verdict` replacing its kind. A drill also replaces the structure check."""
         is_drill = verdict.kind is VerificationKind.DRILL
         superseded = {verdict.kind, VerificationKind.STRUCTURE} if is_drill else {verdict.kind}
         others = tuple(result for result in self.verdicts if result.kind not in superseded)
@@ -261,7 +261,6 @@ class BackupIndex(_Model):
         return any(entry.settings_digest for entry in self.entries)
 
     def find_entry(self, date: str) -> BackupEntry | None:
-        """Return the entry with that date, or None."""
         return next((entry for entry in self.entries if entry.date == date), None)
 
     def of_cluster(self, uid: str) -> "BackupIndex":
@@ -279,7 +278,6 @@ class BackupIndex(_Model):
         return self.with_entries([entry, *others], set(self.not_understood) - {entry.date})
 
     def without(self, dates: Collection[str]) -> "BackupIndex":
-        """Return this index without the entries of those dates."""
         remaining = (entry for entry in self.entries if entry.date not in dates)
         return self.with_entries(remaining, self.not_understood)
 

@@ -72,10 +72,10 @@ def _find_part_to_drop(loc: _Loc, kind: str, memory: Collection[_Loc], notes: Co
     """
     if kind == "extra_forbidden":
         return loc
-    for number, part in enumerate(loc[:-1]):
-        is_list_item = part in notes and isinstance(loc[number + 1], int)
-        if is_list_item and _find_enclosing_path(loc[:number], memory) is not None:
-            return loc[: number + 2]
+    for depth, part in enumerate(loc[:-1]):
+        is_list_item = part in notes and isinstance(loc[depth + 1], int)
+        if is_list_item and _find_enclosing_path(loc[:depth], memory) is not None:
+            return loc[: depth + 2]
     enclosing = _find_enclosing_path(loc[:-1], memory)
     return () if enclosing is None else loc[: len(enclosing) + 1]
 

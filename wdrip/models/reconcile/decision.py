@@ -121,7 +121,7 @@ class Wait(_Model):
 
     @property
     def condition(self) -> str:
-        """The name of `reason_code` in 0.3.0."""
+        """An alias of `reason_code`, which wdrip 0.3.0 called `condition`."""
         return self.reason_code
 
 

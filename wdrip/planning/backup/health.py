@@ -116,7 +116,7 @@ def uncopied_since(index: BackupIndex) -> datetime | None:
         return None
     oldest_pending, copy = pending[-1]
     has_earlier_copy = len(pending) < len(copies)
-    # If no backup has a copy, older uncopied ones may have expired. Only `due_since` accounts for them.
+    # If no backup has a copy, retention may have deleted older uncopied ones; `due_since` includes them.
     return oldest_pending.taken_at if has_earlier_copy else copy.due_since
 
 
@@ -151,13 +151,13 @@ def _find_last_drill(index: BackupIndex, since: datetime, now: datetime) -> date
 
 def _count_missed(policy: BackupPolicy, last: datetime, now: datetime) -> int:
     """Count the scheduled backups that became due after `last` and are now late."""
-    due = now - _GRACE
+    cutoff = now - _GRACE
     if policy.cron is None:
-        return max(0, (due - last) // policy.interval)
+        return max(0, (cutoff - last) // policy.interval)
     cron, missed = Cron(policy.cron), 0
-    while missed < _MAX_MISSED and (due_at := cron.last_before(due)) is not None and due_at > last:
+    while missed < _MAX_MISSED and (due_at := cron.last_before(cutoff)) is not None and due_at > last:
         missed += 1
-        due = due_at - timedelta(minutes=1)
+        cutoff = due_at - timedelta(minutes=1)
     return missed
 
 
@@ -172,6 +172,6 @@ def _age_after_two_missed_backups(policy: BackupPolicy, now: datetime) -> timede
     if policy.cron is None:
         return 2 * policy.interval + _GRACE
     cron = Cron(policy.cron)
-    last = cron.last_before(now - _GRACE)
-    before = cron.last_before(last - timedelta(minutes=1)) if last is not None else None
-    return now - before if before is not None else timedelta.max
+    last_due = cron.last_before(now - _GRACE)
+    previous_due = cron.last_before(last_due - timedelta(minutes=1)) if last_due is not None else None
+    return now - previous_due if previous_due is not None else timedelta.max

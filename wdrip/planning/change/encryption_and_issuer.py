@@ -60,7 +60,10 @@ def _arguments_with_old_issuer(present: ClusterConfig, desired: ClusterConfig) -
 def _plan_transitions(
     current: Transition, old_issuer: str, new_issuer: str, enables_encryption: bool
 ) -> tuple[Transition, Transition]:
-    """Return, for each of the two phases, the extra token issuers and encryption that masters accept."""
+    """Return the issuers and encryption that masters accept besides their configuration, in two phases.
+
+    The first phase still has the old settings and accepts the new ones. The second has the new settings.
+    """
     newest_first = list(dict.fromkeys((new_issuer, old_issuer, *current.accepted_issuers)))
     issuers = newest_first[: MAX_FORMER_ISSUERS + 1]
     first = Transition(
@@ -85,7 +88,8 @@ def _arguments(config: ClusterConfig) -> dict[str, str]:
 
 def _require_ordered_issuers(version: str) -> None:
     """Refuse a version whose kubeadm reorders the service account issuers."""
-    oldest = next((first for first in _OLDEST_WITH_ISSUERS if minor(first) >= minor(version)), version)
+    # Find the earliest fixed release of this or a later minor. A minor newer than all of them has the fix.
+    oldest = next((fixed for fixed in _OLDEST_WITH_ISSUERS if minor(fixed) >= minor(version)), version)
     if parse_version(version) < parse_version(oldest):
         problem = (
             f"can change only from Kubernetes {oldest} on, because an older kubeadm reorders the issuers"
@@ -94,7 +98,7 @@ def _require_ordered_issuers(version: str) -> None:
 
 
 def _require_audience(present: ClusterConfig, desired: ClusterConfig, issuers: list[str]) -> None:
-    """Raise InvalidInput if the audience of existing tokens, by default their issuer, would be rejected."""
+    """Raise InvalidInput if `desired` rejects existing tokens' audience. Audiences default to the issuers."""
     old, new = (_arguments(config).get(_AUDIENCES) for config in (present, desired))
     issued = old.split(",") if old else [token_issuer(present)]
     accepted = new.split(",") if new else issuers

@@ -49,6 +49,7 @@ def precedes_healing(plane: ControlPlane, decision: Decision) -> bool:
     if not isinstance(decision, Act) or decision.step is StepKind.BACK_UP:
         return False
     if decision.step is not StepKind.RUN_STAGE:
+        # The step only finishes a stage or stops the change.
         return True
     change = plane.record.change if plane.record else None
     return change is not None and _may_break_joins(plane, change)
@@ -66,7 +67,7 @@ def _may_break_joins(plane: ControlPlane, change: Change) -> bool:
         and attempt.finished >= change.stage_started
         for attempt in plane.memory.attempts
     )
-    # A stage without a template catches up with a record that was already switched, as in a rollback.
+    # Without a template, as in a rollback, the record has already changed and the ConfigMaps lag behind.
     return has_failed or stage.template is None
 
 
@@ -143,9 +144,9 @@ class _Stage:
         position = self.change.position
         # A rejected request is retried until the user removes the cause, except in RewriteSecrets: each
         # attempt rewrites all Secrets, and an admission policy may protect one permanently.
-        may_wait = self.stage.kind is not StageKind.REWRITE_SECRETS
-        is_refused = may_wait and self.plane.last_refusal(position, StepKind.RUN_STAGE)
-        if self.change.phase is ChangePhase.STOPPING or is_refused:
+        retries_refusals = self.stage.kind is not StageKind.REWRITE_SECRETS
+        awaits_user = retries_refusals and self.plane.last_refusal(position, StepKind.RUN_STAGE)
+        if self.change.phase is ChangePhase.STOPPING or awaits_user:
             return ""
         attempts = self.plane.memory.tried(position, (StepKind.RUN_STAGE,))
         failures = sum(attempt.outcome is Outcome.FAILED for attempt in attempts)

@@ -89,12 +89,12 @@ def exclude_nodes(
     A DaemonSet's desired count includes a Node whose deletion a finalizer blocks, but no pod runs there.
     """
 
-    def reduce_wanted(addon: Addon) -> Addon:
+    def lower_desired(addon: Addon) -> Addon:
         nodes = {pod.node for pod in pods if pod.node in terminating and selects(addon.selector, pod.labels)}
-        lost = len(nodes) if addon.kind == "DaemonSet" else 0
-        return addon.model_copy(update={"wanted": max(addon.wanted - lost, 0)})
+        excluded_pods = len(nodes) if addon.kind == "DaemonSet" else 0
+        return addon.model_copy(update={"wanted": max(addon.wanted - excluded_pods, 0)})
 
-    return [reduce_wanted(addon) for addon in addons], [pod for pod in pods if pod.node not in terminating]
+    return [lower_desired(addon) for addon in addons], [pod for pod in pods if pod.node not in terminating]
 
 
 def list_container_runs(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> frozenset[str]:
@@ -140,7 +140,7 @@ def report_unhealthy(messages: Sequence[str]) -> AddonHealth:
 
 
 def describe_create_failure(messages: Sequence[str], remedy: str) -> str:
-    """Join the messages so that they fit after the step's title. Truncation would cut out the pod names."""
+    """Join the messages into an error that fits after the step's title. Add the remedy if there is room."""
     summary = _join_within(messages, MAX_TEXT_LENGTH - _TITLE_LENGTH)
     with_remedy = f"{summary}; {remedy}"
     return with_remedy if len(with_remedy) <= MAX_TEXT_LENGTH - _TITLE_LENGTH else summary
@@ -178,8 +178,7 @@ def replace_images(
     repositories: those that wdrip uses for package images, in both clusters.
     available: full names of the images on this cluster's machines.
 
-    An available image stays. So does one that is not from the source's package, because a user chose it. The
-    repository alone does not show that, since it is also the registry's public repository.
+    Only missing images of the source's package are replaced. Another repository or tag is a user's choice.
     """
     changed = [
         {
@@ -194,7 +193,7 @@ def replace_images(
 def _choose_image(
     image: str, source_versions: Mapping[str, str], repositories: Collection[str], available: Collection[str]
 ) -> str:
-    """Return the newest available tag of a package image. Keep an image that is available or custom."""
+    """Return the newest available tag of the image, or `image` itself if it is available or a user's own."""
     repository, _, rest = image.rpartition("/")
     image_name, _, tag = rest.partition(":")
     is_custom = repository not in repositories or source_versions.get(image_name) != tag.removeprefix("v")
@@ -218,6 +217,7 @@ def _select_pods(addons: Iterable[Addon], pods: Iterable[AddonPod]) -> list[Addo
 def _find_problem(
     addon: Addon, pods: Sequence[AddonPod], ready_nodes: Collection[str], min_pods: int
 ) -> AddonProblem | None:
+    """Return why the add-on has fewer healthy pods than desired, or than `min_pods`; None if enough."""
     if not addon.observed:
         return AddonProblem(addon.title, "its controller has not observed it yet")
     own_pods = _select_pods([addon], pods)
@@ -235,15 +235,17 @@ def _find_pod_problem(addon: Addon, pod: AddonPod, ready_nodes: Collection[str])
     """Explain why a pod is unhealthy: it is unscheduled, its Node is down, or a container is not Ready."""
     if not pod.node:
         return AddonProblem(addon.title, pod.unscheduled or "has no node yet", pod.name)
+    # The pod is known to be unhealthy, so if it still shows as Ready, its Node must be down.
     if pod.ready or (not pod.containers and pod.node not in ready_nodes):
         return AddonProblem(addon.title, f"its node {pod.node} is not Ready", pod.name)
     container = next((item for item in pod.containers if not item.ready), AddonContainer(name=""))
-    problem = container.waiting or container.ended or "has not started yet"
     if container.run:
         problem = "runs but is not Ready"
     elif container.waiting.startswith(_CRASH_LOOP) and container.ended:
-        # The kubelet's own message has a different back-off time after each crash.
+        # Omit the kubelet's own message, whose back-off time changes after each crash.
         problem = f"{_CRASH_LOOP} after {container.ended}"
+    else:
+        problem = container.waiting or container.ended or "has not started yet"
     # While a container waits for its restart, its last output is in the previous run's log.
     has_log = bool(container.run or container.ended)
     previous = bool(container.waiting and container.ended)

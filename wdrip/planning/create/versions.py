@@ -95,6 +95,7 @@ def _filter_nearest(config: ClusterConfig, packages: Sequence[PackageEntry]) -> 
         raise _no_package_error("kubernetes.version", f"no package has Kubernetes {wanted}", packages, build)
 
     def distance(package: PackageEntry) -> tuple[bool, int, int]:
+        """Sort key: the exact version first, then the closest patch, then the newer one."""
         patch = parse_version(package.versions.kubernetes)[2]
         exact = _is_same_version(config.kubernetes.version, package.versions.kubernetes)
         return not exact, abs(patch - asked[2]), -patch
@@ -135,7 +136,7 @@ def _no_package_error(
 ) -> InvalidInput:
     """Return an error that lists the available packages. build: the version to suggest building."""
     command = f"`wdrip build --kubernetes {build} --upload`"
-    # The placeholder VERSION has an empty minor version.
+    # If wdrip cannot build this minor version, list those that it can. The placeholder VERSION yields "".
     if build.rpartition(".")[0] not in ("", *BUILT_MINORS):
         command = f"`wdrip build --kubernetes VERSION --upload`, which has {', '.join(BUILT_MINORS)}"
     if not packages:
@@ -158,25 +159,25 @@ def choose_build(config: ClusterConfig, packages: Sequence[PackageEntry], policy
 
     Raises InvalidInput if no build can satisfy the configuration, so that no time is wasted on one.
     """
-    written = config.kubernetes.version.removeprefix("v")
-    asked = parse_version(written)
+    configured = config.kubernetes.version.removeprefix("v")
+    asked = parse_version(configured)
     release = ".".join(map(str, asked))
     in_bucket = [package.versions.kubernetes for package in packages if package.architecture == ARCHITECTURE]
-    # Only one patch release of the oldest minor version builds everywhere, so accept any existing patch.
-    is_oldest = policy == "nearest" and asked[:2] == minor(OLDEST_BUILT)
-    if release in in_bucket or (is_oldest and asked[:2] in map(minor, in_bucket)):
+    # In the oldest minor, only OLDEST_BUILT builds without the official downloads, so accept any patch.
+    any_patch_fits = policy == "nearest" and asked[:2] == minor(OLDEST_BUILT)
+    if release in in_bucket or (any_patch_fits and asked[:2] in map(minor, in_bucket)):
         return None
     if release.rpartition(".")[0] not in BUILT_MINORS:
-        problem = f"wdrip has no package of Kubernetes {written}"
+        problem = f"wdrip has no package of Kubernetes {configured}"
         raise InvalidInput("kubernetes.version", problem, f"choose a release of {', '.join(BUILT_MINORS)}")
     for field, requested, built in (
-        ("kubernetes.version", written, release),
+        ("kubernetes.version", configured, release),
         ("runtime.name", config.runtime.name, "containerd"),
     ):
         if policy == "exact" and requested != built:
             remedy = f"write {built}, or set `versionPolicy: nearest`"
             raise InvalidInput(field, f"no package can have {requested}", remedy)
-    return OLDEST_BUILT if is_oldest else release
+    return OLDEST_BUILT if any_patch_fits else release
 
 
 def list_addon_builds(config: ClusterConfig, packages: Collection[str]) -> list[OptionalAddon]:

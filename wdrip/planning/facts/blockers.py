@@ -102,7 +102,7 @@ def recovery_blockers(addons: AddonHealth | None) -> tuple[Obstacle, ...]:
 
 
 def write_blockers(failures: Iterable[FailedWrite]) -> tuple[Obstacle, ...]:
-    """Return one blocker per refusing webhook or policy, and per other error. Only refusals are serious."""
+    """Turn failed writes into blockers: one for each webhook or policy that refused, one per other error."""
     by_cause: dict[str, Obstacle] = {}
     for message, refusal in failures:
         reason = Reason.WRITE_REFUSED if refusal else Reason.WRITE_FAILED
@@ -153,5 +153,5 @@ def _with_failure(problem: str, step: StepKind, observation: ClusterObservation,
     refusal = last.refusal
     if refusal is None:
         return f"{problem}; {step.value} failed: {last.detail}"
-    # Shortened, so that the refusal and its advice fit into a Text.
+    # Shorten the problem, so that the message's length limit does not cut off the refusal and its advice.
     return refusal.describe(f"{textwrap.shorten(problem, 80, placeholder=' …')}; ")

@@ -47,11 +47,11 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
             continue
         for machine in plane.machines_by_pool.get(pool.name, ()):
             node = plane.nodes.get(machine.node_name)
-            launch = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
+            attempt = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
             if node is None or node.paused or node.deleted is not None:
                 continue
-            # Skip a joining Node: the join step writes its annotation.
-            joining = not node.last_applied and not launch and plane.at < join_deadline(plane, machine)
+            # Skip a Node whose GrowPools step may still be running, because that step writes the annotation.
+            joining = not node.last_applied and not attempt and plane.at < join_deadline(plane, machine)
             applied = node.last_applied or pool_memory.first_marks
             if not joining and applied != desired:
                 stale[node.name] = applied, desired
@@ -103,8 +103,8 @@ def plan_update(node: _Json, applied: str, desired: str) -> _Json:
 def plan_carry_over(old: _Json, new: _Json) -> _Json | None:
     """Return the merge patch that copies users' labels and taints from `old` to `new`, if there are any.
 
-    Those are the labels that kubectl wrote, and the taints that neither Kubernetes nor the pool's spec gave.
-    Controllers label each Node themselves, and the API server does not record who added a single taint.
+    A user's label is one that kubectl wrote. The API server does not record who added a taint, so every
+    taint counts that comes from neither Kubernetes nor the pool's spec.
     """
     new_labels = new["metadata"].get("labels") or {}
     user_labels = find_user_labels(old)
@@ -128,7 +128,7 @@ def plan_carry_over(old: _Json, new: _Json) -> _Json | None:
 
 
 def plan_undo_carry_over(old: _Json, new: _Json) -> _Json | None:
-    """Return the merge patch that removes what `plan_carry_over` has copied, if anything."""
+    """Return the merge patch that removes from `new` the labels and taints copied from `old`, if any."""
     copied = _find_user_taints(old, new)
     taints = [taint for taint in _taints(new) if taint not in copied]
     carried = _annotation(new, _CARRIED_LABELS).split(",")

@@ -64,7 +64,7 @@ def find_tag_count_problems(spec: NodePoolSpec, cluster_tags: Collection[str]) -
     # A machine with data disks also has the tag that counts them.
     room = MAX_TAGS_BESIDE_SPEC - (1 if spec.infra.data_disks else 0)
     count = len({*spec.infra.tags, *cluster_tags})
-    # A pool's own tags alone are not refused here; see `outdated.why_no_spec_tag`.
+    # If the pool's own tags are the only cause, `outdated.why_no_spec_tag` reports that instead.
     if count <= room or not (cluster_tags or spec.infra.data_disks):
         return ()
     problem = f"the pool and iaas.tags have {count} tags together, and a machine has room for {room}"

@@ -67,7 +67,7 @@ def plan_sizes(
     *,
     in_place: bool,
 ) -> SizeChanges:
-    """Decide what to write so that nothing shrinks unless a user requested it.
+    """Plan the changes to the restored MasterSet and NodePools, so that none shrinks unless a user asked.
 
     restored_set, restored_pools: from the recovered API server. stored: the target's last known objects.
     machines: the target's number of worker nodes, by pool. masters: its number of masters.
@@ -81,24 +81,24 @@ def plan_sizes(
     restored_names = {pool["metadata"]["name"] for pool in restored_pools}
     deleting = set(stored.deleted) if stored else set()
     stored_pools = stored.node_pools if stored else ()
-    new = tuple(pool for pool in stored_pools if pool.name not in restored_names | deleting)
+    not_in_backup = tuple(pool for pool in stored_pools if pool.name not in restored_names | deleting)
     # In a recovery onto another cluster, the target's worker nodes are deleted anyway.
     with_machines = set(machines) if in_place or stored is None else set()
     too_large_to_store = set(stored.left_out if stored else ())
-    used = with_machines | too_large_to_store
-    unknown = sorted(used - restored_names - deleting - {pool.name for pool in new})
+    known_to_exist = with_machines | too_large_to_store
+    without_spec = sorted(known_to_exist - restored_names - deleting - {pool.name for pool in not_in_backup})
     return SizeChanges(
         replicas=_plan_replicas(restored_set, stored, masters, in_place=in_place),
         master_set=stored.master_set if stored and restored_set is None else None,
         released=tuple(pool.name for pool in pools if pool.recreated),
         changed=tuple((pool.name, pool.changes) for pool in pools if pool.changes),
-        created=(*(pool.recreated for pool in pools if pool.recreated), *new),
+        created=(*(pool.recreated for pool in pools if pool.recreated), *not_in_backup),
         deleted=tuple(pool.name for pool in pools if pool.deleted),
         notes=(
             *(pool.note for pool in pools if pool.note),
             *(
                 f"node pool {name} is not in the backup and its spec is not known: apply it again"
-                for name in unknown
+                for name in without_spec
             ),
         ),
     )
@@ -132,14 +132,17 @@ def _target_on_other_cluster(name: str, stored: StoredObjects) -> _PoolTarget:
     """Return the size of a pool from another cluster's backup. stored: the target cluster's objects."""
     if name in stored.deleted:
         return _PoolTarget()
-    desired, known = stored.desired.get(name, 0), stored.pool(name)
-    bounds = known.spec.get("autoscaling") if known else None
-    # Without known autoscaling bounds the size may be fixed, and only a user may lower a fixed size.
+    desired, stored_pool = stored.desired.get(name, 0), stored.pool(name)
+    bounds = stored_pool.spec.get("autoscaling") if stored_pool else None
+    # A pool without bounds may have a fixed size, which the backup's `autoscaling.min` must not undercut.
     return _PoolTarget(at_least=desired, min_autoscaling=int(bounds["min"]) if bounds else desired)
 
 
 def _target_in_place(restored: Json, stored: StoredObjects, existing: int) -> _PoolTarget:
-    """Return the size of a pool from the cluster's own backup. existing: its number of machines."""
+    """Return the size that a pool from the cluster's own backup must get.
+
+    stored: the objects that wdrip last saw, at the time `seen`. existing: the pool's number of machines.
+    """
     name = restored["metadata"]["name"]
     stored_pool = stored.pool(name)
     if name in stored.deleted:
@@ -148,7 +151,7 @@ def _target_in_place(restored: Json, stored: StoredObjects, existing: int) -> _P
     if stored_pool is not None:
         return _PoolTarget(same_size_as=stored_pool)
     if name in stored.left_out:
-        # Only its size is stored. It may be autoscaled by now, and have more machines than that.
+        # The spec was too large to store, so only the size is known. The autoscaler may have added machines.
         return _PoolTarget(same_size_as=_resize(restored, max(stored.left_out[name], existing)))
     # A pool that is not stored was either too new for wdrip to see, or has been deleted.
     if _created_after(restored, stored.seen - _MAX_CLOCK_SKEW):
@@ -187,11 +190,11 @@ def _plan_pool(restored: Json, target: _PoolTarget) -> _PoolChange:
     name, spec = restored["metadata"]["name"], restored["spec"]
     deleting = "deletionTimestamp" in restored["metadata"]
     if target.deleted:
-        # The user who deleted it after the backup had to turn its protection off.
+        # A user deleted the pool after the backup. Repeat that, which needs its protection turned off.
         unprotect = {"deletionProtection": False} if spec.get("deletionProtection") else {}
         return _PoolChange(name, unprotect, deleted=not deleting)
-    wanted = target.same_size_as
-    changes = _patch_to_match(spec, wanted.spec) if wanted else _patch_to_minimum(spec, target)
+    reference = target.same_size_as
+    changes = _patch_to_match(spec, reference.spec) if reference else _patch_to_minimum(spec, target)
     if not deleting:
         return _PoolChange(name, changes, note=target.note)
     # A deletion cannot be cancelled, so a pool that is still wanted is created again.
@@ -207,7 +210,7 @@ def _plan_pool(restored: Json, target: _PoolTarget) -> _PoolChange:
 def _patch_to_match(spec: Json, wanted: Json) -> Json:
     """Return the patch that sets the size, autoscaling bounds and deletion protection of `wanted`.
 
-    With a `strategy`, also set the machines' settings, or the backup's spec would replace every machine.
+    A pool with a `strategy` replaces outdated machines, so it also gets the machine settings of `wanted`.
     """
     changes: Json = {}
     if "strategy" in spec or "strategy" in wanted:
@@ -247,6 +250,7 @@ def _patch_to_minimum(spec: Json, target: _PoolTarget) -> Json:
 
 
 def _merge(spec: Json, changes: Json) -> Json:
+    """Return the spec with each section of `changes`, e.g. `infra`, merged into it one level deep."""
     merged = dict(spec)
     for key, value in changes.items():
         merged[key] = {**(spec.get(key) or {}), **value}
@@ -259,7 +263,7 @@ def _plan_replicas(
     """Return the MasterSet replicas to write; None if they are correct, or there is no MasterSet."""
     if restored is None:
         return None
-    before = int(restored["spec"]["replicas"])
+    in_backup = int(restored["spec"]["replicas"])
     current = stored.replicas if stored else masters
-    wanted = current if stored and in_place else max(before, current)
-    return None if wanted == before else wanted
+    desired = current if stored and in_place else max(in_backup, current)
+    return None if desired == in_backup else desired

@@ -54,7 +54,7 @@ def bad_backup_error(index: BackupIndex, bad: BackupEntry, reason: str) -> Inval
 
 
 def is_full_drill_due(policy: BackupPolicy, drills: FullDrills | None, now: datetime) -> bool:
-    """True if the policy's interval has passed since the last full drill, or that drill is future-dated."""
+    """True if a full drill is due by the policy; sooner if the last one did not pass or is future-dated."""
     if policy.full_drill_every_seconds is None:
         return False
     if drills is None:
@@ -69,7 +69,7 @@ def is_full_drill_due(policy: BackupPolicy, drills: FullDrills | None, now: date
 def describe_unreadable(unreadable: Mapping[str, str]) -> str:
     """Describe the resources that cannot be listed because the backup is damaged; empty if none.
 
-    A custom resource that is stored in two versions needs its conversion webhook, which cannot run here.
+    A custom resource is not damaged if it only needs its conversion webhook, which cannot run in the sandbox.
     """
     damaged = sorted(name for name, error in unreadable.items() if "conversion webhook" not in error)
     if not damaged:

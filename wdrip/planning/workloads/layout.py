@@ -59,6 +59,7 @@ class Layout:
         return self.why_not_each(pod, [target])[0]
 
     def why_not_each(self, pod: PodState, targets: Iterable[SimulatedNode]) -> list[str]:
+        """Return, for each Node, why the pod does not fit on it; "" where it fits."""
         checks = self._build_checks(pod)
         return [_first_failure(checks, target) for target in targets]
 
@@ -117,11 +118,11 @@ class Layout:
             return check_anti_affinity if rule.kind == "apart" else check_affinity
         domains = self._eligible_domains(rule, pod)
         # Like the scheduler, take the minimum as 0 while there are fewer domains than `minDomains`.
-        fewest = min((counts[name] for name in domains), default=0) if len(domains) >= rule.min_domains else 0
+        lowest = min((counts[name] for name in domains), default=0) if len(domains) >= rule.min_domains else 0
 
         def check_spread(target: SimulatedNode) -> str:
             domain = _domain(rule, target)
-            skew = counts[domain] + int(matches_itself) - fewest
+            skew = counts[domain] + int(matches_itself) - lowest
             allowed = domain and skew <= rule.max_skew
             return "" if allowed else f"it violates its topology spread by {rule.topology}"
 
@@ -153,6 +154,7 @@ def _domain(rule: PodRule, target: SimulatedNode) -> str:
 
 
 def _matches(rule: PodRule, pod: PodState) -> bool:
+    """True if the rule selects the pod. A topology spread constraint ignores terminating pods."""
     return (
         rule.pods is not None
         and (not rule.namespaces or pod.namespace in rule.namespaces)

@@ -120,10 +120,10 @@ class Rotation:
         self._delete_reports()
 
         def find_workers_without_key() -> list[str]:
-            workers = self.list_workers()
-            running = [identity for identity, runs in workers.items() if runs]
+            is_running = self.list_workers()
+            running = [identity for identity, runs in is_running.items() if runs]
             # A worker that Temporal does not list yet counts as running, since it has reported.
-            reports = [report for report in self._read_reports() if workers.get(report.identity, True)]
+            reports = [report for report in self._read_reports() if is_running.get(report.identity, True)]
             return describe_workers_without_key(fingerprint, running, reports)
 
         remedy = f"copy {self._path} to the encryptionKeyFile of these workers, or upgrade or stop them"
@@ -216,7 +216,7 @@ class Rotation:
             return
         folder = encrypted.key.rpartition("/")[0] + "/"
         if encrypted.date and [info.key for info in bucket.list(folder)] == [encrypted.key]:
-            # Retention removed the backup after the read, and the write has brought this object back.
+            # The object is alone in its folder: retention deleted the backup, and the write recreated it.
             bucket.delete(encrypted.key)
             return
         result.count += 1
@@ -313,7 +313,7 @@ def abort_rotation(bucket: Bucket, keys: Callable[[], MasterKey]) -> tuple[str, 
         """Drop an unused new key, or reactivate the previous key if the file lacks the new key."""
         if latest is None or not latest.rotating_to or latest.rotating_to != fingerprint:
             raise InvalidInput("--abort", f"bucket {bucket.name} has no unfinished rotation", "leave it out")
-        # `resealing` is set when the new key becomes active. Until then it is the last key, and unused.
+        # Until re-encryption (`resealing`) begins, the new key is unused and last in the list, so drop it.
         if not latest.resealing:
             return latest.model_copy(update={"keys": latest.keys[:-1]})
         in_file, previous = keys().ids, latest.fingerprints(KeyState.RETIRED)[-1]

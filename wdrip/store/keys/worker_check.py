@@ -56,13 +56,15 @@ class KeyWatch:
         placeholders leave the worker without any provider.
         """
         config = WdripConfig.load(self._environment)
-        needed, others = self._providers(config)
-        if not needed and not others:
+        required, optional = self._providers(config)
+        if not required and not optional:
             config.require_usable("providers")
-        cannot_generate = bool(needed) and not needed[0].generates_key
-        if cannot_generate and all(is_missing(provider.encryption_key_file) for provider in needed):
-            raise _not_ready_error(needed[0].key, generation_disabled_error(needed[0].encryption_key_file))
-        for key, error in (await self._check_all(needed)).items():
+        cannot_generate = bool(required) and not required[0].generates_key
+        if cannot_generate and all(is_missing(provider.encryption_key_file) for provider in required):
+            raise _not_ready_error(
+                required[0].key, generation_disabled_error(required[0].encryption_key_file)
+            )
+        for key, error in (await self._check_all(required)).items():
             if not _is_key_error(error):
                 continue
             if not self._confirmed:
@@ -79,15 +81,15 @@ class KeyWatch:
             await asyncio.sleep(CHECK_SECONDS)
             try:
                 config = WdripConfig.load(self._environment)
-                needed, others = self._providers(config)
+                required, optional = self._providers(config)
             except InvalidInput:
                 # The activities report a broken configuration.
                 continue
-            problems = await self._check_all([*needed, *others])
-            if needed and all(
-                self._is_fatal(provider.key, problems.get(provider.key)) for provider in needed
+            problems = await self._check_all([*required, *optional])
+            if required and all(
+                self._is_fatal(provider.key, problems.get(provider.key)) for provider in required
             ):
-                raise _not_ready_error(needed[0].key, problems[needed[0].key])
+                raise _not_ready_error(required[0].key, problems[required[0].key])
             current = _warnings_by_subject(problems, config)
             for subject in current.keys() - logged:
                 _log.warning("%s", current[subject])
@@ -96,19 +98,19 @@ class KeyWatch:
     def _providers(self, config: WdripConfig) -> tuple[list[Provider], list[Provider]]:
         """Return the providers whose key is required, and the other providers whose key file exists."""
         selected = None
-        # Activities name their provider, so a worker does not depend on the context.
+        # Every provider is required, unless the environment selects a valid context: then only its provider.
         with suppress(InvalidInput):
             selected = config.current_provider_key if config.environment.get(ENV_CONTEXT) else None
-        needed, others = list[Provider](), list[Provider]()
+        required, optional = list[Provider](), list[Provider]()
         for entry in config.file.providers:
             # Skip a provider that has no access key, or whose key file is below an unknown `~user`.
             with suppress(InvalidInput, RuntimeError):
                 provider = config.provider(entry.name)
                 if selected in (None, entry.name):
-                    needed.append(provider)
+                    required.append(provider)
                 elif not is_missing(provider.encryption_key_file):
-                    others.append(provider)
-        return needed, others
+                    optional.append(provider)
+        return required, optional
 
     async def _check_all(self, providers: list[Provider]) -> dict[str, WdripError]:
         """Check the providers in parallel, and return the errors by provider name."""
@@ -141,7 +143,7 @@ class KeyWatch:
         index = stored or resolve_key_index(bucket)
         if index is None:
             return
-        # The file is read after the bucket, since every writer of both changes the file first.
+        # Read the file after the bucket: a new key is written to the file first, so it cannot seem missing.
         if is_missing(path):
             self._report(bucket, index, [])
             # The bucket has a key, so this raises the error that explains the missing file.

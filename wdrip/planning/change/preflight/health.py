@@ -24,7 +24,7 @@ def check_nodes_ready(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Find
     nodes = [node for node in nodes if not node.held]
     for role in (names.ROLE_MASTER, names.ROLE_WORKER):
         if down := [node.name for node in nodes if node.role == role and not node.node.ready]:
-            # Only an upgrade is rejected: healing may need another change, such as a new instance type.
+            # Fail only an upgrade (it has packages): healing may need a change such as a new instance type.
             status = failed_if(bool(scope.packages) and role == names.ROLE_MASTER)
             yield Finding(f"{role} {abbreviate_list(down)} is not Ready", _HEAL_FIRST, status)
     if paused := [node.name for node in nodes if node.replaced and node.paused]:
@@ -52,21 +52,21 @@ def check_members(
         for master in masters
         if not any(runs_on(member, master) for member in members)
     ]
-    # As in `check_nodes_ready`, only an upgrade is rejected.
+    # Fail only an upgrade (it has packages): healing may need another change, such as a new instance type.
     return (Finding(text, _HEAL_FIRST, failed_if(bool(scope.packages))) for text in texts)
 
 
 def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
     """Check the version skew throughout an upgrade. A master's API server has its kubelet's version."""
-    present, final_minor = minor(scope.record.kubernetes_version)[1], minor(scope.version)[1]
+    current_minor, final_minor = minor(scope.record.kubernetes_version)[1], minor(scope.version)[1]
     # The first package may upgrade only etcd, so it does not show the next minor version.
-    next_minor = min(present + 1, final_minor)
+    next_minor = min(current_minor + 1, final_minor)
     outdated: dict[tuple[str, str, str], list[str]] = {}
     for node in (node for node in nodes if not node.held):
         # A virtual kubelet may report a version that cannot be parsed.
         with suppress(ValueError):
             node_minor = minor(node.kubelet)[1]
-            # A replaced Node follows each step of the upgrade. Any other must work with the last one.
+            # A Node that the upgrade replaces must work with the next minor, any other with the final one.
             newest_api_server = next_minor if node.replaced else final_minor
             if node.role == names.ROLE_MASTER and next_minor - node_minor > 1:
                 limit = "API servers can be at most one minor version apart"
@@ -92,9 +92,9 @@ def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
 
 
 def count_master_vcpus(new: int, old: list[int]) -> int:
-    """Return the peak number of additional vCPUs, if each new master starts before an old one is deleted."""
+    """Return the peak of extra vCPUs while masters of `new` vCPUs replace those of the sizes in `old`."""
     extra = peak = 0
-    # Assume the worst order: the smallest masters free their vCPUs first.
+    # Each new master starts before an old one is deleted. At worst, the smallest are deleted first.
     for size in sorted(old):
         peak = max(peak, extra + new)
         extra += new - size

@@ -131,7 +131,7 @@ class Rule:
         return ""
 
     def describe_exclusion(self, item: Json, *, is_named: bool) -> str:
-        """Return why the object is skipped although no controller recreates it."""
+        """Return why the object is skipped even without a controller, e.g. a finished Job; else empty."""
         return ""
 
     def describe_rerun_risk(self, item: Json, backup: BackupFacts) -> str:

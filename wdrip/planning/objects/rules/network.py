@@ -53,8 +53,8 @@ class Service(Rule):
             draft.warnings.append("it loses its load balancer and its external address")
 
     def export(self, draft: Draft, context: Context) -> None:
-        # Keep node ports that a user chose. Ports that the API server allocated are not in managedFields.
-        # The search matches the keys `f:nodePort` and `f:healthCheckNodePort`.
+        """Remove the Service's cluster IPs, and also its node ports unless a user chose one of them."""
+        # Only ports that a user chose are in managedFields, as `f:nodePort` or `f:healthCheckNodePort`.
         has_chosen_ports = 'nodeport"' in json.dumps(draft.item["metadata"].get("managedFields")).lower()
         dropped = list_cluster_ips(draft.content) if has_chosen_ports else list_allocations(draft.content)
         draft.content = give_up(draft.content, dropped)

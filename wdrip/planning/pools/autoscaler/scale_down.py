@@ -43,7 +43,7 @@ class ScaleDown:
     now: datetime
 
     def remove_refused(self) -> ScalingDecision | None:
-        """Remove the machines whose join is refused. Call this only if no pod waits for them."""
+        """Plan to remove machines whose join a webhook or policy refuses. No pending pod may need them."""
         pool = self.pool
         above_min = max(pool.desired - pool.bounds.min, 0)
         names = pool.refused[: min(above_min, MAX_MACHINES_PER_DECISION)]
@@ -99,6 +99,7 @@ class ScaleDown:
     def _why_none_is_removable(
         self, unremovable: Sequence[NodeCapacity], since: Mapping[str, datetime]
     ) -> str:
+        """Explain why the pool does not shrink. since: when each Node became under-used, by name."""
         if unremovable:
             return f"{unremovable[0].name} is under-used, but {self.pool.unremovable[unremovable[0].name]}"
         if not since:

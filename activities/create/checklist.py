@@ -259,7 +259,6 @@ def require_offered(config: ClusterConfig, provider: Provider, ecs: EcsClient) -
 
 
 def _require_unused_name(cluster: str, bucket: Bucket) -> None:
-    """Raise InvalidInput when the index has a cluster of that name."""
     if bucket.get(names.cluster_key(cluster)) is not None:
         raise InvalidInput(
             "clusterid",

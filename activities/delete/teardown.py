@@ -54,7 +54,7 @@ class CloudResources(ActivityGroup):
         if stack is None:
             return
 
-        pauses = iter(RETRY_PAUSES)
+        retry_delays = iter(RETRY_PAUSES)
         remedy = "check the stack's events in the ROS console"
 
         def check_gone() -> bool | Pending:
@@ -62,7 +62,7 @@ class CloudResources(ActivityGroup):
             if current is None or current.deleted:
                 return True
             if current.status == "DELETE_FAILED":
-                seconds = next(pauses, None)
+                seconds = next(retry_delays, None)
                 if seconds is None or _NOT_ALLOWED.search(current.reason):
                     reasons = "; ".join(dict.fromkeys(ros.failures(stack.stack_id))) or current.reason
                     raise PermanentError(f"stack {current.name}: {current.status}: {reasons}; {remedy}")
@@ -115,7 +115,7 @@ def delete_instances(ecs: EcsClient, what: str, find: Callable[[], list[Instance
                 errors.append(error)
         if errors:
             raise errors[0]
-        return not remaining or Pending(seen=describe_instances(remaining))
+        return Pending(seen=describe_instances(remaining)) if remaining else True
 
     wait_for(f"{what} to be gone", delete_remaining, "delete them in the ECS console")
 

@@ -87,7 +87,7 @@ def _establish_crds(api: ClusterApi) -> bool | Pending:
             api.apply_crd(crd)
     crd_names = [crd["metadata"]["name"] for crd in crds]
     missing = [name for name in crd_names if not api.is_established(name)]
-    return not missing or Pending(seen=f"not served yet: {', '.join(missing)}")
+    return Pending(seen=f"not served yet: {', '.join(missing)}") if missing else True
 
 
 def release_pool(api: ClusterApi, name: str) -> None:
@@ -114,14 +114,14 @@ def _recreate_objects(api: ClusterApi, stored: StoredObjects) -> None:
     with _collect_refusal(refusals):
         api.create_if_missing("mastersets", resources.restored_manifest("MasterSet", stored.master_set))
     crds = read_crds(api)
-    leftovers = {
+    still_terminating = {
         pool["metadata"]["name"] for pool in api.node_pools() if was_deleted_with_earlier_crd(crds, pool)
     }
-    without_copy = sorted(name for name in leftovers if stored.pool(name) is None)
+    without_copy = sorted(name for name in still_terminating if stored.pool(name) is None)
     # Pools that another controller's finalizer blocks come last, so that they do not delay the others.
     for pool in sorted(stored.node_pools, key=lambda pool: _has_foreign_finalizer(api, pool.name)):
         with _collect_refusal(refusals):
-            if pool.name in leftovers:
+            if pool.name in still_terminating:
                 release_pool(api, pool.name)
             manifest: dict[str, Any] = resources.restored_manifest("NodePool", pool)
             # The pool has machines, so it needs the finalizer that makes its deletion wait for them.

@@ -68,7 +68,7 @@ def _check_config_map(config_map: dict[str, Any] | None, key: str, kind: str) ->
 
 
 def _check_permissions(api: ClusterApi, kubelet: str) -> dict[str, str]:
-    """Return the role bindings whose permissions a joining machine lacks.
+    """Map each role binding whose permission a joining machine lacks to the message that follows its name.
 
     It uses access reviews, so a permission that another binding grants counts too.
     """

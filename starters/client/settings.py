@@ -131,7 +131,7 @@ async def _read_progress(client: Client, name: str) -> Progress:
 
 
 def _is_step_running(progress: Progress) -> bool:
-    """True if the cluster is paused, but a step has not ended yet."""
+    """True if the cluster is paused, and a step is still running."""
     return progress.pause is not None and any(step.status is StepStatus.RUNNING for step in progress.steps)
 
 

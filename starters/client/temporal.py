@@ -135,7 +135,6 @@ class NoAnswerError(PermanentError):
 
 
 def is_transient(error: RPCError) -> bool:
-    """True if the same call may succeed later."""
     return error.status in _TRANSIENT
 
 

@@ -56,12 +56,10 @@ def remove_access(config: Path, name: str, temporal_address: str) -> None:
 
 
 def make_current(config: Path, name: str) -> None:
-    """Set `current-context`."""
     _write(config, _load(config) | {"current-context": name})
 
 
 def temporal_address(config: Path) -> str | None:
-    """Return the Temporal address that the file sets, if any."""
     address = (_load(config).get("temporal") or {}).get("address") if config.exists() else None
     return str(address) if address else None
 

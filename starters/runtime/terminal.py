@@ -60,7 +60,8 @@ def wrap_for_terminal(text: str, terminal: TextIO, answer: int = 0) -> str:
     if not terminal.isatty():
         return text
     width = max(get_terminal_size().columns - answer, _MIN_WIDTH)
-    # A command stays on one line, so that it can be copied. NUL has been escaped, so it is free as a marker.
+    # Keep a command that fits on one line unbroken, so that it can be copied: NUL stands in for its spaces
+    # during the wrapping. The text has no other NUL, because control characters were escaped.
     text = _COMMAND.sub(lambda match: match[0].replace(" ", "\0" if len(match[0]) < width - 4 else " "), text)
     lines = (
         wrap_columns(line, width, subsequent_indent="  ", break_long_words=False)

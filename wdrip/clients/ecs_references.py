@@ -77,6 +77,7 @@ class ReferenceClient:
         try:
             return dict(self._call(send, request, f"look up {what}"))
         except NotFoundError as error:
+            # A gateway that lacks the API also answers NotFound, which says nothing about the resource.
             if _UNKNOWN_API.search(str(error)):
                 raise
             return {}

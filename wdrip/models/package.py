@@ -129,7 +129,6 @@ class PackageEntry(_Entry):
         return self.model_copy(update={"key": key, "size": size, "sha256": sha256})
 
     def for_workers(self, size: int, sha256: str) -> "PackageEntry":
-        """Return the entry of the smaller archive for worker nodes, which has this size and hash."""
         return self.for_part(self.worker_key, size, sha256)
 
 

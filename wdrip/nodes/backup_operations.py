@@ -232,7 +232,6 @@ def parse_verification(output: str, at: datetime) -> Verification:
 
 
 def parse_restored_etcd(output: str) -> RestoredEtcd:
-    """Parse the output of `restore_etcd`."""
     return RestoredEtcd.model_validate_json(_find_last(_RESULT, output))
 
 

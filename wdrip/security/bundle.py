@@ -52,7 +52,6 @@ class SecretsBundle:
 
     @classmethod
     def new(cls, kubeadm_token: str) -> Self:
-        """Generate new CAs and keys."""
         return cls(
             cluster_ca=pki.new_ca("kubernetes"),
             front_proxy_ca=pki.new_ca("front-proxy-ca"),
@@ -103,7 +102,8 @@ class SecretsBundle:
         texts = {name: getattr(self, name) for name in _TEXTS}
         if self.secretbox_key:
             texts[_SECRETBOX_KEY] = self.secretbox_key
-        # Packages and set-ups are omitted when empty, so their stored values must not come back.
+        # Keep the stored fields, which a newer wdrip may have added. But drop the stored packages and
+        # set-ups: if there are none now, nothing below would overwrite them.
         others = {name: value for name, value in self.stored.items() if name not in (_PACKAGES, _SETUPS)}
         packages = {_PACKAGES: self.packages} if self.packages else {}
         setups = {_SETUPS: dict(self.setups)} if self.setups else {}

@@ -127,6 +127,7 @@ class Reclaims:
         notices: dict[str, str] = {}
         summary = f"Watch the spot instances of {self._cluster.name}"
         while True:
+            # The activity gets the known notices, and returns all of them once there is a new one.
             task = ReclaimTask(cluster=self._cluster.record.key, machines=notices)
             try:
                 notices = await run_activity(

@@ -70,7 +70,8 @@ class Reconciler:
         end_expired_pause(cluster)
         self._clear_settled()
         save_failure = await cluster.try_save_record()
-        # A change writes the record at every stage, unattended, so a failed write must not stop healing.
+        # Skip the pass if the record cannot be saved. But a change saves it at every stage, with no user
+        # present, so healing then continues, unless another workflow has taken over.
         if save_failure and (cluster.record.change is None or self._state.taken_over):
             self._show(cluster.events.observe_failure(save_failure, Reason.RECORD_NOT_WRITTEN))
             await cluster.wakeup.wait(None, settled=False, interrupted=interrupted)
@@ -78,7 +79,7 @@ class Reconciler:
 
         await cluster.wakeup.ensure_watch(cluster.record.key)
         sizes_failure = await follow_up.write_sizes(cluster)
-        # A requested scale waits for the recovery's sizes, which would overwrite it.
+        # Write a requested scale only after a recovery's sizes, which would otherwise overwrite it.
         if not sizes_failure:
             await self._write_requested_replicas()
         await health_checks.check_backups_during_change(cluster)
@@ -178,7 +179,7 @@ class Reconciler:
         # Another number may have been requested during the await.
         if state.scale is request:
             state.scale = None
-        state.quiet = 0
+        state.quiet = 0  # Reset the backoff between passes.
         why = describe_requester(request.requested_by)
         self._cluster.log_operation(
             "scale", f"masters to {request.target}", why, started, by=request.requested_by
@@ -188,7 +189,7 @@ class Reconciler:
         """Mark the cluster as not settled during the pass, so that waiting clients do not return early."""
         progress = self._state.progress
         if progress.settled is None:
-            # No step is running and nothing is awaited, but the last step or request may have left work.
+            # Unless a wait is shown, show that no pass has seen the effect of the last step or request.
             progress.condition = progress.condition or Reason.NOT_SEEN_YET
         else:
             progress.settled = None
@@ -197,17 +198,17 @@ class Reconciler:
 
     def _show(self, decision: Decision) -> None:
         """Show the decision in the progress, the current details and the search attributes."""
-        scale, progress = self._state.reconcile.scale, self._state.progress
+        pending_scale, progress = self._state.reconcile.scale, self._state.progress
         label, message, until = "", "", None
         if isinstance(decision, Act):
             label = decision.step.value
         elif isinstance(decision, Wait):
             label, message, until = decision.reason_code, decision.reason, decision.until
         self._cluster.run.reconcile_label = label
-        progress.condition = label if isinstance(decision, Wait) and scale is None else ""
-        progress.settled = workflow.now() if decision.kind == "settled" and scale is None else None
-        if scale is not None:
-            message = self._describe_scale_wait(scale.target, message)
+        progress.condition = label if isinstance(decision, Wait) and pending_scale is None else ""
+        progress.settled = workflow.now() if decision.kind == "settled" and pending_scale is None else None
+        if pending_scale is not None:
+            message = self._describe_scale_wait(pending_scale.target, message)
         # A failed operation remains visible under its own name until another one begins.
         if (label or message) and not progress.failure:
             progress.operation = RECONCILE
@@ -230,11 +231,11 @@ class Reconciler:
 def _allow_only_healing(result: Pass, change: Change | None, save_failure: str) -> Pass:
     """Report that the record could not be saved, and replace any decision except healing with a wait."""
     decision, reason = result.decision, Reason.RECORD_NOT_WRITTEN
-    # Setting the backends writes the whole stack, which would get the earlier zones and allow-list again.
+    # SetBackends writes the whole stack from the stale record, which would undo new zones or allow-lists.
     stages = change.stages if change else []
     updates_stack = any(stage.kind is StageKind.UPDATE_STACK for stage in stages)
-    steps = _HARMLESS_STEPS if updates_stack else (*_HARMLESS_STEPS, StepKind.SET_BACKENDS)
-    heals = isinstance(decision, QuorumLost) or (isinstance(decision, Act) and decision.step in steps)
+    allowed_steps = _HARMLESS_STEPS if updates_stack else (*_HARMLESS_STEPS, StepKind.SET_BACKENDS)
+    heals = isinstance(decision, QuorumLost) or (isinstance(decision, Act) and decision.step in allowed_steps)
     problems = (Problem(kind=EventKind.UNHEALTHY, reason=reason, message=save_failure), *result.problems)
     wait = Wait(message=save_failure, reason_code=reason)
     return result.model_copy(update={"decision": decision if heals else wait, "problems": problems})

@@ -30,7 +30,7 @@ def require_running(cluster: ManagedCluster) -> None:
     if cluster.state.progress.phase is Phase.RECOVERING:
         phase = Phase.RECOVERING
     elif phase is Phase.RECOVERING:
-        # Only the record says so: the workflow that ran the recovery is gone, and it may be requested again.
+        # The record says Recovering, but no recovery runs: its workflow is gone. Allow a new request.
         return
     if phase is not Phase.RUNNING:
         raise invalid_request(

@@ -28,6 +28,7 @@ class ChangeAllowList:
 
     @workflow.run
     async def run(self, change: AllowListChange) -> None:
+        """Apply the allow-list. Restore the previous one on failure, lock-out or cancellation."""
         # Access is not checked first, because the new list may be meant to admit a locked-out worker.
         changed = change.changed_record
         try:

@@ -35,7 +35,7 @@ def escape_markdown(text: str, *, keep_code: bool = False) -> str:
 
     def escape(match: re.Match[str]) -> str:
         # `1.` and `1)` are markup only at the start of the line, where they begin a list.
-        is_punctuation = match[0] in ".)" and not _LIST_NUMBER.fullmatch(line, 0, match.start())
-        return match[0] if match.lastgroup == "code" or is_punctuation else f"\\{match[0]}"
+        is_plain_text = match[0] in ".)" and not _LIST_NUMBER.fullmatch(line, 0, match.start())
+        return match[0] if match.lastgroup == "code" or is_plain_text else f"\\{match[0]}"
 
     return (_CODE_OR_MARKUP if keep_code else _ANY_MARKUP).sub(escape, line)

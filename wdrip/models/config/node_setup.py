@@ -179,7 +179,7 @@ class NodeSetup(StoredDocument):
 
     @property
     def extra_time(self) -> timedelta:
-        """How much longer the set-ups can make a join."""
+        """How much longer the set-ups can make a join: at most two phases, before and after kubeadm."""
         commands = max((setup.command_count for setup in self.named.values()), default=0)
         commands += self.all.command_count if self.all else 0
         return timedelta(seconds=min(commands * self.timeout_seconds, 2 * MAX_PHASE_SECONDS))

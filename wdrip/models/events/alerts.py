@@ -165,8 +165,8 @@ class Alerts(BaseModel):
                 # The request for approval counts as the announcement, so the resolution is announced too.
                 alert.mark_announced(alert.announced or now)
             elif (due := self._due(alert, grace)) and due <= now:
-                repeats = alert.announced_reason == alert.problem.reason and not alert.worse_since
-                events.append(alert.to_event(now, reminder=repeats))
+                is_reminder = alert.announced_reason == alert.problem.reason and not alert.worse_since
+                events.append(alert.to_event(now, reminder=is_reminder))
                 alert.mark_announced(now)
         return events
 

@@ -34,12 +34,12 @@ class StoredMemory(Stored):
 
     def is_due(self, memory: Memory, at: datetime) -> bool:
         """True if the stored memory must be overwritten with `memory`, which was observed at `at`."""
-        members_current = memory.members_read == at
-        members_were_current = self.memory.members_read == self.at
+        read_members_now = memory.members_read == at
+        read_members_then = self.memory.members_read == self.at
         has_symptoms = bool(memory.first_seen)
-        # `wdrip status` compares the stored times to see whether the etcd members were read in the last
-        # pass. Write when they become current, but when they become stale only if something is wrong.
-        if members_current != members_were_current and (members_current or has_symptoms):
+        # `wdrip status` learns from the stored memory whether the last pass read the etcd members. So write
+        # when a pass reads them again. When one no longer does, write only if something is wrong.
+        if read_members_now != read_members_then and (read_members_now or has_symptoms):
             return True
         return at - self.at >= REWRITE_AFTER or _stable_part(memory) != _stable_part(self.memory)
 

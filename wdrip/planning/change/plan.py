@@ -156,6 +156,7 @@ def _list_upgrades(record: ClusterRecord, chain: Sequence[PackageEntry]) -> list
 
 
 def _summarize(differences: Sequence[Difference], stages: Sequence[ChangeStage]) -> str:
+    """Return the plan's title. For an upgrade, also name the fields whose effect differs from its own."""
     if not differences:
         return "Complete the last change" if stages else "Nothing to change"
     first = differences[0]

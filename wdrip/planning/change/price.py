@@ -92,6 +92,7 @@ def plan_fleet(
     fleet = Fleet(subscriptions=sum(machine.subscribed_until is not None for machine in machines))
 
     def replacement(machine: MachineState, pool: NodePoolSpec) -> BilledMachine:
+        """Return the machine that the pool would buy in place of this one."""
         infra, zones = pool.infra, zones_for(pool, iaas.all_zones)
         zone = machine.zone_id if machine.zone_id in zones else zones[0]
         pool_memory = (memory.pools or {}).get(machine.node_pool, PoolMemory())
@@ -126,8 +127,8 @@ def add_up(
 
     network: by a name for users; None for a part without a price. No change adds or removes such a part.
     """
-    known = [quote for quote in network.values() if quote]
-    currencies = {quote.currency for quote in (*quotes.values(), *known)}
+    network_quotes = [quote for quote in network.values() if quote]
+    currencies = {quote.currency for quote in (*quotes.values(), *network_quotes)}
     if len(currencies) != 1:
         return unknown_price(
             "the cloud quotes several currencies" if currencies else "the cloud quotes no prices"
@@ -135,7 +136,7 @@ def add_up(
 
     def total(machines: Counter[BilledMachine]) -> float:
         amounts = [quotes[kind].amount * count for kind, count in machines.items()]
-        return float(round(sum([*amounts, *(quote.amount for quote in known)], Decimal()), 3))
+        return float(round(sum([*amounts, *(quote.amount for quote in network_quotes)], Decimal()), 3))
 
     notes = tuple(_list_notes(fleet, [name for name, quote in network.items() if quote is None]))
     return HourlyPrice(currencies.pop(), total(fleet.present), total(fleet.desired), notes)
@@ -158,5 +159,6 @@ def _list_notes(fleet: Fleet, unquoted: Sequence[str]) -> Iterator[str]:
 
 
 def _list_disks(disks: Iterable[Disk]) -> tuple[BilledDisk, ...]:
+    """Return the system disk, which comes first, and then the data disks in a comparable order."""
     system, *data = (BilledDisk.of(disk.type, disk.gigabytes, disk.performance_level) for disk in disks)
     return system, *sorted(data)

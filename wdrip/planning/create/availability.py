@@ -52,7 +52,6 @@ class ImageOffer(Protocol):
 
 
 def require_region(config: ClusterConfig, provider_region: str) -> None:
-    """Raise InvalidInput unless the cluster is requested in the provider's own region."""
     if config.iaas.region != provider_region:
         raise InvalidInput(
             "iaas.region",
@@ -131,7 +130,7 @@ def require_stock(config: ClusterConfig, stock: Mapping[str, bool]) -> list[str]
 
 
 def require_zone_has(service: str, zone: str, zones: Collection[str], usable: Collection[str]) -> None:
-    """Raise InvalidInput unless `zone` is among the service's `zones`. usable: the zones to suggest."""
+    """Raise InvalidInput unless `zone` is in the service's `zones`, if known. usable: zones to suggest."""
     if zones and zone not in zones:
         remedy = f"choose one of {abbreviate_list(sorted(usable or zones))}; {zone} can be in iaas.zones"
         raise InvalidInput("iaas.zoneid", f"{zone} has no {service}, which the first zone needs", remedy)

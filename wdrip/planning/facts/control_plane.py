@@ -164,7 +164,10 @@ class ControlPlane:
         return change is not None and change.is_active and change.ignores_nodes
 
     def why_held(self, machine: MachineState, *, planned: bool = False) -> str:
-        """Return why a subscription or local volumes keep wdrip from deleting the machine; else empty."""
+        """Return why a subscription or local volumes keep wdrip from deleting the machine; else empty.
+
+        planned: the machine would be replaced because it is outdated.
+        """
         return why_subscription_holds(machine) or self.why_data_held(machine, planned=planned)
 
     def has_cause_for_hold(self, machine: MachineState) -> bool:
@@ -205,7 +208,8 @@ class ControlPlane:
         return desired is not None and desired < min(len(self.masters), self.memory.masters_scaled_from)
 
     def is_removal_requested(self, master: Master) -> bool:
-        """True if a user asked for the master's removal, so that its local volumes may be deleted."""
+        """True if a user asked for the master's removal, so that its local volumes may be deleted: by
+        deleting its Node, by scaling down, or with a change that has `--ignore-preflight nodes`."""
         if self.was_node_deleted(master.machine) and not self.has_lost_master_nodes:
             return True
         return self.is_scaling_down or (self.change_ignores_nodes and master.id in self.outdated.ids)
@@ -217,7 +221,6 @@ class ControlPlane:
         return symptoms.since(self.memory, kind, subject)
 
     def has_symptom_for(self, kind: str, subject: str, duration: timedelta) -> bool:
-        """True if the subject has had the symptom for at least `duration`."""
         since = self.since(kind, subject)
         return since is not None and self.at - since >= duration
 
@@ -225,7 +228,8 @@ class ControlPlane:
         """Count the step's recent failures on the subject since its last success."""
         period = RECENT
         if step in retries.SETUP_STEPS:
-            # Otherwise a slow set-up's failures would expire before the last try. Two masters may take turns.
+            # Look further back, or the first failure of a slow node set-up would expire before the last try.
+            # The time is doubled because the attempts of two masters may alternate.
             period += 2 * MAX_TRIES * self.config.node_setup.extra_time
         return retries.count_failures(self.memory, subject, step, self.at, period)
 
@@ -291,7 +295,10 @@ class ControlPlane:
         return circuit_breakers.wait_to_confirm_gone(self._gone, self.at, pool)
 
     def throttled_until(self, group: str, size: int, besides: str = "") -> datetime | None:
-        """Return when the next machine of a group of this size may be replaced; None means now."""
+        """Return when the hourly limit allows the next replacement in a group of `size`; None means now.
+
+        besides: the id of a machine whose own replacement is not counted.
+        """
         # Outdated masters, e.g. those of a failed change, do not count towards the hourly limit.
         ignored = {besides, *self.outdated.ids}
         if group == MASTERS and self.config.node_setup.all:
@@ -305,7 +312,7 @@ class ControlPlane:
 
     @cached_property
     def masters_without_node(self) -> tuple[str, ...]:
-        """Instance ids of the masters that have lost their Nodes, or were restarted since that began."""
+        """Ids of the masters that lost their Nodes, or were restarted since the first of them did."""
         return self._find_affected(symptoms.NODE_MISSING)
 
     @property
@@ -315,7 +322,7 @@ class ControlPlane:
 
     @cached_property
     def unready_masters(self) -> tuple[str, ...]:
-        """Instance ids of the masters that are not Ready, or were restarted since that began."""
+        """Ids of the masters that are NotReady, or were restarted since the first of them became so."""
         return self._find_affected(symptoms.UNREADY)
 
     def _find_affected(self, kind: str) -> tuple[str, ...]:
@@ -401,8 +408,8 @@ class ControlPlane:
 
     @cached_property
     def to_replace(self) -> dict[str, str]:
-        """Why each master must be replaced, by instance id, oldest first. Empty if the Nodes or the etcd
-        members could not be read."""
+        """Why each master must be replaced, by instance id, oldest first; without those that the hourly limit
+        delays. Empty if the Nodes or the etcd members could not be read."""
         reasons = dict(self._faults)
         if not any(reasons.values()):
             reasons |= self._choose_planned_replacement(reasons.keys())
@@ -430,11 +437,12 @@ class ControlPlane:
         """Choose one working master to replace because it is outdated or due for maintenance, and return its
         instance id with the reason. The result is empty during healing or scaling."""
         surplus = len(self.masters) - (self.desired_masters or 0)
-        # Once a replacement has begun, unreadable volumes do not stop it: the drain reads them again.
-        to_check = (
+        # Skip masters with a subscription or local volumes. Unreadable volumes count only until the
+        # replacement is launched (surplus == 0), because the drain reads them again.
+        possibly_held = (
             master for master in self.masters if surplus == 0 or self.has_cause_for_hold(master.machine)
         )
-        candidates = set(candidates) - {master.id for master in to_check if self.why_master_held(master)}
+        candidates = set(candidates) - {master.id for master in possibly_held if self.why_master_held(master)}
         if surplus == 0 and len(self.serving_masters) == len(self.masters):
             events = system_events.find_due(self.memory, candidates, self.config.maintenance_windows, self.at)
         elif surplus == 1 and not self.unhealthy_masters:
@@ -454,11 +462,11 @@ class ControlPlane:
         return master.id in self.to_replace and not self._faults[master.id]
 
     def replaces_broken_master(self, new: Master | None = None) -> bool:
-        """True if a joining master, or else the next one to be launched, replaces a broken or lost one."""
+        """True if the master `new` (by default, the next to be launched) replaces a broken or lost one."""
         older = self.masters[: self.masters.index(new)] if new else self.masters
-        working = sum(not self._faults.get(master.id) for master in older)
-        # Only masters beyond the number that the cluster once had are a scale-up.
-        return working < self.memory.masters_reached
+        working_count = sum(not self._faults.get(master.id) for master in older)
+        # If fewer masters work than the cluster has had before, this is a replacement, not a scale-up.
+        return working_count < self.memory.masters_reached
 
     def is_replaced_as_outdated(self, master: Master) -> bool:
         """True if a change replaces the master although nothing is wrong with it."""
@@ -523,11 +531,11 @@ class ControlPlane:
         last = self.memory.last(
             master.id, StepKind.REMOVE_MEMBER, StepKind.JOIN_ETCD, StepKind.REPLACE_SYSTEM_DISK
         )
-        # A removal by healing has the group MASTERS. One by a scale-down has no group.
+        # Healing records its removals in the group MASTERS, which tells them from those of a scale-down.
         removed_for_disk = last is not None and last.step is StepKind.REMOVE_MEMBER and last.group == MASTERS
-        tried = self.recent_attempts(master.id, StepKind.REPLACE_SYSTEM_DISK)
-        needed = self.desired_masters is not None and len(self.masters) <= self.desired_masters
-        return removed_for_disk and not tried and needed and master.id not in self.outdated.failed
+        disk_attempts = self.recent_attempts(master.id, StepKind.REPLACE_SYSTEM_DISK)
+        is_needed = self.desired_masters is not None and len(self.masters) <= self.desired_masters
+        return removed_for_disk and not disk_attempts and is_needed and master.id not in self.outdated.failed
 
     def has_left_etcd(self, master: Master) -> bool:
         """True if the master was removed from etcd, so that its machine must be deleted or held.
@@ -540,9 +548,10 @@ class ControlPlane:
             master.id, StepKind.REMOVE_MEMBER, StepKind.REPLACE_SYSTEM_DISK, StepKind.JOIN_ETCD
         )
         if last is None:
+            # wdrip has no such attempt on record, so the master has left only if it had ever joined.
             return master.id in self.memory.joined
-        refused_disk = last.step is StepKind.REPLACE_SYSTEM_DISK and last.outcome is Outcome.FAILED
-        return last.step is StepKind.REMOVE_MEMBER or (refused_disk and bool(self.why_held(master.machine)))
+        disk_failed = last.step is StepKind.REPLACE_SYSTEM_DISK and last.outcome is Outcome.FAILED
+        return last.step is StepKind.REMOVE_MEMBER or (disk_failed and bool(self.why_held(master.machine)))
 
     def _needs_remediation(self, master: Master) -> bool:
         return not self.is_paused(master.id) and self._is_unhealthy_for_long(master)

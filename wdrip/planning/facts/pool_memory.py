@@ -39,8 +39,7 @@ def _pool_memory(
 ) -> PoolMemory:
     """Return a pool's updated memory. before: from the previous pass. machines: its current count."""
     limit = pool.spec.autoscaling.max if pool.spec.autoscaling else pool.desired
-    # `in_vain` lists the pending pods that a new machine did not help. It holds until the autoscaler decides
-    # again, or until the spec's digest (`shape`) changes.
+    # Remember the pending pods that a new machine did not help, but only while the spec is unchanged.
     unhelped_pods = before.in_vain if before and before.shape == pool.spec_digest else ()
     unready_since = (before.unready_since if before else None) or at
     return PoolMemory(
@@ -71,7 +70,7 @@ def _count_requested_removals(before: PoolMemory, limit: int, machines: int) -> 
     # If the limit is zero, a user has asked for the removal of every machine.
     if not surplus or not limit:
         return surplus
-    # An unknown count stays unknown until the limit is seen to fall.
+    # `ordered_removals` is the previous result. If it is unknown, it stays so until the limit is lowered.
     if before.size_limit is None or (before.ordered_removals is None and before.size_limit <= limit):
         return None
     removed = max(before.machines - machines, 0)
@@ -83,7 +82,8 @@ def _count_requested_removals(before: PoolMemory, limit: int, machines: int) -> 
 def _update_stall(
     before: Stall | None, pool: NodePoolState, observed: PoolObservation, at: datetime
 ) -> Stall | None:
-    """Return a stall if evicted pods missed their deadline. Clear it once they are Ready on other Nodes."""
+    """Return a stall, which stops the rollout, if evicted pods were not Ready by their deadline. Clear it
+    only if they may have had to wait for their machines' deletion, and are now Ready."""
     wait, evicted = observed.workload_wait, pool.evicted
     if evicted is None:
         return before

@@ -36,6 +36,7 @@ _MAX_REPORTED = 5
 
 
 def must_read_events(memory: Memory, at: datetime) -> bool:
+    """True if it is time to read ECS's maintenance events again, or the clock has gone backwards."""
     last = memory.system_events
     if last is None or last.read > at:
         return True
@@ -63,7 +64,8 @@ def find_near(memory: Memory, instance_ids: Collection[str], at: datetime) -> li
 def find_due(
     memory: Memory, instance_ids: Collection[str], windows: Sequence[MaintenanceWindow], at: datetime
 ) -> list[SystemEvent]:
-    """Return the events for which a replacement may begin now, the earliest first."""
+    """Return the maintenance events whose machines may be replaced now, the earliest first. Outside the
+    maintenance windows, these are only the urgent ones."""
     if memory.system_events is None or memory.system_events.error:
         return []
     lead = URGENT_WITHIN if closed_until(windows, at) else REPLACE_WITHIN

@@ -46,24 +46,24 @@ def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause 
     """
     at = observation.at
     machines = _find_paused_machines(memory, observation)
-    ended = set(memory.paused_machines) - set(machines)
+    resumed_now = set(memory.paused_machines) - set(machines)
     if memory.pause is not None and pause is None:
         # The empty subject stands for the whole cluster.
-        ended.add("")
+        resumed_now.add("")
     # During an outage, keep the timers of missing machines: the offered recovery depends on them.
-    kinds = _TIMED_SYMPTOMS | (set() if symptoms.since(memory, symptoms.API_DOWN) else {symptoms.GONE})
+    timed_kinds = _TIMED_SYMPTOMS | (set() if symptoms.since(memory, symptoms.API_DOWN) else {symptoms.GONE})
 
     def restart(key: str, since: datetime) -> datetime:
         """Restart a symptom's timer if the pause of its machine, or of the cluster (""), just ended."""
         kind, _, subject = key.partition("/")
-        return at if kind in kinds and ended & {"", subject} else since
+        return at if kind in timed_kinds and ("" in resumed_now or subject in resumed_now) else since
 
     recent = {subject: since for subject, since in memory.resumed.items() if at - RECENT < since <= at}
     return memory.model_copy(
         update={
             "pause": pause,
             "paused_machines": machines,
-            "resumed": recent | dict.fromkeys(sorted(ended), at),
+            "resumed": recent | dict.fromkeys(sorted(resumed_now), at),
             "first_seen": {key: restart(key, since) for key, since in memory.first_seen.items()},
         }
     )

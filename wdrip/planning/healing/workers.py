@@ -79,12 +79,12 @@ class _CircuitBreakers:
 
     @cached_property
     def not_ready(self) -> dict[str, str]:
-        """By pool, why too many NotReady or missing Nodes trip the circuit breaker."""
+        """The message of each pool whose circuit breaker is tripped by NotReady or missing Nodes."""
         return self._find_tripped({symptoms.UNREADY, symptoms.NODE_MISSING})
 
     @cached_property
     def node_missing(self) -> dict[str, str]:
-        """By pool, why missing Nodes alone trip the breaker.
+        """The message of each pool whose circuit breaker is tripped by missing Nodes alone.
 
         NotReady Nodes do not count, so that a user can delete one of many to have its machine replaced.
         """
@@ -92,7 +92,7 @@ class _CircuitBreakers:
 
     @cached_property
     def stopped(self) -> dict[str, str]:
-        """Like `not_ready`, but also counts stopped machines. It blocks only the replacement of those."""
+        """Like `not_ready`, but stopped machines count too. It only blocks replacing a stopped machine."""
         return self._find_tripped({symptoms.UNREADY, symptoms.NODE_MISSING, symptoms.STOPPED})
 
     def _find_tripped(self, kinds: Collection[str]) -> dict[str, str]:
@@ -183,7 +183,7 @@ class _PoolHealer:
         return self._act_with_backoff(machine, StepKind.START_MACHINE, f"{subject} was stopped")
 
     def _handle_missing_node(self, machine: MachineState) -> Act | Wait | None:
-        """Replace a machine whose Node was deleted, or restart its kubelet if a user is not the cause."""
+        """Replace the machine if a user deleted its Node. If the Node was lost, restart the kubelet."""
         subject, now = machine.instance_id, self.plane.at
         since = self.plane.since(symptoms.NODE_MISSING, subject)
         if since is None:
@@ -192,7 +192,7 @@ class _PoolHealer:
         if now - since < CONFIRM_AFTER:
             return Wait(message=f"the Node of {subject} does not exist", until=since + CONFIRM_AFTER)
         if tripped := self.breakers.node_missing.get(self.name):
-            # Many missing Nodes mean that etcd was restored from an older snapshot. Kubelets register again.
+            # Many missing Nodes suggest that etcd was restored. A restarted kubelet registers its Node.
             if not self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), now - RECENT):
                 return self._act(StepKind.RESTART_SERVICES, machine, f"{subject} has no Node; {tripped}")
             return self._wait_for_breaker(tripped)
@@ -219,15 +219,16 @@ class _PoolHealer:
         subject, now = machine.instance_id, self.plane.at
         if self._has_new_disk(subject):
             return self._act_with_backoff(machine, StepKind.JOIN_WORKER, f"{subject} has a new disk")
-        joined = self.plane.memory.last(subject, StepKind.JOIN_WORKER)
+        join = self.plane.memory.last(subject, StepKind.JOIN_WORKER)
         since = self.plane.since(symptoms.UNREADY, subject) or now
-        if joined is not None and now - joined.finished < JOIN_GRACE and joined.outcome is Outcome.DONE:
-            return Wait(message=f"{node.name} has just joined", until=joined.finished + JOIN_GRACE)
+        if join is not None and now - join.finished < JOIN_GRACE and join.outcome is Outcome.DONE:
+            return Wait(message=f"{node.name} has just joined", until=join.finished + JOIN_GRACE)
         if now - since < UNHEALTHY_AFTER:
             return Wait(message=f"{node.name} is not Ready", until=since + UNHEALTHY_AFTER)
         return self._remediate(machine, node)
 
     def _remediate(self, machine: MachineState, node: NodeState) -> Act | Wait:
+        """Return the next remediation of a NotReady Node, or wait for its time or a circuit breaker."""
         subject, now = machine.instance_id, self.plane.at
         remediation = next_remediation(self.plane.memory, subject, now)
         step = remediation.step

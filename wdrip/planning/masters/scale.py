@@ -38,7 +38,8 @@ def plan_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
     Unfinished work is completed before anything new begins, so `spec.replicas` may change at any time: it
     applies from the next step.
     """
-    # Send every held machine through the gate, which reports it whichever step is chosen.
+    # `gate` turns a step that may not run now into a wait. It also reports the masters that are held for
+    # local volumes or a subscription, so it must see them whichever step is chosen.
     held = [gate(guard_step(plane, step)) for step in plan_held(plane)]
     if (wait := _check_preconditions(plane)) is not None:
         return wait
@@ -59,8 +60,8 @@ def _plan(plane: ControlPlane) -> Iterator[Act | Wait | None]:
         return
     change = _remove_master(plane) or _continue_joins(plane) or _check_new_master(plane)
     yield change
-    # During a scale-down, the master being removed still counts as remaining, and must not be put back. The
-    # exception is a removal that waits for another master to get behind the load balancer.
+    # Stop here during a scale-down, or the master being removed would be uncordoned and added to the load
+    # balancer again. But continue if it is the last backend: its removal then waits for another to be added.
     is_last_backend = isinstance(change, Wait) and change.reason_code == Reason.LAST_BACKEND
     if change is None or _count_missing(plane) >= 0 or is_last_backend:
         yield _uncordon(plane)
@@ -113,6 +114,7 @@ def _delete_former_master(plane: ControlPlane) -> Act | Wait | None:
             continue
         if plane.has_left_etcd(master) and not plane.awaits_new_disk(master):
             why = plane.to_replace.get(master.id)
+            # Only a replacement gets the group MASTERS, which counts towards healing's hourly limit.
             return plan_leave(plane, master, why or f"{master.id} has left etcd", MASTERS if why else "")
     return None
 
@@ -134,7 +136,8 @@ def _remove_master(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _wait_for_paused_surplus(plane: ControlPlane) -> Wait | None:
-    """Return a wait if a surplus master that never served is paused, so that no serving master is removed."""
+    """Return a wait if an outdated or unchecked master outside the load balancer has a paused Node. It is the
+    one to remove, and without the wait a serving master would be removed in its place."""
     outdated_or_unchecked = plane.outdated.ids | plane.outdated.unchecked
     for master in plane.masters:
         if plane.is_paused(master.id) and master.id in outdated_or_unchecked and not master.is_backend:
@@ -151,6 +154,7 @@ def _choose_surplus_master(plane: ControlPlane) -> Master:
     zones = Counter(master.machine.zone_id for master in plane.remaining_masters)
 
     def rank(master: Master) -> tuple[float | str, ...]:
+        """Return the sort key. The master with the lowest is removed, and False is lower than True."""
         return (
             plane.is_paused(master.id),
             master.is_voter,
@@ -171,9 +175,9 @@ def _choose_surplus_master(plane: ControlPlane) -> Master:
 
 
 def _is_needed_by_workloads(plane: ControlPlane, master: Master) -> bool:
-    """True if removing another surplus master is preferable, because this one is held or failed to drain.
+    """True if the master should stay because it has local volumes or a subscription, or failed to drain.
 
-    A master is held for local volumes or a subscription. In a scale-down, only a hold counts.
+    A failed drain does not count in a scale-down. In a replacement, the newest master is never needed.
     """
     if plane.is_scaling_down:
         return bool(plane.why_held(master.machine))
@@ -198,10 +202,10 @@ def _continue_joins(plane: ControlPlane) -> Act | Wait | None:
         if master not in plane.healthy_masters and master.machine.is_confirmed
     ]
     joining.sort(key=lambda master: (master.is_voter, master.member is None))
-    steps = [plan_join(plane, master) for master in joining]
-    acts = [step for step in steps if isinstance(step, Act)]
+    decisions = [plan_join(plane, master) for master in joining]
+    acts = [step for step in decisions if isinstance(step, Act)]
     if not acts:
-        return next((step for step in steps if step is not None), None)
+        return next((step for step in decisions if step is not None), None)
     return _combine_joins(acts) if acts[0].step is StepKind.JOIN_CONTROL_PLANE else acts[0]
 
 
@@ -214,7 +218,6 @@ def _check_new_master(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _combine_joins(acts: Sequence[Act]) -> Act:
-    """Combine the JoinControlPlane steps of several masters into one."""
     return Act(
         step=StepKind.JOIN_CONTROL_PLANE,
         target=Target(
@@ -226,20 +229,20 @@ def _combine_joins(acts: Sequence[Act]) -> Act:
 
 
 def _uncordon(plane: ControlPlane, besides: Master | None = None) -> Act | Wait | None:
-    """Uncordon the masters that were drained but are not being removed."""
+    """Return a step that uncordons a healthy master that was drained but stays, other than `besides`."""
     wait: Wait | None = None
     for master in plane.remaining_masters:
         cordoned = master is not besides and master.node is not None and master.node.unschedulable
         if master not in plane.healthy_masters or not cordoned or not plane.is_left_cordoned(master.id):
             continue
-        until = plane.pause_until(master.id, StepKind.UNCORDON)
+        retry_at = plane.pause_until(master.id, StepKind.UNCORDON)
         last = plane.memory.last(master.id, StepKind.UNCORDON)
-        if until is None or last is None:
+        if retry_at is None or last is None:
             return Act(
                 step=StepKind.UNCORDON, target=master.target, reason=f"{master.id} is healthy and stays"
             )
         message = last.describe_failure(f"{master.id} is still cordoned: ")
-        wait = wait or Wait(message=message, until=until, reason_code=Reason.STEP_FAILED)
+        wait = wait or Wait(message=message, until=retry_at, reason_code=Reason.STEP_FAILED)
     return wait
 
 
@@ -264,7 +267,7 @@ def _update_backends(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _eligible_backends(plane: ControlPlane) -> list[Master]:
-    """Return the healthy masters for the load balancer. Use unchecked masters only as a last resort."""
+    """Return the healthy masters, without new ones that await CheckMaster, unless no other can serve."""
     healthy = [master for master in plane.remaining_masters if master in plane.healthy_masters]
     checked = [master for master in healthy if master.id not in plane.outdated.unchecked]
     return checked if checked or plane.serving_masters else healthy
@@ -291,15 +294,15 @@ def _launch_masters(plane: ControlPlane) -> Act | Wait | None:
             reason_code=Reason.THROTTLED,
         )
     zones = plane.config.iaas.all_zones
-    pauses = {zone: plane.pause_until(zone, StepKind.LAUNCH_MASTER) for zone in zones}
-    usable = [zone for zone in zones if pauses[zone] is None]
+    retry_at = {zone: plane.pause_until(zone, StepKind.LAUNCH_MASTER) for zone in zones}
+    usable = [zone for zone in zones if retry_at[zone] is None]
     if not usable:
         last = [attempt for zone in zones if (attempt := plane.memory.last(zone, StepKind.LAUNCH_MASTER))]
         why = "; ".join(f"{attempt.subject}: {attempt.detail or 'no reason given'}" for attempt in last)
         over_quota = any(attempt.over_quota for attempt in last)
         return Wait(
             message=f"no zone could provide a machine: {why}",
-            until=min(until for until in pauses.values() if until is not None),
+            until=min(until for until in retry_at.values() if until is not None),
             reason_code=Reason.QUOTA_EXCEEDED if over_quota else Reason.LAUNCH_FAILED,
         )
     chosen = _choose_zones(plane, usable, min(missing, MAX_PARALLEL_JOINS))
@@ -369,6 +372,7 @@ def _choose_zones(plane: ControlPlane, zones: Sequence[str], count: int) -> list
 
 
 def _wait_for_paused(plane: ControlPlane) -> Wait | None:
+    """Return a wait if a change cannot replace an outdated master because its Node is paused."""
     held = plane.outdated.choose(plane.memory.paused_machines)
     return wait_for_annotation(f"the replacement of the outdated master {held.id} is held") if held else None
 

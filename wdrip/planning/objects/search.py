@@ -103,6 +103,7 @@ def describe_omission(selection: Selection, backup: BackupFacts, resource: str, 
     return (
         describe_controller(resource, item)
         or describe_exclusion(resource, item, is_named=selection.is_named(resource, item))
+        # An object that would run again when created is restored only if the user named its kind.
         or ("" if resource in selection.resources else rule_for(resource).describe_rerun_risk(item, backup))
     )
 
@@ -118,17 +119,18 @@ def describe_missing_objects(selection: Selection, scan: BackupScan, unreadable:
     """Return why a backup does not have the selected objects; empty if it has them."""
     if problem := describe_missing_namespace(selection.namespace, scan.namespaces):
         return problem
-    if lost := sorted(selection.resources & unreadable.keys()):
-        return f"{lost[0]} cannot be read: {unreadable[lost[0]]}"
+    if unreadable_resources := sorted(selection.resources & unreadable.keys()):
+        return f"{unreadable_resources[0]} cannot be read: {unreadable[unreadable_resources[0]]}"
     if missing := sorted("/".join(named) for named in selection.named - scan.present):
         return f"there is no {abbreviate_list(missing)}"
-    # A namespace that was deleted and created again is empty in the newer backups.
+    # A Namespace alone counts only if it was selected by name or kind: one that was deleted and created again
+    # is empty in the newer backups, so the search must continue with older ones.
     if scan.has_content or scan.present or (scan.restorable and selection.resources):
         return ""
     if scan.withheld:
         return "all matching objects are restored only when named"
-    is_explained = scan.excluded and (selection.resources or selection.selector.requirements)
-    return "nothing is selected" + (f" that can be restored ({scan.excluded})" if is_explained else "")
+    show_reason = scan.excluded and (selection.resources or selection.selector.requirements)
+    return "nothing is selected" + (f" that can be restored ({scan.excluded})" if show_reason else "")
 
 
 def describe_missing_namespace(namespace: str, namespaces: Mapping[str, bool]) -> str:

@@ -28,10 +28,10 @@ class PoolContext:
 
     @property
     def limits(self) -> tuple[int, int]:
-        """Return maxSurge and maxUnavailable. If launches fail or are refused, none may be unavailable.
+        """Return maxSurge and maxUnavailable. While no machine can be launched, maxUnavailable is 0.
 
-        A new machine must then work before the next drain. The pool's size alone does not ensure that,
-        because the autoscaler lowers a size that it cannot reach.
+        That stops the drains until a new machine works. Otherwise they could continue, because the autoscaler
+        lowers a size that it cannot reach, and then no machine seems to be missing.
         """
         surge, unavailable = (self.pool.spec.strategy or Strategy()).limits(self.pool.desired)
         return (max(surge, 1), 0) if self.rollout.launch_failed or self.refusal else (surge, unavailable)

@@ -70,11 +70,11 @@ class RecoverySource:
 def resolve_source(
     request: RecoverRequest, target: ClusterKey, index: BackupIndex, uid: str, key_id: str
 ) -> RecoverySource:
-    """Determine which cluster the request refers to.
+    """Return the cluster whose backup is restored: the one that `--from` names, or else the target.
 
-    uid: that of the cluster that now has the source's name; empty if unknown. Only a request with both
-    `--from` and `--backup` can select an earlier cluster with that name. Raises InvalidInput if `--from`
-    names the target itself.
+    uid: that of the cluster that now has the source's name; empty if unknown. `earlier` in the result means a
+    deleted cluster whose name is in use again, which only `--from` with `--backup` can select. Raises
+    InvalidInput if `--from` names the target itself.
     """
     if not request.source:
         return RecoverySource(target.name, uid, key_id)
@@ -124,12 +124,12 @@ def plan_recovery(
     if chosen is None:
         raise _no_backup_error(source, target, index, rejections)
     in_place = source.name == target.name and not source.earlier
-    # A user who chooses an older backup knows that the newer ones are good.
-    known_good = {entry.date for entry in usable} if date else ()
-    unused = [
+    # Report the newer backups that are skipped, except the good ones if the user chose an older backup.
+    not_reported = {entry.date for entry in usable} if date else ()
+    skipped_newer = [
         other
         for other in sorted([*rejections, *index.not_understood], reverse=True)
-        if other > chosen.date and other not in known_good
+        if other > chosen.date and other not in not_reported
     ]
     return RecoveryPlan(
         target=target.name,
@@ -137,7 +137,7 @@ def plan_recovery(
         earlier=source.earlier,
         backup=chosen,
         fallbacks=tuple(entry.date for entry in usable if entry.date < chosen.date)[:MAX_LISTED_BACKUPS],
-        refused=_describe_unused(unused, rejections),
+        refused=_describe_unused(skipped_newer, rejections),
         loss=describe_loss(chosen, now, last_revision),
         wanted_masters=target.masters,
         only_while_lost=only_while_lost,
@@ -172,7 +172,8 @@ def describe_unusable(
 def _describe_unreadable_version(entry: BackupEntry, source: RecoverySource, target: RecoveryTarget) -> str:
     """Return why the target's versions cannot read the backup; empty if they can."""
     runs = f"and {target.name}'s machines run {target.kubernetes_version}"
-    # Only a changed cluster's own backups may be of another minor version of Kubernetes.
+    # Another minor version is accepted only for the target's own backups, and only if it may have been
+    # upgraded. `target.upgrade` has the versions before and after that upgrade, and both have a package.
     may_differ = target.was_changed and source.name == target.name and not source.earlier
     has_package = may_differ and Minors.of_backup(entry) in target.upgrade
     same_minor = minor(entry.kubernetes_version) == minor(target.kubernetes_version)
@@ -280,6 +281,7 @@ def with_deltas(
         return plan
     if point.warning:
         plan = plan.model_copy(update={"refused": (point.warning, *plan.refused)})
+    # There is nothing to add if no delta is replayed, and the user asked for no particular time.
     if point.revision == plan.backup.revision and plan.at is None:
         return plan
     return plan.with_point(point).model_copy(update={"loss": describe_loss(point, now, last_revision)})
@@ -331,17 +333,17 @@ def _require_usable(
 ) -> BackupEntry:
     """Return the backup with that date. It may be unverified, because a recovery verifies it first."""
     entry = index.find_entry(date)
-    missing = _NOT_UNDERSTOOD if date in index.not_understood else f"{source.name} has no such backup"
-    problem = rejections[date] if entry is not None else missing
+    why_missing = _NOT_UNDERSTOOD if date in index.not_understood else f"{source.name} has no such backup"
+    problem = rejections[date] if entry is not None else why_missing
     if entry is not None and not problem:
         return entry
     if entry is not None and source.uid and entry.cluster_uid != source.uid:
         raise InvalidInput("--backup", f"{date}: {problem}", f"to restore that backup, add -f {source.name}")
     older = next((other for other in usable if other.date < date), None)
-    offered = older or next(iter(usable), None)
+    suggested = older or next(iter(usable), None)
     remedy = (
-        f"the next good backup is {offered.date} ({offered.quality} verified): --backup {offered.date}"
-        if offered
+        f"the next good backup is {suggested.date} ({suggested.quality} verified): --backup {suggested.date}"
+        if suggested
         else "the cluster has no good backup; see `wdrip get -r backup`"
     )
     raise InvalidInput("--backup", f"{date}: {problem}", remedy)
@@ -366,6 +368,7 @@ def _why_unused(date: str, rejections: Mapping[str, str]) -> str:
 def _no_backup_error(
     source: RecoverySource, target: RecoveryTarget, index: BackupIndex, rejections: dict[str, str]
 ) -> PermanentError:
+    """Return the error for having no usable backup. Raises InvalidInput if `--from` has no backups."""
     if not index.entries and not index.not_understood:
         if source.name != target.name:
             raise InvalidInput(

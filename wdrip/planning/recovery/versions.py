@@ -29,10 +29,11 @@ def without_rollout(record: ClusterRecord) -> ClusterRecord:
     rollback, change = record.way_back, record.change
     previous = change.previous if change else None
     if previous and rollback:
-        workers = record.worker_software or record.software
-        steps = (previous.software, record.software), (previous.worker_software, workers)
+        worker_package = record.worker_software or record.software
+        package_changes = (previous.software, record.software), (previous.worker_software, worker_package)
         upgraded = rollback.new.software
-        is_rolling_back = any(before == upgraded and after != upgraded for before, after in steps)
+        # In a rollback, the masters or the worker nodes move away from the last upgrade's package.
+        is_rolling_back = any(before == upgraded and after != upgraded for before, after in package_changes)
         if is_rolling_back:
             return record
     return record.with_template(previous)
@@ -60,18 +61,18 @@ def choose_in_place(
     base, rollback = without_rollout(record), record.way_back
     if rollback is None or base.software is None:
         return base
-    of_backup = Minors.of_backup(backup)
+    backup_minors = Minors.of_backup(backup)
     old, new = Minors.of_package(rollback.old.software), Minors.of_package(rollback.new.software)
-    if old == new or of_backup not in (old, new):
+    if old == new or backup_minors not in (old, new):
         return base
     release = (
-        rollback.old if of_backup == old and are_workers_old(record, rollback, machines) else rollback.new
+        rollback.old if backup_minors == old and are_workers_old(record, rollback, machines) else rollback.new
     )
     if release.software == base.software:
         return base
-    workers = base.worker_software or base.software
+    worker_package = base.worker_software or base.software
     return base.with_template(
-        template_of(base, rollback, release).model_copy(update={"worker_software": workers})
+        template_of(base, rollback, release).model_copy(update={"worker_software": worker_package})
     )
 
 
@@ -91,16 +92,16 @@ def plan_settings(
 ) -> RecoveredSettings:
     """Return the recovered cluster's settings, and the stages that its data still needs.
 
-    chosen: the record with the recovery's package.
-    has_key: see `was_encrypting`.
-    packages: see `merge_settings`.
+    record, chosen, at_backup: the current record, the one with the recovery's package, and the backup's.
+    has_key: the backup has a key for encrypting Secrets at rest.
+    packages: the names of the add-on packages in the bucket.
     """
     source = _choose_settings_source(chosen, at_backup)
     settings = merge_settings(
         chosen, source, encrypted=was_encrypting(at_backup, has_key=has_key), packages=packages
     )
     encrypts = settings.kubernetes.encrypt_secrets
-    # Some Secrets are encrypted if the change had reached its second phase.
+    # An unfinished change may have encrypted some Secrets, so the API server must be able to read them.
     template = _plan_template(record, chosen, source, reads_encrypted=has_key and not encrypts)
     settings = settings.model_copy(update={"template": template})
     written = _find_written_template(settings.applied_to(record), at_backup)
@@ -113,7 +114,7 @@ def plan_settings(
 def was_encrypting(at_backup: ClusterRecord, *, has_key: bool) -> bool:
     """True if the backup's cluster encrypted its Secrets. has_key: the backup has a key for that.
 
-    A change adds the key first, and may stop before it is used.
+    After a change, the key alone is no proof: a change adds it first, and may stop before it is used.
     """
     was_changed = at_backup.change is not None or at_backup.transition is not None
     return has_key and (at_backup.config.kubernetes.encrypt_secrets or not was_changed)
@@ -123,15 +124,15 @@ def list_version_differences(
     record: ClusterRecord, chosen: ClusterRecord, backup: BackupEntry
 ) -> tuple[Difference, ...]:
     """List the versions in which the backup and the cluster differ, and which of the two applies."""
-    now, result = record.actual or record.asked, chosen.actual or chosen.asked
+    now, after = record.actual or record.asked, chosen.actual or chosen.asked
     rows = (
-        ("kubernetes.version", backup.kubernetes_version, now.kubernetes, result.kubernetes),
-        ("etcd.version", backup.etcd_version, now.etcd, result.etcd),
+        ("kubernetes.version", backup.kubernetes_version, now.kubernetes, after.kubernetes),
+        ("etcd.version", backup.etcd_version, now.etcd, after.etcd),
     )
-    plain = ((name, *(version.removeprefix("v") for version in versions)) for name, *versions in rows)
+    stripped = ((name, *(version.removeprefix("v") for version in versions)) for name, *versions in rows)
     return tuple(
         Difference(setting=name, at_backup=at_backup, now=present, from_backup=recovered != present)
-        for name, at_backup, present, recovered in plain
+        for name, at_backup, present, recovered in stripped
         if at_backup != present
     )
 
@@ -150,21 +151,21 @@ def _plan_template(
 ) -> Template | None:
     """Return the template for the recovered cluster's machines; None if the record already has it.
 
-    Tokens of the issuers that the backup accepted stay valid.
+    It is `chosen`'s template, and also accepts the token issuers of `source`, the backup's record.
     """
     issuers = source.transition.accepted_issuers if source.transition else []
     transition = Transition(reads_encrypted=reads_encrypted, accepted_issuers=issuers)
     template = chosen.template.model_copy(update={"transition": transition})
-    # A running change may write the record once more before the recovery begins.
+    # A running change may alter the record before the recovery begins, so then always return the template.
     is_changing = record.change is not None and record.change.is_active
     return template if is_changing or template != record.template else None
 
 
 def _find_written_template(recovered: ClusterRecord, at_backup: ClusterRecord) -> Template | None:
-    """Return a template with the kubelet settings that the restored ConfigMap kubelet-config may contain.
+    """Return the recovered template, but with the kubelet settings that the backup's ConfigMap may have.
 
-    Returns None if they match the recovered cluster's settings. They can differ because a change writes that
-    ConfigMap before it replaces any master.
+    A change writes the ConfigMap kubelet-config before it replaces any master, so the settings of any stage
+    that had begun may be in it. The newest that differ from `recovered` are used; None if none differ.
     """
     change = at_backup.change
     begun = [stage.template for stage in change.stages[: change.index + 1]] if change else []
@@ -183,16 +184,16 @@ def _list_pending_stages(
 ) -> tuple[ChangeStage, ...]:
     """Return the cluster-wide stages of a change that had not run yet when the backup was taken."""
     pending = at_backup.change.remaining if at_backup.change else []
-    rollback = at_backup.way_back
-    is_older = minor(at_backup.kubernetes_version) < minor(chosen.kubernetes_version)
+    last_upgrade = at_backup.way_back
+    predates_upgrade = minor(at_backup.kubernetes_version) < minor(chosen.kubernetes_version)
     # The masters had been upgraded, but the worker nodes and the add-ons had not.
-    is_unfinished = (
-        rollback is not None
-        and at_backup.software == rollback.new.software
+    is_mid_upgrade = (
+        last_upgrade is not None
+        and at_backup.software == last_upgrade.new.software
         and at_backup.worker_software is not None
         and any(stage.kind is StageKind.UPDATE_ADDONS for stage in pending)
     )
-    is_before_encryption = chosen.change is not None and not at_backup.config.kubernetes.encrypt_secrets
-    has_plain_secrets = is_before_encryption or any(stage.kind is REWRITE_SECRETS.kind for stage in pending)
-    stages = _FINISH if is_older or is_unfinished else ()
+    predates_encryption = chosen.change is not None and not at_backup.config.kubernetes.encrypt_secrets
+    has_plain_secrets = predates_encryption or any(stage.kind is REWRITE_SECRETS.kind for stage in pending)
+    stages = _FINISH if predates_upgrade or is_mid_upgrade else ()
     return (*stages, REWRITE_SECRETS) if encrypted and has_plain_secrets else stages

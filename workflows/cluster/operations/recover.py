@@ -95,8 +95,8 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         )
         unwritten_before = self.state.unwritten
         if Stage.WRITE_SIZES in plan.steps:
-            # The backup may have older MasterSet and NodePool sizes. Mark the current ones as not written
-            # in advance, because a terminated child cannot report that it did not write them.
+            # The child overwrites the restored MasterSet and NodePool sizes with the current ones. Mark that
+            # as pending now, because a terminated child could not report that it has not done it.
             self.state.unwritten = task.sizes
         try:
             result: RecoveryResult = await wait_for_completion(
@@ -116,24 +116,24 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
 
     async def _on_success(self, started: datetime, result: RecoveryResult, attempt_id: str) -> None:
         """Store the recovered cluster and the work that remains, and return to the phase Running."""
-        plan, state = self._offer.plan, self.state.reconcile
-        pending_scale, notes = state.scale, result.notes
-        state.reset_after_recovery(in_place=plan.in_place)
+        plan, reconcile = self._offer.plan, self.state.reconcile
+        pending_scale, notes = reconcile.scale, result.notes
+        reconcile.reset_after_recovery(in_place=plan.in_place)
         if plan.in_place and Stage.WRITE_SIZES in plan.steps:
-            state.scale = pending_scale
+            reconcile.scale = pending_scale
         elif pending_scale is not None:
             # That request was not made for the restored cluster.
             notes = (
                 *notes,
                 f"{pending_scale.target} masters were requested before the recovery: request them again",
             )
-        state.addons = result.addons or addons_unknown("the check timed out")
+        reconcile.addons = result.addons or addons_unknown("the check timed out")
         if result.unfinished is not None:
-            state.unfinished = result.unfinished
+            reconcile.unfinished = result.unfinished
             titles = ", ".join(STAGE_SPECS[stage].title for stage in result.unfinished.stages)
-            state.addons = recovery_unfinished(titles) if state.addons.ok else state.addons
+            reconcile.addons = recovery_unfinished(titles) if reconcile.addons.ok else reconcile.addons
         self.state.unwritten = result.unwritten
-        # The follow-up backup is due even if no old machine is left.
+        # Retiring the old machines also takes a backup, so schedule it even if there are none.
         if result.old or workflow.patched("back-up-after-every-recovery"):
             self.state.retiring = MachinesToRetire(
                 attempt_id=attempt_id, instance_ids=result.old, automatic=self._is_automatic
@@ -165,7 +165,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
             summary = f"bring the data of backup {plan.backup.date} up to date"
             start_change(cluster, summary, plan.settings.follow_up, self._offer.approved_by)
             if plan.settings.written and (change := cluster.record.change):
-                # WriteConfig writes only the fields that differ from the origin.
+                # WriteConfig writes only what differs from `origin`, so set that to the restored settings.
                 cluster.update_record(change=change.model_copy(update={"origin": plan.settings.written}))
 
     async def _on_failure(self, started: datetime, error: FailureError) -> None:
@@ -177,10 +177,10 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
             # The advice comes first, because a long message is truncated in the middle.
             failure = f"{await self._offers.offer_next_backup(self._offer)}; {failure}"
         if failure_type(error) in _ROLLED_BACK:
-            # If the quorum is still lost, offer again at once, and restart the policy's waiting time.
+            # If the quorum is still lost, offer again at once. The delay of automatic recovery restarts.
             self.state.lost_since = self._offers.next_automatic_offer = None
             if self._is_automatic:
-                # A recovery that was rolled back does not count as the policy's last one.
+                # Forget this automatic recovery, so that it does not prevent the next one.
                 self.state.recovered_by_itself = None
         await self._save_phase(Phase.RUNNING, "Record that the recovery failed")
         self.state.fail(failure, Phase.RUNNING)

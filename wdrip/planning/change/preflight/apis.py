@@ -69,7 +69,7 @@ def check_requests(servers: Sequence[ServerMetrics], version: str, now: datetime
 
 
 def check_alpha_objects(objects: Mapping[ApiResource, Sequence[str]], version: str) -> Iterator[Finding]:
-    """Report objects stored in an alpha API. objects: their names, by alpha-only built-in resource."""
+    """Report objects stored in an alpha API. objects: their names, for each resource with no other API."""
     for resource, object_names in objects.items():
         if not object_names:
             continue

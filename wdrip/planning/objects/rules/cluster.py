@@ -96,7 +96,8 @@ def warn_of_lost_bindings(draft: Draft, account: str, context: Context) -> None:
 
     They are restored only if selected, because they may have been revoked on purpose.
     """
-    for ref in context.backup.cluster_bindings.get((kinds.key_of(draft.item)[0], account), ()):
+    namespace_at_backup, _ = kinds.key_of(draft.item)
+    for ref in context.backup.cluster_bindings.get((namespace_at_backup, account), ()):
         live = context.cluster.related.get(ref)
         binding = f"clusterrolebinding/{ref.name}"
         if context.cluster.lacks(ref) and ref not in context.selected:

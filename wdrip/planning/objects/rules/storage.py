@@ -29,6 +29,7 @@ class Claim(Rule):
             if source and context.cluster.lacks(source):
                 draft.warnings.append(f"it stays Pending until its data source {source} exists")
         elif problem := _bind(draft, volume_name, context):
+            # `has_data` says for each namespace whether any of its claims gets its old volume back.
             context.has_data.setdefault(draft.key[0], False)
             draft.notes.append(f"without its data: {problem}")
             self._request_new_volume(draft, source, context)
@@ -93,24 +94,24 @@ class PersistentVolume(Rule):
 
 class VolumeSnapshot(Rule):
     def describe_rerun_risk(self, item: Json, backup: BackupFacts) -> str:
-        is_of_claim = item["spec"]["source"].get("persistentVolumeClaimName")
-        return "it would become a snapshot of the present data" if is_of_claim else ""
+        source_claim = item["spec"]["source"].get("persistentVolumeClaimName")
+        return "it would become a snapshot of the present data" if source_claim else ""
 
 
 def _bind(draft: Draft, name: str, context: Context) -> str:
     """Plan to bind a claim to its old volume. Return why that is impossible, or an empty string."""
     volumes, old_key = context.cluster.volumes, kinds.key_of(draft.item)
     live = volumes.get(name)
-    known = context.old_volumes.get(name) or live
-    if known is None:
+    old_volume = context.old_volumes.get(name) or live
+    if old_volume is None:
         return f"volume {name} is gone"
     if live is None:
-        problem = describe_lost_storage(known, volumes, other_cluster=context.other_cluster)
+        problem = describe_lost_storage(old_volume, volumes, other_cluster=context.other_cluster)
     else:
-        problem = describe_unavailable(live, known.storage, old_key, draft.key)
+        problem = describe_unavailable(live, old_volume.storage, old_key, draft.key)
     if not problem:
         path = f"/api/v1/{kinds.VOLUMES}/{name}"
-        draft.step["binding"] = Binding(path=path, storage=known.storage, old_claim=old_key)
+        draft.step["binding"] = Binding(path=path, storage=old_volume.storage, old_claim=old_key)
         draft.notes.append(f"with its volume {name}" + ("" if live else ", which was gone"))
         if draft.key != old_key and not context.other_cluster:
             draft.notes.append(f"a later restore of {old_key[0]} cannot use that volume")

@@ -33,7 +33,6 @@ def command(name: str, yes: bool, allow_shared: bool, wait: bool, output: str) -
 
 
 async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output: str) -> int:
-    """Show the recovery that waits for approval, ask the user, and approve it."""
     from starters.client.cluster import find_cluster, query_offer, request_approve, require_same_cluster
     from starters.client.session import load_config
     from starters.client.settings import warn_of_pause
@@ -47,9 +46,9 @@ async def _approve(name: str, yes: bool, allow_shared: bool, wait: bool, output:
     client = await connect_with_worker(config)
     record, ref = await find_cluster(client, provider, name)
     with translate_rpc_errors(name):
-        offered = await query_offer(client, name)
-    require_same_cluster(name, ref, offered)
-    offer = offered.offer
+        response = await query_offer(client, name)
+    require_same_cluster(name, ref, response)
+    offer = response.offer
     if offer is None or offer.approved_by:
         raise InvalidInput("--name", f"no recovery of {name} waits for approval", f"see `wdrip watch {name}`")
     print_plan(offer.plan, output)

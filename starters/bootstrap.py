@@ -117,7 +117,7 @@ def _require_resumable(record: "ClusterRecord", file: "ClusterFile") -> None:
     # `nodeSetup` cannot be compared: the record has revisions where the file has content.
     stored = record.config.model_dump(by_alias=True, exclude={"node_setup"})
     from_file = file.config.without_token().model_dump(by_alias=True, exclude={"node_setup"})
-    # An omitted `continuous` means unchanged, and a record omits it when it is off.
+    # A missing `continuous` means "off" in the record, but "unchanged" in the file.
     is_continuous = stored["backup"].setdefault("continuous", False)
     from_file["backup"].setdefault("continuous", is_continuous)
     if changed := sorted(key for key in stored | from_file if stored.get(key) != from_file.get(key)):

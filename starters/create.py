@@ -93,9 +93,9 @@ async def create_cluster(
     plain_token = cluster.token()
     token = EncryptedUpload(provider, plain_token.encode() if plain_token else None)
     addons = EncryptedUpload(provider, manifests)
-    public, setups = separate_setups(provider, cluster.without_token())
+    config_without_secrets, setups = separate_setups(provider, cluster.without_token())
     request = CreateRequest(
-        config=public,
+        config=config_without_secrets,
         **dict(cluster_context(provider)),
         token_reference=token.reference,
         manifests_reference=addons.reference,
@@ -122,7 +122,7 @@ async def create_cluster(
     log(f"watch cluster create progress with command:  [ wdrip watch --name {cluster.clusterid} ]")
     if not wait:
         return DONE
-    # The uid is taken from the first answer, which must come from this context's cluster.
+    # The new cluster's uid is not known yet, so `follow` can check only that it is in this context.
     expected = context_ref(provider)
     return await follow(client, cluster.clusterid, expected, provider, printed_notes=accepted.notes)
 

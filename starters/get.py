@@ -187,7 +187,6 @@ def _log_cluster_warnings(
     management: "Mapping[str, ManagementState]",
     down: Mapping[str, datetime],
 ) -> None:
-    """Log the clusters that are unmanaged or paused, or whose API server is down."""
     for state in management.values():
         if state.detail:
             log(f"warning: {state.detail}")
@@ -302,8 +301,8 @@ def _show_certificates(provider: Provider, name: str | None, output: str) -> Non
     from starters.view.resources import certificate_rows, certificate_table
 
     bucket = open_bucket(provider)
-    memory = read_memory(bucket, require_record(bucket, name))
-    certificates = memory.memory.certificates if memory else {}
+    stored = read_memory(bucket, require_record(bucket, name))
+    certificates = stored.memory.certificates if stored else {}
     rows = certificate_rows(certificates)
     if output in TABLES:
         print(certificate_table(rows, datetime.now(UTC), output))

@@ -59,6 +59,7 @@ class Backups(ActivityGroup):
         """
         record = read_record(self._clients, task.cluster)
         store = self._store(record)
+        # `from_survivor` marks the backup before a recovery, when etcd may have lost its quorum.
         min_revision = _hold_newest(store, record.uid) if task.from_survivor else None
         date, claim = store.claim(task.attempt_id, clock.now())
         entry = store.entry(date) or self._create_backup(record, store, date, claim, min_revision)
@@ -107,7 +108,7 @@ class Backups(ActivityGroup):
         claim: BackupClaim,
         min_revision: int | None,
     ) -> BackupEntry:
-        """Take and upload the snapshot, and write its entry. min_revision: see `Snapshots.choose_source`."""
+        """Take and upload the snapshot, and write its entry. `min_revision` is set only by a recovery."""
         bucket = self._clients.bucket(record.provider)
         recorders = Recorders(self._clients, record)
         snapshots = Snapshots(self._clients.ecs(record.provider), bucket, record, recorders)
@@ -167,7 +168,8 @@ class Backups(ActivityGroup):
         instance_id, memory = claim.instance_id, Memory()
         with suppress(PermanentError):
             memory = read_memory(self._clients, snapshots.record.key).memory
-        if not instance_id and min_revision is None:
+        is_for_recovery = min_revision is not None
+        if not instance_id and not is_for_recovery:
             # If the guessed member cannot take the snapshot, etcd is queried below.
             with suppress(PermanentError):
                 if guessed_machine := snapshots.guess_source(memory):
@@ -236,7 +238,7 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
     store.require_complete(sizes, index, in_flight)
     protected = in_flight | {entry.date for entry in list_held_backups(record, index, clock.now())}
     plan = plan_retention(record.name, record.uid, index, sizes, policy, protected, unreadable)
-    surplus_dates = {entry.date for entry in plan.removed}
+    dates_beyond_policy = {entry.date for entry in plan.removed}
     lost_dates = [entry.date for entry in plan.lost]
     timeline = TimelineStore(store.bucket, record.name, record.uid, index.without(lost_dates))
     delta_plan = None
@@ -259,8 +261,8 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
     if delta_plan is not None:
         if store.indexed:
             kept = plan.index.of_cluster(record.uid).without([*in_flight, *unreadable])
-            # A surplus backup that is still kept serves only as a base for deltas.
-            mark_bases(store, kept.entries, surplus_dates)
+            # A backup that the policy alone would have deleted now serves only as a base for deltas.
+            mark_bases(store, kept.entries, dates_beyond_policy)
         # A backup that cannot be read may be the base of any delta.
         delete_expired_deltas(timeline, delta_plan, only_old=bool(unreadable))
     return RetentionResult(
@@ -273,8 +275,8 @@ def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResul
 def _delete_entries(store: BackupStore, cluster: str, entries: list[BackupEntry]) -> set[str]:
     """Delete the entries, oldest first, until the bucket refuses one. Return the deleted dates."""
     deleted: set[str] = set()
-    # In an immutable bucket, the oldest backup's protection expires first. Within a backup, the entry's
-    # expires last, because it was written last.
+    # An immutable bucket protects each object for a fixed time, so after one refusal all newer entries
+    # would be refused too. An entry is written last: if it can be deleted, so can its backup's objects.
     with suppress(ImmutableError):
         for date in sorted(entry.date for entry in entries):
             store.delete(names.backup_entry_key(cluster, date))
@@ -296,7 +298,7 @@ def read_running_cluster(clients: Clients, request: BackupRequest) -> ClusterRec
         raise InvalidInput(
             "name", f"cluster {request.cluster} is {record.phase}", f"wait until it is {Phase.RUNNING}"
         )
-    # A schedule may carry an older epoch than the one with which this installation manages the cluster.
+    # Another epoch need not mean a takeover: a schedule's epoch may be outdated. So check the owner.
     if request.epoch != record.epoch and (owner := find_owner(bucket, record.uid)):
         require_installation(record.name, owner, clients.installation())
     return record
@@ -305,7 +307,7 @@ def read_running_cluster(clients: Clients, request: BackupRequest) -> ClusterRec
 def _assign_machine(
     claim: BackupClaim, machine: MachineState, date: str, snapshots: Snapshots, store: BackupStore
 ) -> BackupClaim:
-    """Begin an upload for this machine's snapshot, and store it in the claim. Return the new claim."""
+    """Return the claim with an upload for this machine's snapshot. Begin and store one if it has none."""
     if machine.instance_id == claim.instance_id and claim.taken_at is not None:
         return claim
     # Parts uploaded from another machine belong to a different snapshot.

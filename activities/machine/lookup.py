@@ -22,7 +22,6 @@ _CHECK_CONSOLE = "check the machine in the ECS console"
 
 
 def cluster_tags(record: ClusterRecord) -> dict[str, str]:
-    """Return the tags that identify this cluster's machines."""
     return {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
 
 
@@ -192,7 +191,7 @@ def delete_and_await(ecs: EcsClient, record: ClusterRecord, instance_id: str) ->
         machine = find_machine(ecs, record, instance_id)
         if machine is None:
             return True
-        # The tags are checked only before the first request to delete the machine.
+        # Before the first request to delete it, its tags must prove that it is this cluster's.
         if not (machine.is_confirmed or requested):
             raise PermanentError(f"machine {instance_id} has lost its tags, so it was not deleted")
         ecs.delete_instance(instance_id)
@@ -213,7 +212,8 @@ def _may_be_ours(instance: Instance, record: ClusterRecord) -> bool:
     """True if a recorded machine that lacks tags may belong to this cluster."""
     if instance.tags.get(names.TAG_CLUSTER_UID):
         return not _is_foreign(instance, record)
-    # The record also lists machines that others have joined as Nodes. In a user's VPC, they may be anyone's.
+    # The record also lists machines that a user joined as Nodes. In a VPC that wdrip did not create, they
+    # may belong to anyone, so require the cluster's security group.
     return record.config.iaas.vpc is None or is_in_cluster_network(instance, record)
 
 
@@ -259,7 +259,6 @@ def _role(instance: Instance) -> str:
 
 
 def _to_state(instance: Instance, record: ClusterRecord) -> MachineState:
-    """Convert an ECS instance to a MachineState, with the role, pool and spec from its tags."""
     tags = instance.tags
     role, pool = _role(instance), tags.get(names.TAG_NODE_POOL, "")
     has_role_tags = bool(pool) if role == names.ROLE_WORKER else bool(role)

@@ -68,7 +68,8 @@ class ObjectPoints(ActivityGroup):
         bucket, source = self._clients.bucket(task.request.provider), task.request.source_name
         index = BackupStore(bucket, source).index()
         record = bucket.get(names.cluster_key(source))
-        # Several deleted clusters can have had this name. Without a record, take the one that ran at `at`.
+        # Without a record, several deleted clusters may have had this name. Choose the one with the last
+        # backup before `at`, or else the one with the oldest backup. The entries are newest first.
         earlier = [entry for entry in index.entries if entry.uploaded_at <= at] or index.entries[-1:]
         uid = parse_uid(record) if record else next((entry.cluster_uid for entry in earlier), "")
         store = TimelineStore(bucket, source, uid)
@@ -82,13 +83,13 @@ class ObjectPoints(ActivityGroup):
         request = task.request
         with open_cluster(self._clients, request) as cluster:
             targets = cluster.try_read(lambda: list(_list_deleted(cluster.api, request)))
-        if isinstance(targets, str):
+        if isinstance(targets, str):  # The read failed, and this is its error message.
             raise PermanentError(targets)
         if not targets:
             return task.search
         now = clock.now()
         store = TimelineStore(self._clients.bucket(request.provider), request.cluster, request.uid)
-        found = _search(store, targets, _WINDOWS[:1])
+        found = _search(store, targets, _WINDOWS[:1])  # Only the most recent deltas.
         if found is None:
             # The deletion is either older, or so recent that its delta is not uploaded yet.
             _await_deltas(store, now, UPLOAD_WAIT)
@@ -134,6 +135,7 @@ def _await_deltas(store: TimelineStore, time: datetime, longest: timedelta) -> N
         ends = [span.end for span in timeline.spans] + [snapshot.taken_at for snapshot in timeline.snapshots]
         if not ends or any(span.end >= time for span in timeline.spans):
             return
+        # A working recorder uploads its next delta within _IDLE_WAIT.
         if clock.now() >= min(time + longest, max(ends) + _IDLE_WAIT):
             return
         pause(1)
@@ -161,7 +163,7 @@ def _search(
             if since is None:
                 break
         if None not in windows:
-            break
+            break  # A limited search reads only the newest chain.
     return None
 
 

@@ -67,8 +67,8 @@ class ReclaimSteps(ActivityGroup):
         machines = machines_in_service(ecs, record)
         observation = ClusterObservation(at=clock.now(), api=Health.HEALTHY, machines=machines)
         plane = ControlPlane(observation, memory, record.config, record)
-        named = [machine for machine in machines if machine.instance_id in task.machines]
-        reclaimed = [machine for machine in named if machine.is_reclaimed]
+        requested = [machine for machine in machines if machine.instance_id in task.machines]
+        reclaimed = [machine for machine in requested if machine.is_reclaimed]
         # No attempt id is needed: a replacement's name derives from the machine that it replaces.
         step = StepCall(task.cluster, record, _grow_step(()), attempt_id="")
         existing_names = {instance.name for instance in ecs.instances(tags=cluster_tags(record))}
@@ -82,9 +82,9 @@ class ReclaimSteps(ActivityGroup):
                 in_pool = [machine for machine in reclaimed if machine.node_pool == name]
                 planned = _plan_launches(api, record, pool, in_pool)
                 # Machines that an earlier try launched count towards the pool's size, but must still join.
-                begun = [launch for launch in planned if name_machine(step, launch) in existing_names]
-                not_begun = [launch for launch in planned if launch not in begun]
-                launches += begun + not_begun[: count_replacements(plane, pool)]
+                launched = [launch for launch in planned if name_machine(step, launch) in existing_names]
+                not_launched = [launch for launch in planned if launch not in launched]
+                launches += launched + not_launched[: count_replacements(plane, pool)]
         if not launches:
             return StepResult(attempts=())
         return PoolSteps(self._clients).add_machines(replace(step, act=_grow_step(launches)))

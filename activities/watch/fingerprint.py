@@ -64,7 +64,7 @@ class Fingerprint:
                     self._autoscaled_pools.add(watched.name)
         if value == known.get(watched.name, ""):
             return False
-        if not value:
+        if not value:  # The object was deleted, or has become irrelevant.
             del known[watched.name]
             return True
         if len(known) >= MAX_OBJECTS or len(watched.name) > MAX_NAME_LENGTH:
@@ -88,7 +88,7 @@ class Fingerprint:
         parts = [
             (kind.path, *item) for kind in required - {UNASSIGNED_PODS} for item in self._known[kind].items()
         ]
-        # Of the pods, only the latest that has been pending long enough counts. See PODS_SECONDS.
+        # Pods add only the latest end of a grace period. It is rounded, so a burst triggers only one pass.
         if newest := max((at for at in self._pod_due_times() if at <= now), default=None):
             parts.append(("pods", "", f"{newest.timestamp() // PODS_SECONDS:.0f}"))
         return sha256(repr(sorted(parts)).encode()).hexdigest()
@@ -111,8 +111,8 @@ def _relevant_part(kind: Kind, item: dict[str, Any]) -> str:
         pod = pod_state(item)
         if pod.unschedulable_since is None:
             return ""
-        since = pod.unschedulable_since + PENDING_GRACE
-        return since.isoformat() if find_pending_pods([pod], since) else ""
+        grace_end = pod.unschedulable_since + PENDING_GRACE
+        return grace_end.isoformat() if find_pending_pods([pod], grace_end) else ""
     # The generation rises with each change of the spec, and when the object is deleted.
     metadata = item["metadata"]
     return f"{metadata.get('generation', 0)}{' deleting' if 'deletionTimestamp' in metadata else ''}"

@@ -41,19 +41,21 @@ async def await_legacy_workers_stopped(client: Client) -> None:
 
     Raises InvalidInput if one is still polling.
     """
-    seen = await list_legacy_workers(client)
-    if not seen:
+    expiries = await list_legacy_workers(client)
+    if not expiries:
         return
-    stopped = singular_or_plural(seen, "has stopped", "have stopped")
-    log(f"waiting until {max(seen.values()):%H:%M:%S} UTC to be sure that {', '.join(seen)} {stopped}")
+    stopped = singular_or_plural(expiries, "has stopped", "have stopped")
+    log(
+        f"waiting until {max(expiries.values()):%H:%M:%S} UTC to be sure that {', '.join(expiries)} {stopped}"
+    )
     while running := await list_legacy_workers(client):
-        for identity, until in running.items():
-            # `until` moves forward only when the worker polls again.
-            if until > seen.get(identity, until):
+        for identity, expiry in running.items():
+            # A worker counts as alive for a while after each poll, so a later expiry means a new poll.
+            if expiry > expiries.get(identity, expiry):
                 raise InvalidInput(
                     "worker", f"{identity} of wdrip 0.2.0 still polls for tasks", "stop it, then try again"
                 )
-            seen.setdefault(identity, until)
+            expiries.setdefault(identity, expiry)
         await asyncio.sleep(1)
 
 

@@ -34,11 +34,11 @@ def separate_setups(
     def choose_revision(field: str, setup: Setup) -> str:
         """Return the stored revision with the same content, or add a revision with a random ID to `new`."""
         content = setup.reveal()
-        # Several revisions may have this content, and any but the present one would replace machines.
+        # Try the field's current revision first: another ID, even of equal content, would replace machines.
         for revision in (present.get(field, setup).revision, *stored):
             if stored.get(revision) == content:
                 return revision
-        # A digest would let readers of the record guess a password in an otherwise known file.
+        # The ID is random: with a digest, readers of the record could guess a password in the content.
         revision = f"r{secrets.token_hex(6)}-{setup.command_count}"
         new[revision] = content
         return revision

@@ -175,7 +175,6 @@ class Bucket:
         return ObjectInfo(key, head.content_length, modified, head.headers.get(_SHA256, ""))
 
     def delete(self, key: str) -> None:
-        """Delete an object if it exists."""
         with suppress(NotFoundError), self._calling(f"delete {self._url(key)}"):
             self._oss.delete_object(key)
 
@@ -272,7 +271,7 @@ class Bucket:
     ) -> str:
         keys, seconds = session(self._provider).for_url(seconds)
         provider = self._provider
-        # For another region, machines use the public endpoint, or the custom domain if there is one.
+        # The two endpoints are equal for a bucket in another region, which machines can reach only publicly.
         if internal and provider.oss_internal_endpoint != provider.oss_endpoint:
             bucket = self._client(provider.oss_internal_endpoint, keys)
         else:

@@ -62,6 +62,7 @@ class KeyIndex(Stored):
     @property
     def rotating_to(self) -> str:
         """Fingerprint of the new key of an unfinished rotation; empty if there is none."""
+        # The new key is pending at first, and already active while the objects are re-encrypted.
         new = self.active if self.resealing else self.fingerprints(KeyState.PENDING)
         return new[-1] if new else ""
 

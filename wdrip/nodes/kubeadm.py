@@ -232,7 +232,7 @@ def _api_server_component(settings: KubeadmInput, version: str) -> _Document:
     """Return the API server's `extraArgs`, including all token issuers that a transition still accepts."""
     arguments = api_server_arguments(settings.kubernetes, settings.transition)
     accepted = settings.transition.accepted_issuers if settings.transition else []
-    # Older formats cannot repeat an argument.
+    # Each issuer repeats the argument, which only v1beta4 allows. The first issuer signs new tokens.
     if not accepted or version != _V1BETA4:
         return _component(arguments, version)
     issuers = _unique((arguments.pop(ISSUER, default_issuer(settings.dns_domain)), *accepted))
@@ -249,8 +249,8 @@ def _kubelet_configuration(settings: KubeadmInput) -> _Document:
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
         "maxPods": min(MAX_PODS, pod_addresses(settings.node_mask)),
-        # A new node is Ready at the first check that finds its pod network. Without a change nothing is sent
-        # until the next report is due. (Defaults: 10 s and 5 min; the second follows the first if set.)
+        # Check the status often (default: 10 s), so that a new Node is Ready sooner. An unchanged status is
+        # sent at the report frequency, which would default to these 3 s too if it were not set.
         "nodeStatusUpdateFrequency": "3s",
         "nodeStatusReportFrequency": "5m",
         **settings.kubernetes.kubelet,

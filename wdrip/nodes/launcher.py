@@ -206,7 +206,6 @@ def _without_comments(script: str) -> str:
 
 
 def read_unit(name: str) -> str:
-    """Read a systemd unit file."""
     return _read_resource("units", name)
 
 

@@ -101,10 +101,10 @@ def _render(name: str, phase: str, folder: str, seconds: int, phase_seconds: int
         "ROOT": f"/{_FOLDER}",
         "PHASE": phase,
         "FOLDER": folder,
-        "SECONDS": str(seconds),
-        "PHASE_SECONDS": str(phase_seconds),
+        "SECONDS": str(seconds),  # The timeout of each command.
+        "PHASE_SECONDS": str(phase_seconds),  # The timeout of all commands together.
     }
-    # The script itself records which entries have succeeded.
+    # The launcher need not cache a success: the script itself records which commands have succeeded.
     return render(name, parameters, script="run-setup", caches_success=False)
 
 

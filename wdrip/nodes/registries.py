@@ -36,17 +36,17 @@ def _paths(registries: Sequence[Registry]) -> set[str]:
 
 def registry_files(registry: Registry) -> dict[str, str]:
     """Return the content of the files in the registry's directory, by name."""
-    files, trust = {}, []
+    files, ca_lines = {}, []
     if registry.ca:
         # A stored configuration, or one from another system, may have lost the line breaks.
         pem = wrap_certificates(registry.ca)
         files["ca.crt"] = "".join(f"{line.strip()}\n" for line in pem.splitlines() if line.strip())
-        trust = [f'ca = "{DIRECTORY}/{registry.host}/ca.crt"']
+        ca_lines = [f'ca = "{DIRECTORY}/{registry.host}/ca.crt"']
     # containerd 1.6 rejects a hosts.toml without hosts. Without that file, it trusts the directory's *.crt.
     if registry.mirrors:
-        lines = [*trust]
+        lines = [*ca_lines]
         for mirror in registry.mirrors:
-            lines += [f'[host."{mirror}"]', 'capabilities = ["pull", "resolve"]', *trust]
+            lines += [f'[host."{mirror}"]', 'capabilities = ["pull", "resolve"]', *ca_lines]
             # containerd appends /v2 otherwise. A proxy project of Harbor is at /v2/PROJECT.
             if urlsplit(mirror).path.startswith("/v2/"):
                 lines.append("override_path = true")

@@ -40,10 +40,11 @@ def read_report(output: str) -> tuple[EtcdMember, ...] | None:
     if member_list is None:
         return None
     answers = {answer["url"]: answer for answer in report["endpoints"]}
-    members = [_parse_member(member, answers) for member in member_list["members"]]
-    newest_term = max((term for _, term in members), default=0)
+    members_with_terms = [_parse_member(member, answers) for member in member_list["members"]]
+    newest_term = max((leader_term for _, leader_term in members_with_terms), default=0)
     return tuple(
-        member.model_copy(update={"leader": term > 0 and term == newest_term}) for member, term in members
+        member.model_copy(update={"leader": leader_term > 0 and leader_term == newest_term})
+        for member, leader_term in members_with_terms
     )
 
 
@@ -110,6 +111,7 @@ def _find_status(answer: _Json | None, member_id: int) -> _Json:
 
 
 def _evaluate_health(answer: _Json | None, learner: bool, status: _Json) -> Health:
+    """Return a member's health. A full database (the NOSPACE alarm) does not count as a status error."""
     if answer is None:
         return Health.UNKNOWN
     errors = [error for error in status.get("errors", ()) if _FULL not in error]

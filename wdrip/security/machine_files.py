@@ -36,10 +36,11 @@ def master_archive(
     *,
     only_decrypts: bool = False,
 ) -> bytes:
-    """Return a tar of MASTER_SECRET_FILES for one master, and of the files that its configuration names.
+    """Return a tar of MASTER_SECRET_FILES for one master, plus the API server's `configured` files, by path.
 
     etcd's certificates are issued here, for this machine only: the key of the etcd CA stays in the bundle.
     kubeadm needs the keys of the other CAs on the machine.
+    only_decrypts: the API server reads encrypted Secrets, but still writes them unencrypted.
     """
     hosts = (private_ip, "127.0.0.1", "localhost", node_name)
     lifetime = pki.ETCD_LIFETIME

@@ -44,5 +44,6 @@ def select_source_bucket(entry: BackupEntry, first: Bucket, second: Callable[[Se
 
 
 def _describe_mismatch(bucket: Bucket, entry: BackupEntry) -> str:
+    """Say that the bucket's copy of the backup is missing or has the wrong size; empty if it is complete."""
     info = bucket.head(entry.path)
     return entry.describe_mismatch(None if info is None else info.size)

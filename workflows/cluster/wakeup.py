@@ -54,7 +54,7 @@ class Wakeup:
                 return
             self._state.seen = watch.result().seen
             if watch.result().changed:
-                self._state.quiet = 0
+                self._state.quiet = 0  # Resets the backoff between passes.
         if not self._state.seen:
             await self._read_baseline(cluster)
         if self._watch is None:
@@ -92,7 +92,7 @@ class Wakeup:
         timeout = IDLE if settled and watch is not None else self._get_backoff(until)
         if latest is not None:
             timeout = min(timeout, max(latest - workflow.now(), timedelta(seconds=_BACKOFF_SECONDS[0])))
-        self._state.quiet += 1
+        self._state.quiet += 1  # Each wait without a change or a request lengthens the backoff.
         self._due = workflow.now() + timeout
         try:
             await workflow.wait_condition(

@@ -145,6 +145,7 @@ def check_dry_run(candidate: Candidate) -> Finding:
     except (ForbiddenError, InvalidInput):
         raise
     except WdripError as error:
+        # The network is borrowed or missing, so an error about it says nothing about the real launch.
         is_incomplete = isinstance(error, NotFoundError) or re.search(r": (Missing|Invalid)Param", str(error))
         caused_by_network = _NETWORK_PROBLEM.search(str(error)) or (network is None and is_incomplete)
         if not caused_by_network:

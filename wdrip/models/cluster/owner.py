@@ -45,7 +45,6 @@ class Owner(Stored):
 
     @classmethod
     def of(cls, installation: str, *, epoch: int, run: str, since: datetime) -> Self:
-        """Return the owner document for a workflow in that installation."""
         namespace_id = get_namespace_id(installation)
         return cls(
             epoch=epoch, installation=str(installation), namespace_id=namespace_id, run=run, since=since

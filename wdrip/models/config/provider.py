@@ -307,9 +307,9 @@ class WdripConfig:
         return cls(path, file, mode, variables, context, warnings)
 
     def resolve_path(self, key: str, text: str) -> Path:
-        """Return the file that the value of `key` names: `~` and variables are expanded, and a relative path
+        """Resolve the path `text` of the setting `key`: `~` and variables are expanded, and a relative path
         starts at this file's folder. Raises InvalidInput if a variable is not set."""
-        # Earlier versions resolved the literal text from the current directory, and may have put a key there.
+        # Prefer an existing file at the literal path: earlier versions may have put the key file there.
         literal = expand_home(text, self.environment)
         if exists(literal):
             return literal.absolute()
@@ -452,8 +452,8 @@ class WdripConfig:
     ) -> tuple[str, SecretStr, SecretStr | None, Credentials]:
         """Return the access key's id, secret and token, and the credentials. Raises InvalidInput.
 
-        The order of precedence is: a source in the file, an access key in the environment, an access key in
-        the file, a source in the environment. With a source, the access key is empty.
+        A source (a profile, URI, OIDC or instance role) replaces the access key, which is then empty. The
+        precedence is: the file's source, the environment's key, the file's key, the environment's source.
         """
         key_id = self.environment.get(ENV_KEY_ID) or value.access_key_id
         secret = self.environment.get(ENV_KEY_SECRET) or value.access_key_secret

@@ -61,7 +61,6 @@ class Event(Stored):
 
     @classmethod
     def of_attempt(cls, attempt: Attempt) -> Self:
-        """Return the event for one attempt of a step."""
         return cls(
             kind=_KINDS[attempt.outcome],
             at=attempt.finished,
@@ -110,7 +109,7 @@ class Event(Stored):
         else:
             head = (self.kind, self.subject, "resolved" if self.resolved else "", self.by and f"by {self.by}")
         parts = (" ".join(filter(None, head)), self.message, self.detail)
-        return " ".join(": ".join(filter(None, parts)).split())
+        return " ".join(": ".join(filter(None, parts)).split())  # Turns line breaks into spaces.
 
 
 _KINDS = {Outcome.DONE: EventKind.OPERATION_DONE, Outcome.FAILED: EventKind.OPERATION_FAILED}

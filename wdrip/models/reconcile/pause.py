@@ -20,7 +20,6 @@ class Pause(Stored):
 
     @property
     def end(self) -> str:
-        """The end of the pause, formatted for a message."""
         return f"{self.until.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
 
     def describe(self) -> str:

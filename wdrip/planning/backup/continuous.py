@@ -52,15 +52,15 @@ def needs_snapshot(timeline: Timeline, policy: BackupPolicy, now: datetime) -> b
     """True if a snapshot is needed now: to start or restart recording, end a gap, or shorten the replay."""
     if not policy.continuous or not timeline.snapshots:
         return False
-    newest, last = timeline.snapshots[0], _find_last_progress(timeline)
+    newest, last_progress = timeline.snapshots[0], _find_last_progress(timeline)
     if now - newest.uploaded_at < _MIN_SNAPSHOT_AGE:
         return False
-    if last is None or _count_new_bytes(timeline) > MAX_REPLAY_BYTES:
+    if last_progress is None or _count_new_bytes(timeline) > MAX_REPLAY_BYTES:
         return True
     reason, _ = _find_problem(timeline, now)
-    # If one snapshot has not restarted the recording, more of them would not either.
-    is_untried = reason == Reason.RECORDING_BEHIND and newest.uploaded_at <= last + MAX_LAG
-    return is_untried or reason == Reason.RECORDING_GAP
+    # A snapshot restarts a stalled recording. Try that only once: if it fails, so would the next one.
+    should_restart = reason == Reason.RECORDING_BEHIND and newest.uploaded_at <= last_progress + MAX_LAG
+    return should_restart or reason == Reason.RECORDING_GAP
 
 
 def is_full(timeline: Timeline) -> bool:
@@ -74,7 +74,7 @@ def _count_new_bytes(timeline: Timeline) -> int:
         return 0
     newest = timeline.snapshots[0]
     spans = timeline.list_after(newest.history, newest.revision)
-    # Compare the times too: a forged delta can name a revision that no snapshot ever passes.
+    # Compare the times too, or a forged delta with a huge revision would count as new forever.
     return sum(span.size for span in spans if span.end > newest.uploaded_at)
 
 
@@ -142,6 +142,7 @@ def plan_delta_retention(
     """
     cutoff = now - policy.recovery_window
     wanted = _list_wanted_dates(timeline, cutoff, policy.recovery_window)
+    # The newest snapshot is no candidate, because it is always retained.
     candidates = [entry for entry in timeline.snapshots[1:] if entry.date in wanted]
     bases = _take_bases_within_limits(timeline, candidates)
     used = [entry for entry in timeline.snapshots if entry.date in in_use]
@@ -156,13 +157,14 @@ def _list_wanted_dates(timeline: Timeline, cutoff: datetime, window: timedelta) 
     """Return the dates of the snapshots that would be retained if there were no limits."""
     bases = list(_select_bases(timeline, cutoff, window))
     wanted = {base.date for base in bases}
-    # Retain the newest snapshot that marks a history's deltas as suspect, if it has an older base.
+    # A snapshot's `delta_doubt` warns that the deltas may be wrong. Retain each history's newest
+    # warning while a base is older than it.
     doubts = {entry.history: entry.date for entry in reversed(timeline.snapshots) if entry.delta_doubt}
     wanted |= {doubts[base.history] for base in bases if base.date < doubts.get(base.history, "")}
     recent = [entry for entry in timeline.snapshots if entry.uploaded_at > cutoff]
     # A snapshot that is already a base stays one, even if a listing of the bucket omits its deltas.
     wanted |= {entry.date for entry in recent if entry.base_only}
-    # The snapshot of a failed drill carries the warning for the times before it.
+    # Retain the snapshot of each failed drill: its entry holds the warning about the deltas before it.
     wanted |= {entry.date for entry in recent if entry.delta_proof and entry.delta_doubt}
     return wanted
 
@@ -171,10 +173,10 @@ def _take_bases_within_limits(timeline: Timeline, candidates: list[BackupEntry])
     """Return the newest snapshot, and as many candidates as MAX_BASES and MAX_RETAINED_BYTES allow."""
     bases = list(timeline.snapshots[:1])
     for entry in candidates[: MAX_BASES - 1]:
-        oldest = _find_oldest_revisions([*bases, entry])
-        retained = (span for span in timeline.spans if span.history in oldest)
-        needed = (span for span in retained if span.last_revision > oldest[span.history])
-        if sum(span.size for span in needed) > MAX_RETAINED_BYTES:
+        replay_from = _find_oldest_revisions([*bases, entry])
+        spans = (span for span in timeline.spans if span.history in replay_from)
+        needed_spans = (span for span in spans if span.last_revision > replay_from[span.history])
+        if sum(span.size for span in needed_spans) > MAX_RETAINED_BYTES:
             break
         bases.append(entry)
     return bases
@@ -188,7 +190,7 @@ def _find_expired_revisions(
     histories = {entry.history for entry in candidates}
     expired = {chain.history: chain.last_revision for chain in timeline.chains if chain.history in histories}
     for history, revision in _find_oldest_revisions(retained).items():
-        # Never delete a part of a manifest's span: the deleted deltas would still count as recoverable.
+        # Stop before a span that is partly needed, or its manifest would still list the deleted deltas.
         later = (span for span in timeline.spans if span.history == history and span.last_revision > revision)
         expired[history] = min([revision, *(span.first_revision - 1 for span in later)])
     return expired

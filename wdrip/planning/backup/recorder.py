@@ -14,7 +14,7 @@ _MAX_AGE_WITH_OTHER_KEY = timedelta(minutes=29)
 
 
 def is_renewal_due(present: CredentialFacts | None, new: CredentialFacts) -> bool:
-    """True if a credential that was signed just now must replace the one that the masters have."""
+    """True if the `new` credential, signed just now, must replace the `present` one on the masters."""
     if present is None:
         return True
     now = new.signed_at
@@ -22,5 +22,6 @@ def is_renewal_due(present: CredentialFacts | None, new: CredentialFacts) -> boo
     if is_short_lived:
         lasts_longer = new.expires_at - present.expires_at > timedelta(minutes=1)
         return lasts_longer and present.expires_at - now < _MARGIN
-    # The previous key may be revoked soon, or be a token whose source stated no expiry.
-    return now - present.signed_at >= (_MAX_AGE if new.signer == present.signer else _MAX_AGE_WITH_OTHER_KEY)
+    # Renew sooner if the signing key has changed: the old one may be revoked, or expire without notice.
+    max_age = _MAX_AGE if new.signer == present.signer else _MAX_AGE_WITH_OTHER_KEY
+    return now - present.signed_at >= max_age

@@ -94,9 +94,9 @@ def complete_config(present: ClusterConfig, written: ClusterConfig) -> ClusterCo
     """Return the desired configuration: the user's file, completed with values that the cluster must keep."""
     # A zone's position decides its address range, so new zones come last wherever they were written.
     zone_order = [*present.iaas.all_zones, *written.iaas.zones]
-    zones = sorted(written.iaas.all_zones[1:], key=zone_order.index)
+    zones = sorted(written.iaas.all_zones[1:], key=zone_order.index)  # All but `iaas.zoneid`.
     desired = with_value(written, "iaas.zones", zones)
-    # Commands also set these three fields. Applying an older file that omits them must not reset them.
+    # Other commands also set the next three fields, so a file that omits them must not reset them.
     if "deletion_protection" not in written.model_fields_set:
         desired = with_value(desired, "deletionProtection", present.deletion_protection)
     if written.backup.continuous is None:

@@ -70,9 +70,8 @@ def merge_cluster_configuration(live: Document, desired: Document, former: Seque
 def with_dns_tag(document: Document, tag: str, own_tags: Collection[str]) -> Document:
     """Set CoreDNS's tag to the preloaded image, so that kubeadm pulls nothing. Keep a user's custom image."""
     dns = document.get("dns") or {}
-    if dns.get("imageRepository") or dns.get("imageTag", tag) not in (tag, *own_tags):
-        return document
-    return document | {"dns": dns | {"imageTag": tag}}
+    is_custom = dns.get("imageRepository") or dns.get("imageTag", tag) not in (tag, *own_tags)
+    return document if is_custom else document | {"dns": dns | {"imageTag": tag}}
 
 
 def _index_components(document: Document) -> Document:

@@ -50,7 +50,6 @@ def quorum(votes: int) -> int:
 
 
 def healthy(members: Sequence[EtcdMember]) -> tuple[EtcdMember, ...]:
-    """Return the members that have started and are known to be healthy."""
     return tuple(member for member in members if member.health is Health.HEALTHY and member.started)
 
 
@@ -121,7 +120,6 @@ def _latest_revision(members: Sequence[EtcdMember]) -> int:
 
 
 def describe_quorum(members: Sequence[EtcdMember]) -> str:
-    """Return e.g. `2 of 3 voters healthy, 2 needed`."""
     votes = voters(members)
     return f"{len(healthy(votes))} of {len(votes)} voters healthy, {quorum(len(votes))} needed"
 

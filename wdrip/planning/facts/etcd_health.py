@@ -26,7 +26,7 @@ _INVALIDATING_STEPS = frozenset({StepKind.MOVE_LEADER, StepKind.DEFRAGMENT, Step
 
 
 def must_query_masters(memory: Memory, at: datetime) -> bool:
-    """True if the members must be read from the masters, whatever the API server says."""
+    """True if etcd must be queried on the masters: something is wrong, or the last result is outdated."""
     unhealthy = [
         member for member in memory.last_members if member.learner or member.full or not _is_healthy(member)
     ]
@@ -42,7 +42,7 @@ def must_query_masters(memory: Memory, at: datetime) -> bool:
 def _is_unrelated(memory: Memory, symptom: str) -> bool:
     """True if the symptom says nothing about etcd, e.g. because it is a worker node's.
 
-    Such a symptom may last for days, and must not use a Cloud Assistant command in every pass.
+    Such a symptom may last for days, and querying etcd in every pass would use up Cloud Assistant's quota.
     """
     kind, _, subject = symptom.partition("/")
     known = memory.machines.get(subject)
@@ -65,19 +65,19 @@ def confirmed_members(
     """
     members = memory.last_members
     masters = [machine for machine in machines if machine.role == names.ROLE_MASTER]
-    reporting = {node.name for node in nodes if _has_fresh_lease(node, at)} & set(ready_api_servers)
-    confirmed = all(
+    serving_nodes = {node.name for node in nodes if _has_fresh_lease(node, at)} & set(ready_api_servers)
+    all_serve = all(
         machine.is_confirmed
         and machine.status == "Running"
-        and machine.node_name in reporting
+        and machine.node_name in serving_nodes
         and any(runs_on(member, machine) for member in members)
         for machine in masters
     )
-    # Missing masters need no query: a launch changes nothing in etcd, and may be tried for days while no zone
-    # has stock.
+    # Fewer masters than `replicas` need no query: a launch changes nothing in etcd, and may be retried for
+    # days while no zone has stock.
     is_one_to_one = len(masters) == len(members)
     no_surplus = is_one_to_one and master_set is not None and len(masters) <= master_set.replicas
-    return members if confirmed and no_surplus and not must_query_masters(memory, at) else None
+    return members if all_serve and no_surplus and not must_query_masters(memory, at) else None
 
 
 def _is_healthy(member: EtcdMember) -> bool:
@@ -85,6 +85,6 @@ def _is_healthy(member: EtcdMember) -> bool:
 
 
 def _has_fresh_lease(node: NodeState, at: datetime) -> bool:
-    """True if the Node is Ready and its lease is fresh. The API server's data may be stale otherwise."""
+    """True if the Node is Ready and has just renewed its lease, so that its pods' status is up to date."""
     renewed = node.lease_renewed
     return node.is_ready and renewed is not None and abs(at - renewed) < LEASE_FRESH

@@ -40,7 +40,7 @@ class OutdatedMasters:
 
     @cached_property
     def ids(self) -> frozenset[str]:
-        """The outdated masters, including those that are gone but still in the memory."""
+        """The instance ids of the outdated masters, including deleted ones that the memory still lists."""
         if self.record is None:
             return frozenset()
         specs = DesiredSpecs.of(self.record)
@@ -58,7 +58,7 @@ class OutdatedMasters:
 
     @cached_property
     def failed(self) -> dict[str, str]:
-        """The masters that a change launched and that must be removed again: the reason by instance id."""
+        """Why each master that failed to join during a change must be removed, by instance id."""
         reasons = {instance: self._why_failed(instance) for instance in sorted(self.unchecked)}
         if self.record is not None and self.record.change is not None:
             # These masters cannot finish joining: the cluster's join configuration no longer matches them.
@@ -87,7 +87,7 @@ class OutdatedMasters:
         if self._rollout_started is None or self.failure:
             return None
         allowed = (master for master in self.voters if master.id in candidates)
-        # A removal begins at the load balancer. In a tie, `min` takes the first master, which is the oldest.
+        # A master that is being removed is no load balancer backend any more. `voters` is oldest first.
         return min(allowed, key=lambda master: (master.is_backend, master.is_leader), default=None)
 
     @cached_property
@@ -114,12 +114,13 @@ class OutdatedMasters:
         """The up-to-date masters that join, or have joined, during the change."""
         if self._rollout_started is None:
             return ()
-        # After a long pause the join attempt may have expired, so also check the load balancer.
-        waiting = {master.id for master in self.masters if not master.is_backend}
+        # After a long pause the memory may have dropped a join, so a master that the load balancer does not
+        # use yet counts as new too.
+        not_backends = {master.id for master in self.masters if not master.is_backend}
         return tuple(
             instance
             for instance in self._specs.keys() - self.ids
-            if instance in waiting
+            if instance in not_backends
             or instance not in self.memory.joined
             or self._attempts(instance, StepKind.JOIN_CONTROL_PLANE)
         )
@@ -141,9 +142,10 @@ class OutdatedMasters:
         """True if healing has begun to replace the new master. Steps before it joined etcd do not count."""
         joins = self._attempts(instance_id, StepKind.JOIN_ETCD)
         if not joins and instance_id in self.memory.joined:
-            # Its join is no longer on record, so later steps cannot be told from earlier ones.
+            # The memory has dropped its join, so it is unknown which steps came after it.
             return False
         since = joins[0].finished if joins else self._rollout_started
+        # Healing's attempts have the group MASTERS.
         return any(attempt.group == MASTERS for attempt in self.memory.tried(instance_id, _REMOVALS, since))
 
     def _why_failed(self, instance_id: str) -> str:

@@ -52,7 +52,6 @@ class Master:
 
     @property
     def etcd_healthy(self) -> bool:
-        """True if its member has started and is known to be healthy."""
         return self.member is not None and self.member.started and self.member.health is Health.HEALTHY
 
     @property
@@ -142,8 +141,8 @@ def is_orphaned(node_name: str, machines: Mapping[str, str]) -> bool:
     machines: the private address by instance id. An empty address matches every Node of that instance.
     """
     instance, address = instance_of(node_name), address_of(node_name)
-    # An unknown instance gives None, so its Node is orphaned too.
-    return bool(instance) and machines.get(instance) not in ("", address)
+    has_machine = machines.get(instance) in ("", address)
+    return bool(instance) and not has_machine
 
 
 def instance_of(node_name: str) -> str:
@@ -183,7 +182,6 @@ def describe_machines(machines: Sequence[MachineState]) -> str:
 
 
 def describe_masters(masters: Sequence[Master]) -> str:
-    """List the instance ids, for a message."""
     return ", ".join(master.id for master in masters)
 
 

@@ -69,6 +69,7 @@ def plan_urgent_renewal(plane: "ControlPlane") -> Act | Settled:
     """
 
     def is_urgent(_: "Master", certificate: CertificateEnd) -> bool:
+        """True if the certificate has expired, or is about to while the API server is healthy."""
         has_expired = certificate.ends <= plane.at
         return has_expired or (plane.nodes_readable and certificate.ends - URGENT <= plane.at)
 
@@ -125,7 +126,7 @@ def _may_be_renewed(plane: "ControlPlane", master: "Master", certificate: Certif
     It may if another master is serving, if it is the only master, or if its certificate has expired.
     """
     another_serves = any(other.id != master.id for other in plane.serving_masters)
-    # An urgent renewal does not wait for joining masters, because they need this API server to join.
+    # If the renewal is urgent, joining masters do not count as peers: they need this API server to join.
     is_urgent = certificate.ends - URGENT <= plane.at
     peers = [other for other in plane.masters if not is_urgent or other.id in plane.memory.joined]
     is_only_master = all(peer.id == master.id for peer in peers)
@@ -139,7 +140,6 @@ def _was_renewed_since(memory: Memory, instance_id: str, since: datetime) -> boo
 
 
 def expires_soon(certificates: Mapping[str, CertificateEnd], now: datetime) -> bool:
-    """True if a certificate expires soon enough to warn."""
     expiring = any(certificate.ends - now < WARN_BEFORE_EXPIRY for certificate in certificates.values())
     return expiring or bool(_describe_ca_expiry(certificates, now))
 

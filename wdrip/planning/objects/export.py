@@ -22,15 +22,15 @@ def plan_export(
     volumes = {item["metadata"]["name"]: Volume.of(item) for _, item in read([kinds.VOLUMES])}
     claims = {name: key for key, name in scan.claims.items() if Ref(kinds.VOLUMES, "", name) in scan.selected}
     context = Context(scan.backup, volumes, claims_by_volume=claims)
-    # Add no other dependencies, because applying the file would overwrite them if they exist.
-    added = {ref for ref in scan.needs if ref.resource == kinds.REPLICA_SETS}
-    for resources in group_by_rank(scan.resources | {ref.resource for ref in added}, with_status=False):
+    # Of the objects that the selection needs, add only ReplicaSets: applying others could overwrite them.
+    needed = {ref for ref in scan.needs if ref.resource == kinds.REPLICA_SETS}
+    for resources in group_by_rank(scan.resources | {ref.resource for ref in needed}, with_status=False):
         for resource, item in read(resources):
-            is_added = Ref(resource.name, *kinds.key_of(item)) in added
-            if not (is_added or selection.includes(resource, item)):
+            is_dependency = Ref(resource.name, *kinds.key_of(item)) in needed
+            if not (is_dependency or selection.includes(resource, item)):
                 continue
             draft = Draft(resource.name, item, {})
-            if not is_added and (reason := _describe_omission(selection, scan, resource.name, item)):
+            if not is_dependency and (reason := _describe_omission(selection, scan, resource.name, item)):
                 draft.omission = Action.SKIP, reason
             else:
                 draft.content = without_last_applied(clean(resource.name, item))
@@ -42,6 +42,7 @@ def plan_export(
 
 
 def _describe_omission(selection: Selection, scan: BackupScan, resource: str, item: Json) -> str:
+    """Return why the object is left out of the export, or an empty string."""
     if describe_controller(resource, item):
         return "a controller recreates it"
     if scan.was_namespace_terminating(kinds.key_of(item)[0]):

@@ -63,14 +63,14 @@ def _describe_replicas(resource: str, expected: Expectation, live: Json) -> str:
     else:
         desired, total = spec.get("replicas", 1), status.get("replicas", 0)
         ready, updated = status.get("readyReplicas", 0), status.get("updatedReplicas", 0)
-    rolls_out = (
+    expects_rollout = (
         resource in (kinds.DEPLOYMENTS, kinds.STATEFUL_SETS, kinds.DAEMON_SETS)
         and expected.rolled_out
         and not spec.get("paused")
         and nested(spec, "updateStrategy").get("type") != "OnDelete"
     )
-    # After an overwrite, the pods that are Ready may still be those of the replaced template.
-    to_update = total - kinds.partition_of(live) if rolls_out else 0
+    # If the restore overwrote the workload, its Ready pods may still have the old template.
+    to_update = total - kinds.partition_of(live) if expects_rollout else 0
     return _describe_count(ready, desired, "are Ready") or _describe_count(
         updated, to_update, "are up to date"
     )

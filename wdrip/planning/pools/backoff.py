@@ -58,7 +58,7 @@ class LaunchFailures:
 
     @property
     def retry_at(self) -> datetime | None:
-        """When the next launch may be tried; None means now."""
+        """When the next launch may be tried; None means now, as it does after only one failed batch."""
         if self.last is None or self.batches <= 1:
             return None
         if self.identical >= MAX_IDENTICAL_FAILURES:
@@ -82,12 +82,12 @@ def why_unavailable(
 def why_zone_is_unavailable(
     plane: ControlPlane, pool: NodePoolState, facts: PoolObservation, zone: str
 ) -> str:
-    """Return why the autoscaler skips the pool for pods that need this zone (empty zone: for all pods)."""
+    """Return why the autoscaler skips the pool for pods that need `zone`, or "". No zone means all pods."""
     failures = find_launch_failures(pool.name, plane.memory, facts.spec_changed, zone)
     if failures.last is None or failures.retry_at is None:
         return ""
-    pause = _exponential(INITIAL_AUTOSCALER_BACKOFF, failures.batches - 1, MAX_LAUNCH_BACKOFF)
-    until = max(failures.retry_at, failures.last + pause)
+    autoscaler_backoff = _exponential(INITIAL_AUTOSCALER_BACKOFF, failures.batches - 1, MAX_LAUNCH_BACKOFF)
+    until = max(failures.retry_at, failures.last + autoscaler_backoff)
     if plane.at >= until:
         return ""
     error = failures.message or "no reason was given"
@@ -99,6 +99,7 @@ def why_zonal_launch_failed(plane: ControlPlane, pool: NodePoolState) -> str:
     attempts = (attempt for attempt in plane.memory.attempts if attempt.group == pool_group(pool.name))
     resizes = [attempt for attempt in attempts if attempt.step in (StepKind.GROW_POOLS, StepKind.SET_DESIRED)]
     last_start = max((resize.started for resize in resizes), default=None)
+    # `only_in` is set only on a launch that required one zone and failed there.
     zonal_failures = (resize for resize in resizes if resize.only_in)
     return next((failure.detail for failure in zonal_failures if failure.started == last_start), "")
 
@@ -112,8 +113,9 @@ def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone
         and attempt.step is StepKind.GROW_POOLS
         and (since is None or attempt.finished > since)
     ]
-    # A refused join is retried after `join_backoff`, and delays no launch once it has succeeded.
-    refused = {join.subject for join in attempts if join.subject.startswith("i-") and join.refusal}
+    # Ignore machines whose join was refused, because `join_backoff` applies to them instead. The subject of
+    # an attempt is an instance id (`i-…`) only if a machine was created.
+    refused_machines = {join.subject for join in attempts if join.subject.startswith("i-") and join.refusal}
     successes = [
         attempt.started
         for attempt in attempts
@@ -125,7 +127,7 @@ def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone
         for attempt in attempts
         if attempt.outcome is Outcome.FAILED
         and attempt.only_in == zone
-        and attempt.subject not in refused
+        and attempt.subject not in refused_machines
         and (last_success is None or attempt.started > last_success)
     ]
     if not failures:
@@ -147,7 +149,7 @@ def find_vacated_zones(pool: str, memory: Memory) -> list[str]:
         if attempt.vacated_zone:
             zones.append(attempt.vacated_zone)
         elif attempt.step is StepKind.GROW_POOLS and (zone := _zone_of(memory, attempt.subject)) in zones:
-            zones.remove(zone)
+            zones.remove(zone)  # This launch was the replacement.
     return zones
 
 
@@ -175,11 +177,11 @@ def removal_backoff(
         return None
     if facts.spec_changed is not None and last.finished <= facts.spec_changed:
         return None
-    # Each retry drains the machine again, so retries that cannot succeed must become rare.
+    # By default, the backoff doubles with each rejected deletion, as each retry drains the machine again.
     rejections = sum(item.not_deletable and item.subject == last.subject for item in plane.memory.attempts)
     until = last.finished + _exponential(REMOVAL_BACKOFF, max(1, rejections), MAX_REMOVAL_BACKOFF)
     if last.not_deletable and last.refusal is not None:
-        # The cordon was refused, so nothing was drained.
+        # The cordon was refused, so nothing was drained, and a shorter backoff is enough.
         until = last.finished + _exponential(INITIAL_BACKOFF, rejections, MAX_WRITE_BACKOFF)
     if last.known_cause.workloads or last.known_cause.held:
         # The pods could not move, or local volumes were found. Nothing was drained, so retry early: a new
@@ -227,8 +229,8 @@ def join_backoff(plane: ControlPlane, refused: Sequence[MachineState], facts: Po
 
     A change of the spec ends the wait, because its labels or taints may be what was refused.
     """
-    joins = [plane.memory.tried(machine.instance_id, (StepKind.GROW_POOLS,)) for machine in refused]
-    latest = max(joins, key=lambda attempts: attempts[-1].finished, default=None)
+    histories = [plane.memory.tried(machine.instance_id, (StepKind.GROW_POOLS,)) for machine in refused]
+    latest = max(histories, key=lambda attempts: attempts[-1].finished, default=None)
     if latest is None or (facts.spec_changed is not None and latest[-1].finished <= facts.spec_changed):
         return None
     failures = _count_consecutive_failures(latest)

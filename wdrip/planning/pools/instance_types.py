@@ -134,7 +134,7 @@ def _grade(offer: TypeOffer) -> tuple[float, ...]:
 
 
 def _rank(type_id: str) -> tuple[int, int, int, str]:
-    """Return the key that sorts types by family, then by name, so that the cloud's order never matters."""
+    """Return a sort key: common families, then dedicated vCPUs, then the rest; ties by generation, name."""
     family = _family(type_id)
     if family in _COMMON:
         return 0, _COMMON.index(family), 0, type_id

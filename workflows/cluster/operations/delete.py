@@ -89,9 +89,9 @@ class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
             await delete_temporary_objects(queued_create)
         await self._mark_deleting()
         # The removals run in reverse order: the backups go after the cluster, and the index entry last.
-        entry, *others = teardown.EVERYTHING
+        index_entry, *others = teardown.EVERYTHING
         backups = [teardown.BACKUPS] if self.state.delete and self.state.delete.delete_backups else []
-        problems = await teardown.tear_down(self.tracker, cluster.record, [entry, *backups, *others])
+        problems = await teardown.tear_down(self.tracker, cluster.record, [index_entry, *backups, *others])
         await self._log("; ".join(problems), erase=bool(backups) and not problems)
         await workflow.wait_condition(workflow.all_handlers_finished)
         if problems:

@@ -61,6 +61,7 @@ async def retry_unfinished_stages(cluster: ManagedCluster) -> str:
             if may_succeed_later(error):
                 remaining[stage] = refusal.describe_failure(f"{spec.title}: ", failure)
                 continue
+        # The stage has succeeded or failed permanently, so it is logged and not retried.
         why = "the recovery could not finish this stage"
         cluster.log_operation(stage.value, task.plan.target, why, started, failure)
     state.unfinished = UnfinishedStages(task=task, stages=tuple(remaining)) if remaining else None

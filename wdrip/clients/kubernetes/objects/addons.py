@@ -26,7 +26,6 @@ def deployment_addon(deployment: Json) -> Addon:
 
 
 def addon_pod(pod: Json) -> AddonPod:
-    """Convert the parts of a pod on which its add-on's health depends."""
     metadata, scheduled = pod["metadata"], find_condition(pod, "PodScheduled")
     return AddonPod(
         name=metadata["name"],

@@ -105,7 +105,7 @@ def budget_state(budget: Json) -> BudgetState:
 def _tolerations(spec: Json) -> Iterable[Toleration]:
     for toleration in get_list(spec, "tolerations"):
         operator = toleration.get("operator") or "Equal"
-        # The other operators compare numbers. Ignoring them never adds a Node that the pod cannot use.
+        # Skip `Lt` and `Gt`. With fewer tolerations, the autoscaler never adds a Node the pod cannot use.
         if operator in ("Exists", "Equal"):
             yield Toleration(
                 key=toleration.get("key", ""),
@@ -180,16 +180,16 @@ def _effective_requests(spec: Json) -> dict[str, int]:
     Pod-level requests replace this, and the runtime's overhead is added.
     """
     sidecars: Counter[str] = Counter()
-    total: Counter[str] = Counter()
+    peak: Counter[str] = Counter()
     for container in get_list(spec, "initContainers"):
         with_sidecars = sidecars + _own_requests(container)
         # The union of Counters keeps the larger amount of each resource.
-        total |= with_sidecars
+        peak |= with_sidecars
         if container.get("restartPolicy") == "Always":
             sidecars = with_sidecars
-    total |= sum(map(_own_requests, get_list(spec, "containers")), sidecars)
+    peak |= sum(map(_own_requests, get_list(spec, "containers")), sidecars)
     overhead = Counter({key: parse_amount(key, value) for key, value in get_map(spec, "overhead").items()})
-    return dict(Counter({**total, **_own_requests(spec)}) + overhead)
+    return dict(Counter({**peak, **_own_requests(spec)}) + overhead)
 
 
 def _own_requests(item: Json) -> Counter[str]:

@@ -45,11 +45,11 @@ def find_shell_variable(text: str) -> Cause | None:
 
 
 def hide_secret(cause: Cause) -> Cause:
-    """Remove the characters and variable names that a message quotes from a secret value."""
-    problem, count = re.subn(r" \(\w, U\+\w+\)", "", cause[0])
+    """Return the problem and remedy without the characters and variable names quoted from a secret."""
+    problem, hid_character = re.subn(r" \(\w, U\+\w+\)", "", cause[0])
     problem = re.sub(r"the (unexpanded variable) \S+", r"an \1", problem)
     # The original remedy would reveal the character too.
-    return problem, "type it again in ASCII characters" if count else cause[1]
+    return problem, "type it again in ASCII characters" if hid_character else cause[1]
 
 
 def is_other_script(text: str) -> bool:
@@ -82,13 +82,13 @@ def find_typing_error(text: str) -> Cause | None:
     """Find a lookalike character in unquoted text. Chinese punctuation in Chinese text is accepted."""
     if text.isascii():
         return None
-    match = _AROUND_TEXT.search(text)
+    match = _AROUND_TEXT.search(text)  # Invisible characters at either end, or curly quotes around it.
     if match is None and (comment := _COMMENT_IN_VALUE.search(text)):
         # YAML has not recognized a comment, and has made it part of the value.
         problem = "has a `#` without a space before it" if comment[2] == "#" else describe_character("＃")[0]
         return problem, f"begin a comment with a space and `#`{OR_QUOTE}"
     if match is None and not is_other_script(text):
-        match = _LOOKALIKE.search(_APOSTROPHE.sub("", text))
+        match = _LOOKALIKE.search(_APOSTROPHE.sub("", text))  # A curly apostrophe in a word is accepted.
     if match is None:
         return None
     problem, remedy = describe_character(match[0])

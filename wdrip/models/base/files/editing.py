@@ -147,24 +147,24 @@ class _Editor:
 
     def _update_list(self, node: Node, items: list[Any], wanted: list[Any]) -> None:
         """Edit a list from `items` to `wanted`: keep or update matching items, and remove or add others."""
-        remaining, kept, spans = list(wanted), [], []
-        previous = self._line_start(node.start)
+        unmatched, kept, spans = list(wanted), [], []
+        previous_end = self._line_start(node.start)
         for item, current in zip(node.children, items, strict=True):
-            keep = bool(remaining) and current == remaining[0]
-            if remaining and not keep and _same_name(current, remaining[0]):
-                keep = self.update(item, current, remaining[0])
+            keep = bool(unmatched) and current == unmatched[0]
+            if unmatched and not keep and _same_name(current, unmatched[0]):
+                keep = self.update(item, current, unmatched[0])
             kept.append(keep)
             if keep:
-                del remaining[0]
+                del unmatched[0]
             # In block style, the entry includes its dash, which is not part of the node.
-            dash = _DASH.search(self.text, previous, item.start + 1) if node.plain else None
+            dash = _DASH.search(self.text, previous_end, item.start + 1) if node.plain else None
             spans.append((dash.end() - 1 if dash else item.start, item.end))
-            previous = item.end
-        self._change_entries(node, spans, kept, remaining)
+            previous_end = item.end
+        self._change_entries(node, spans, kept, unmatched)
 
     def _change_entries(self, node: Node, spans: list[tuple[int, int]], kept: list[bool], added: Any) -> None:
         """Remove the entries that `kept` marks false, and append `added`."""
-        if not node.plain:
+        if not node.plain:  # Flow style: `[…]` or `{…}`.
             self._change_flow_entries(spans, kept, added)
             return
         for span, keep in zip(spans, kept, strict=True):
@@ -174,12 +174,12 @@ class _Editor:
             self._insert_lines(node.end, added, self._column(spans[0][0]))
 
     def _change_flow_entries(self, spans: list[tuple[int, int]], kept: list[bool], added: Any) -> None:
-        """Remove and append entries between brackets, with their commas."""
+        """In `[…]` or `{…}`, remove the entries that `kept` marks false, and append those of `added`."""
         last_kept = max((index for index, keep in enumerate(kept) if keep), default=-1)
         for index, (start, end) in enumerate(spans):
             if not kept[index]:
                 self._replace_span(start, end, "")
-            # JSON allows no comma after the last entry.
+            # Remove the comma after a removed entry, and after the last one: JSON allows none there.
             if (not kept[index] or index == last_kept) and (comma := _COMMA.match(self.text, end)):
                 self.edits.append((comma.end() - 1, comma.end(), ""))
         if added:
@@ -189,21 +189,22 @@ class _Editor:
 
     def _replace_value(self, parent: Node, key: Node, value: Node, wanted: Any) -> None:
         """Replace the value of `key` with `wanted`, in the style (block or flow) of its parent mapping."""
-        is_block = bool(wanted) and isinstance(wanted, dict | list) and parent.plain
+        becomes_block = bool(wanted) and isinstance(wanted, dict | list) and parent.plain
         inline = _format_inline(wanted) if parent.plain else to_json(wanted)
         after_colon = self.text.find(":", key.end) + 1
         was_block = value.kind is not SCALAR and value.plain and not value.is_alias
         if was_block:
             self._remove_lines(value.start, value.end)
-            self.edits.append((after_colon, after_colon, "" if is_block else f" {inline}"))
-        elif is_block:
-            self._replace_span(len(self.text[: value.start].rstrip(" ")), value.end, "")
+            self.edits.append((after_colon, after_colon, "" if becomes_block else f" {inline}"))
+        elif becomes_block:
+            before_spaces = len(self.text[: value.start].rstrip(" "))
+            self._replace_span(before_spaces, value.end, "")
         else:
             space = " " if value.start == after_colon else ""
             # The span of a `|` scalar includes its last line end.
             newline = "\n" if self.text.endswith("\n", 0, value.end) else ""
             self._replace_span(value.start, value.end, space + inline + newline)
-        if is_block:
+        if becomes_block:
             nesting = 2 if isinstance(wanted, dict) else 0
             self._insert_lines(value.end, wanted, self._column(key.start) + nesting)
 

@@ -89,11 +89,11 @@ class NodeError(Exception):
 
 def parse_documents(source: Source) -> Iterator[Node]:
     """Yield each YAML document, even if empty. Raises MarkedYAMLError, NodeError or InvalidInput (limit)."""
-    # Parsing up to the limit takes seconds, so estimate first. A colon stands for a key and its value.
+    # Parsing up to the limit takes seconds, so estimate first. A colon counts twice: a key and a value.
     if sum(map(source.text.count, (":", ":", ",", "[", "{", "- "))) > source.limits.values:
         problem = f"appears to have more than the limit of {source.limits.values:,} values"
         raise limit_error(source.name, problem, "split the file")
-    if len(source.text) > SETTINGS.size:
+    if len(source.text) > SETTINGS.size:  # Larger than any settings file, and slow to parse.
         _check_suspects_first(source)
     return _compose(yaml.CSafeLoader(source.text), source)
 
@@ -118,15 +118,15 @@ def _check_suspects_first(source: Source) -> None:
 
 def _find_suspect_documents(text: str) -> list[tuple[int, int]]:
     """Return the start and end of each document that seems to have aliases or deep nesting."""
-    starts = [0, *(match.end() - len("---") for match in _NEXT_DOCUMENT.finditer(text)), len(text)]
+    boundaries = [0, *(match.end() - len("---") for match in _NEXT_DOCUMENT.finditer(text)), len(text)]
     suspects = set[int]()
-    for sign in _SIGNS_OF_EXCESS:
+    for pattern in _SIGNS_OF_EXCESS:
         position = 0
-        while match := sign.search(text, position):
-            number = bisect_right(starts, match.start())
+        while match := pattern.search(text, position):
+            number = bisect_right(boundaries, match.start())
             suspects.add(number)
-            position = starts[number]
-    return [(starts[number - 1], starts[number]) for number in sorted(suspects)]
+            position = boundaries[number]  # Continue with the next document.
+    return [(boundaries[number - 1], boundaries[number]) for number in sorted(suspects)]
 
 
 def parse_document(source: Source, is_public: IsPublic = nothing_is_public) -> Node | None:

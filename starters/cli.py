@@ -54,7 +54,6 @@ class LazyCommands(click.Group):
         return super().resolve_command(ctx, args)
 
     def format_usage(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Print the banner above the usage line."""
         formatter.write("wdrip creates and manages infrastructure agnostic Kubernetes clusters")
         formatter.write(BANNER + "\n")
         super().format_usage(ctx, formatter)

@@ -69,8 +69,8 @@ def _parse_windows(schedules: tuple[str, ...], shared: dict[str, str | None]) ->
             "--schedule", f"is given more than {MAX_WINDOWS} times", "use lists such as `1,3,5`"
         )
     given = {key: value for key, value in shared.items() if value is not None}
-    if cause := find_reversed_offset(given.get("timeZone", "")):
-        log(f"warning: --time-zone: {'; '.join(cause)}")
+    if problem_and_remedy := find_reversed_offset(given.get("timeZone", "")):
+        log(f"warning: --time-zone: {'; '.join(problem_and_remedy)}")
     try:
         return [read_document(MaintenanceWindow, {"schedule": schedule, **given}) for schedule in schedules]
     except InvalidInput as error:

@@ -269,7 +269,6 @@ def key_locks_prefix(subject: str) -> str:
 
 
 def backup_folder(cluster: str) -> str:
-    """Prefix of every object of a cluster's backups."""
     return f"{BACKUP_PREFIX}/{cluster}/"
 
 
@@ -330,7 +329,7 @@ def backup_replay_failure_key(cluster: str, date: str) -> str:
 
 
 def backup_hold_key(cluster: str, date: str, user: str = "") -> str:
-    """Bucket key of the empty marker that protects a backup in use. `user` is empty for a drill."""
+    """Bucket key of a marker that keeps a backup from deletion. user: e.g. `copy`; empty for a drill."""
     return f"{backup_folder(cluster)}{date}/hold{'-' if user else ''}{user}"
 
 
@@ -380,7 +379,6 @@ def copy_workflow_id(cluster: str) -> str:
 
 
 def backup_schedule_id(cluster: str) -> str:
-    """Id of the Temporal schedule that takes a cluster's backups."""
     return f"{cluster}/backup"
 
 
@@ -421,7 +419,6 @@ def api_server(host: str) -> str:
 
 
 def etcd_client_url(host: str) -> str:
-    """URL at which etcd on this host serves clients."""
     return f"https://{host}:2379"
 
 

@@ -88,7 +88,7 @@ class Copies(ActivityGroup):
     def _copy(self, record: ClusterRecord, entry: BackupEntry, first: Bucket, second: Bucket) -> None:
         """Copy everything that a recovery needs, except the entry."""
         claim = BackupStore(second, record.name, indexed=False).claim_copy(entry.date, record.uid)
-        # The claim of a copy has the cluster's uid in place of an attempt id.
+        # `attempt_id` is the uid of the cluster that first claimed this date in the second bucket.
         if claim.attempt_id != record.uid:
             raise _conflict_error(second, entry)
         copied_snapshot = second.head(entry.path)
@@ -120,7 +120,7 @@ class Copies(ActivityGroup):
         Snapshots(ecs, second, record).complete_upload(entry.date, upload_id, etags, entry.stored.size)
 
     def _choose_master(self, record: ClusterRecord, first: Bucket) -> MachineState:
-        """Choose a master from the last known etcd members if possible, to save the quota of commands."""
+        """Choose the master that copies. Try remembered etcd members first: a query uses command quota."""
         snapshots = Snapshots(self._clients.ecs(record.provider), first, record)
         likely = snapshots.guess_source(read_memory(self._clients, record.key).memory)
         return likely or snapshots.choose_source()[0]

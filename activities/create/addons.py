@@ -190,6 +190,7 @@ class AddonWatch:
             listed = observation.problems[: planning.MAX_LISTED_ADDONS]
             return Pending(seen="; ".join(problem.describe() for problem in listed))
         if observation.runs != self._runs:
+            # The add-ons have just become healthy, or a container has restarted: restart the timer.
             self._runs, self._since = observation.runs, now
         if now - self._since < observation.steady_seconds:
             return Pending(

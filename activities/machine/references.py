@@ -12,7 +12,6 @@ _Checks = list[tuple[str, Callable[[str], None]]]
 
 
 def has_references(iaas: Iaas) -> bool:
-    """True if the configuration names a KMS key, key pair, security group or resource group."""
     has_kms_key = any(disk.kms_key_id for disk in iaas.disks_by_field.values())
     return bool(has_kms_key or iaas.key_pair_name or iaas.security_group_ids or iaas.resource_group_id)
 
@@ -33,13 +32,13 @@ def require_references(ecs: EcsClient, iaas: Iaas, vpc_id: str) -> list[str]:
 
 
 def require_kms_keys(ecs: EcsClient, disks: Mapping[str, Disk]) -> None:
-    """Raise InvalidInput if KMS reports that the key of a disk, given by its field, cannot be used."""
+    """Raise InvalidInput if a disk's KMS key cannot be used. disks: by their configuration field."""
     _run_checks(_list_key_checks(ecs, disks))
 
 
 def _list_key_checks(ecs: EcsClient, disks: Mapping[str, Disk]) -> _Checks:
-    fields = {disk.kms_key_id: field for field, disk in disks.items() if disk.kms_key_id}
-    return [(f"{field}.kmsKeyId", partial(_require_kms_key, ecs, key)) for key, field in fields.items()]
+    field_of = {disk.kms_key_id: field for field, disk in disks.items() if disk.kms_key_id}
+    return [(f"{field}.kmsKeyId", partial(_require_kms_key, ecs, key)) for key, field in field_of.items()]
 
 
 def _run_checks(checks: _Checks) -> list[str]:

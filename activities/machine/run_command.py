@@ -135,22 +135,22 @@ def start_unattended(ecs: EcsClient, instance_id: str, operation: NodeOperation)
 def query_machine(ecs: EcsClient, instance_id: str, operation: NodeOperation, seconds: int) -> QueryResult:
     """Run a quick read-only operation. Waits START_SECONDS for it to start, and `seconds` in all."""
     now = monotonic()
-    until, start_by = now + seconds, now + min(seconds, START_SECONDS)
-    answered = False
+    finish_by, start_by = now + seconds, now + min(seconds, START_SECONDS)
+    started = False
     try:
         invocation = _send_launcher(ecs, instance_id, operation, seconds, max(seconds, MIN_COMMAND_SECONDS))
-        while monotonic() < (until if answered else start_by):
+        while monotonic() < (finish_by if started else start_by):
             result = ecs.command_result(invocation, instance_id)
-            answered = answered or (result is not None and result.started)
+            started = started or (result is not None and result.started)
             if result is not None and result.finished:
-                return QueryResult(answered, result.output if result.exit_code == 0 else None)
+                return QueryResult(started, result.output if result.exit_code == 0 else None)
             pause(FIRST_INTERVAL)
     except (QuotaExceededError, ThrottledError, ForbiddenError, CredentialsError, InvalidInput) as error:
-        return QueryResult(answered, refused=str(error))
+        return QueryResult(started, refused=str(error))
     except WdripError:
         # The machine has just stopped, or Cloud Assistant is not responding.
-        return QueryResult(answered)
-    return QueryResult(answered)
+        return QueryResult(started)
+    return QueryResult(started)
 
 
 class _StartTimer:

@@ -38,7 +38,7 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
         workload = read_workload(api)
         plan = plan_master_evictions(workload, node, target)
         if plan.blocker and (required_ready := count_required_ready(workload, node)):
-            # For example, a CoreDNS pod was moved to the new master a moment ago.
+            # The blocker may clear once more replicas are Ready, e.g. a CoreDNS pod that has just moved.
             _await_ready(api, workload, required_ready, policy)
             continue
         if plan.blocker:
@@ -48,6 +48,7 @@ def drain_working_master(api: ClusterApi, machine: MachineState, target: Target,
         if result.outcome is not DrainOutcome.EMPTY:
             raise PermanentError(describe_blocked(result))
         _await_ready(api, workload, expected, policy)
+        # `plan.keep` has the pods that had to stay until the others were Ready. They need another round.
         if not plan.keep:
             return
     raise PermanentError(plan.blocker or f"pod {min(plan.keep)} has no Ready replica on another Node")

@@ -136,7 +136,7 @@ class _Removal:
     batch: Batch
 
     def run(self, should_stop: Callable[[], bool]) -> Attempt | None:
-        """Check the local volumes, drain the Node and delete the machine. See `remove_machine`."""
+        """Check local volumes, drain the Node and delete the machine. None: a later step must continue."""
         if self.machine.node_name in self.batch.postponed:
             return None
         try:
@@ -187,8 +187,8 @@ class _Removal:
         if not self.batch.evicted:
             return True
         cost = assess_removal(read_workload(self.api), self.batch.evicted.nodes)
-        watched = [pod for pod in cost.last_replicas if pod.workload in self.batch.evicted.ready]
-        return all(pod.full_name in self.batch.keep for pod in watched)
+        at_risk = [pod for pod in cost.last_replicas if pod.workload in self.batch.evicted.ready]
+        return all(pod.full_name in self.batch.keep for pod in at_risk)  # The drain skips the pods in `keep`.
 
     def _leave_load_balancers(self) -> None:
         """Exclude the Node from load balancers. If that fails, their health checks notice the drain."""
@@ -217,8 +217,9 @@ class _Removal:
         return self._delete(last_round, volumes)
 
     def _has_unready_workloads(self) -> bool:
-        """True if evicted workloads are not Ready yet. The machine is kept so that their pods can return."""
+        """True if the machine's deletion must wait for evicted workloads to become Ready elsewhere."""
         evicted = self.batch.evicted
+        # With `after_deletion`, the pods may be unable to start until the machine is gone.
         if evicted is None or evicted.after_deletion:
             return False
         ready_nodes = {node.name for node in map(node_state, self.api.list_node_summaries()) if node.is_ready}
@@ -234,7 +235,7 @@ class _Removal:
             and not self._replacement
             and read_node_data(api, machine.node_name).zonal
         )
-        # A volume may have been bound, or the consent withdrawn, during the drain.
+        # Check again: during the drain, a local volume may have been bound, or consent to its loss withdrawn.
         volumes_now = self._check_local_volumes()
         try:
             delete_and_await(ecs, record, machine.instance_id)
@@ -294,7 +295,7 @@ def _require_movable_pods(api: ClusterApi, node: str) -> None:
 
     The check of a new machine misses that: it uses a static pod, which bypasses admission webhooks.
     """
-    pods = read_pods(api, node, cached=True)
+    pods = read_pods(api, node, cached=True)  # An error message if listing fails; the check is then skipped.
     if not isinstance(pods, str) and (why := why_pods_cannot_move(api, filter(needs_eviction, pods))):
         raise PermanentError(why)
 
@@ -307,7 +308,7 @@ def _cordon_and_check_pods(api: ClusterApi, node: str) -> str:
     api.set_unschedulable(node, True)
     pods = read_pods(api, node)
     if isinstance(pods, str):
-        return pods
+        return pods  # The message that says why they could not be listed.
     if why_unsafe := why_unsafe_to_evict(pods):
         return why_unsafe
     if not any(map(needs_eviction, pods)):
@@ -346,6 +347,7 @@ def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: 
         workload = _with_carried_labels(api, workload, nodes[instance_id].name, replacements[instance_id])
 
     def plan(to_relaunch: Iterable[NodeCapacity]) -> Batch:
+        """Plan the batch, assuming that each Node of `to_relaunch` is replaced after its deletion."""
         predicted = {
             node.name: _read_and_predict_replacement(api, ecs, task, pool, workload, node)
             for node in to_relaunch
@@ -397,10 +399,10 @@ def _read_and_predict_replacement(
     config = task.record.config
     machine = find_machine(ecs, task.record, instance_of(old.name))
     types = [choice.type_id for choice in list_suitable_types(ecs, config, pool)]
-    other_type = None
+    changed_type = None
     if machine is not None and machine.instance_type not in types:
         same = (node for node in workload.nodes if node.ready and node.labels.get(INSTANCE_TYPE) == types[0])
         measured = next((node.allocatable for node in same if node.pool == pool.name), None)
-        other_type = types[0], measured or estimate_type(ecs, config, pool, types[0], [old]) or {}
+        changed_type = types[0], measured or estimate_type(ecs, config, pool, types[0], [old]) or {}
     raw = api.node_object(old.name)
-    return predict_replacement(workload, old, pool.spec, find_user_labels(raw) if raw else (), other_type)
+    return predict_replacement(workload, old, pool.spec, find_user_labels(raw) if raw else (), changed_type)

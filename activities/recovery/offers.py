@@ -94,6 +94,7 @@ class RecoveryOffers(ActivityGroup):
         sizes = self._list_object_sizes(record.provider, store, index)
         point = None
         if request.at and index.entries:
+            # Leave out the backups whose snapshot is missing or has the wrong size.
             lost = {entry.date for entry in index.entries if entry.describe_mismatch(sizes.get(entry.path))}
             # A deleted source has no index entry, so take the uid from its backups.
             uid = uid or index.entries[0].cluster_uid
@@ -112,9 +113,9 @@ class RecoveryOffers(ActivityGroup):
         )
         # If the user chose neither a time nor a backup, replay all usable deltas.
         if point is None and request.date is None:
-            split = plan.in_place and has_mixed_deltas(self._clients, record)
-            upgraded = has_unreadable_deltas(plan.backup, source, target, index)
-            point = find_newest_point(bucket, plan.backup, index, split=split, upgraded=upgraded)
+            etcd_is_split = plan.in_place and has_mixed_deltas(self._clients, record)
+            too_new = has_unreadable_deltas(plan.backup, source, target, index)
+            point = find_newest_point(bucket, plan.backup, index, split=etcd_is_split, upgraded=too_new)
         return with_deltas(plan.model_copy(update={"at": request.at}), point, now, task.last_revision)
 
     def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
@@ -133,7 +134,7 @@ class RecoveryOffers(ActivityGroup):
             ]
             if not nodes:
                 return plan
-            # Without a quorum, each request would only wait for its timeout.
+            # `only_while_lost` means that etcd has no quorum, so each API request would only time out.
             volumes = None if plan.only_while_lost else self._read_local_volumes(record, nodes)
         return with_local_volumes(plan, volumes, held)
 
@@ -162,10 +163,11 @@ class RecoveryOffers(ActivityGroup):
         has_key = bool(secrets.secretbox_key)
         encrypted = was_encrypting(source, has_key=has_key)
         packages = self._list_addon_packages(record, source)
-        chosen = self._choose_software(plan, record)
-        settings = plan_settings(record, chosen, source, has_key=has_key, packages=packages)
+        with_software = self._choose_software(plan, record)
+        settings = plan_settings(record, with_software, source, has_key=has_key, packages=packages)
         settings_matter = settings.template or settings.follow_up or settings.applied_to(record) != record
-        versions = list_version_differences(record, chosen, plan.backup) if record.change else ()
+        versions = list_version_differences(record, with_software, plan.backup) if record.change else ()
+        # `plan.earlier` means that the source was deleted, and its name has been reused.
         has_other_source = not plan.in_place and not plan.earlier
         source_responds = has_other_source and is_responding(self._clients, source, secrets)
         if source_responds and plan.point and not plan.shared_resources.may_conflict:
@@ -191,7 +193,7 @@ class RecoveryOffers(ActivityGroup):
         return plan.model_copy(update={"backup": plan.backup.model_copy(update={"shared_resources": shared})})
 
     def _list_addon_packages(self, record: ClusterRecord, source: ClusterRecord) -> list[str]:
-        """Return the bucket's add-on packages; empty if the target already has all of the source's."""
+        """List the bucket's add-on packages if the source has one that the target lacks; else none."""
         if set(source.addon_packages) <= set(record.addon_packages):
             return []
         index = read_package_index(self._clients.bucket(record.provider))
@@ -201,6 +203,7 @@ class RecoveryOffers(ActivityGroup):
         """Return the cluster's record with the software package that the recovery will install."""
         if not plan.in_place:
             return choose_for_transfer(record)
+        # The machines' versions matter only if the last upgrade can be rolled back (`way_back`).
         machines = machines_in_service(self._clients.ecs(record.provider), record) if record.way_back else ()
         return choose_in_place(record, plan.backup, machines)
 

@@ -114,7 +114,7 @@ DOCUMENTS = Documents()
 
 
 def read_record(clients: Clients, cluster: ClusterKey, *, fresh: bool = False) -> ClusterRecord:
-    """Return the cluster's record. With `fresh`, bypass the cache, which can hide a takeover.
+    """Return the cluster's record. With `fresh`, never fall back to the cache, which can hide a takeover.
 
     Raises RecordGoneError if the entry is missing or older than the key says, PermanentError if it is another
     cluster's or not understood, TakenOverError if another workflow owns the cluster, and TemporaryError if
@@ -124,8 +124,8 @@ def read_record(clients: Clients, cluster: ClusterKey, *, fresh: bool = False) -
     key = names.cluster_key(cluster.name)
     document = DOCUMENTS.read(bucket, key)
     record = None if document.content is None else read_stored(ClusterRecord, document.content, key)
-    if not document.fresh and (fresh or record is None or record.uid != cluster.uid):
-        # The cached copy is stale; the index may have the record by now.
+    read_failed = not document.fresh  # The document is then the last cached copy.
+    if read_failed and (fresh or record is None or record.uid != cluster.uid):
         raise TemporaryError(f"oss://{bucket.name}/{key} cannot be read now")
     if record is None:
         raise RecordGoneError(f"oss://{bucket.name}/{key} is gone")
@@ -139,7 +139,7 @@ def read_record(clients: Clients, cluster: ClusterKey, *, fresh: bool = False) -
     is_older = cluster.as_of is not None and record.updated < cluster.as_of
     if is_older or record.epoch < cluster.epoch:
         message = f"oss://{bucket.name}/{key} is older than the workflow's record of {cluster.name}"
-        raise RecordGoneError(message) if document.fresh else TemporaryError(message)
+        raise TemporaryError(message) if read_failed else RecordGoneError(message)
     return record
 
 

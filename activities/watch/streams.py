@@ -71,20 +71,20 @@ class LivenessMonitor:
 
     @property
     def digest(self) -> str:
-        """A digest of the current failures. It is empty without any, so that a new watch starts no pass."""
+        """A digest of lost API servers and stalled leases. Empty if there are none, as in a new watch."""
         failures = sorted(self._lost | self._stalled)
         return sha256(repr(failures).encode()).hexdigest()[:8] if failures else ""
 
     async def follow(self, stream: ClusterStream) -> None:
-        """Poll until cancelled. A failed read changes nothing."""
+        """Poll the API servers and leader leases until cancelled. Report changes; ignore failed reads."""
         self._renewed.clear()
         for number in itertools.count():
             await asyncio.sleep(ROUND_SECONDS)
             before = self.digest
-            is_slow_round = number % SLOW_ROUNDS == 0
-            if is_slow_round or len(self._servers) > 1:
+            is_full_check = number % SLOW_ROUNDS == 0
+            if is_full_check or len(self._servers) > 1:
                 await self._read_servers(stream)
-            if is_slow_round:
+            if is_full_check:
                 for name in LEADER_LEASES:
                     await self._read_leader(stream, name)
             if self.digest != before:
@@ -106,7 +106,7 @@ class LivenessMonitor:
                     return
                 continue
             newly_lost, still_lost = self._servers - servers, self._lost - servers
-            self._lost = newly_lost or still_lost
+            self._lost = newly_lost or still_lost  # Only the latest loss is remembered.
             self._servers = servers
             return
 
@@ -264,7 +264,7 @@ class ClusterStreams:
         return version
 
     def _record_outcome(self, kind: Kind | None, problem: StreamError | None) -> None:
-        """Record the outcome of a request; `problem` is None on success."""
+        """Record a request's error, or None for success. kind: None for the API server as a whole."""
         if problem is None or problem.problem in _RESPONSES:
             self.last_response = datetime.now(UTC)
         if problem is None or problem.problem is StreamProblem.NOT_SERVED:

@@ -125,6 +125,6 @@ async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> Change:
 
 
 def _next_report_time(reported: Sequence[datetime], now: datetime) -> datetime:
-    """Return the earliest time at which another change may be reported."""
+    """Return when another change may be reported. reported: the last MAX_CHANGES times, oldest first."""
     frequent = len(reported) >= MAX_CHANGES and now - reported[0] < timedelta(minutes=1)
     return reported[-1] + timedelta(seconds=PAUSE_SECONDS) if frequent else now

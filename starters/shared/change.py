@@ -48,6 +48,7 @@ class _Target:
 
     @classmethod
     async def find(cls, name: str, *, from_file: bool = False) -> Self:
+        """Look up a running cluster and connect to Temporal. from_file: the name is a file's `clusterid`."""
         config = load_config()
         provider = config.provider()
         bucket = open_bucket(provider)
@@ -105,7 +106,6 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
 
 
 async def stop_change(name: str) -> int:
-    """Stop the running change."""
     target = await _Target.find(name)
     request = StopRequest(requested_by=getpass.getuser(), **dict(target.ref))
     for note in (await request_stop(target.client, request, target.record)).notes:
@@ -185,8 +185,8 @@ async def _begin(target: _Target, request: ChangeRequest, plan: ChangePlan, setu
 async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
     """Show the change's progress until it ends, print its rehearsal reports, and return the exit code."""
     name, on_stderr = plan.cluster, output not in TABLES
-    rehearsals = sum(stage.kind is StageKind.REHEARSE for stage in plan.stages)
-    earlier = await read_rehearsals(target.client, name, target.record.uid, rehearsals)
+    rehearsal_count = sum(stage.kind is StageKind.REHEARSE for stage in plan.stages)
+    old_reports = await read_rehearsals(target.client, name, target.record.uid, rehearsal_count)
     code = await follow(
         target.client,
         name,
@@ -196,14 +196,14 @@ async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
         printed_notes=target.record.notes,
         change=True,
     )
-    for report in await read_rehearsals(target.client, name, target.record.uid, rehearsals):
-        if report not in earlier:
+    for report in await read_rehearsals(target.client, name, target.record.uid, rehearsal_count):
+        if report not in old_reports:
             print(format_report(report), file=sys.stderr if on_stderr else sys.stdout)
     return code
 
 
 async def _offer_control_plane_rollback(name: str, date: str, *, ask: bool, wait: bool, output: str) -> int:
-    """Offer a recovery from the backup of `date`. If `ask` is False, it waits for `wdrip approve`."""
+    """Offer a recovery from the backup of `date`. Without `ask`, leave the approval to `wdrip approve`."""
     log("the worker nodes run the old version; the control plane can be rolled back only from a backup")
     request = RecoverRequest(date=date, requested_by=getpass.getuser())
     return await run_recovery(name, request, wait, output, ask=ask)

@@ -32,8 +32,8 @@ def name_argument(*, required: bool = True, help: str = "The cluster's name (`cl
         @click.option("-n", "--name", metavar="NAME", help=help, shell_complete=complete_names)
         @wraps(function)
         def command(*arguments: Any, name: str | None, argument: str | None, **options: Any) -> Any:
-            must_validate = required or (argument and name)
-            chosen = resolve_name(argument, name) if must_validate else argument or name
+            given_twice = argument and name  # As the argument, and with -n.
+            chosen = resolve_name(argument, name) if required or given_twice else argument or name
             return function(*arguments, name=chosen, **options)
 
         return command

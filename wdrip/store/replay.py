@@ -81,6 +81,7 @@ def write_replay_file(changes: Iterable[KeyChange], path: Path, password: str) -
     count = size = 0
 
     def compress() -> Iterator[bytes]:
+        """Yield gzipped JSON lines, one per etcd transaction. With no condition, `success` always runs."""
         nonlocal count, size
         stream = zlib.compressobj(1, wbits=31)  # The fastest level, in gzip format.
         for operations in _group_operations(changes):

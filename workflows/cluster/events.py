@@ -89,6 +89,7 @@ class EventPublisher:
             current.append(approval)
         if current or alerts.open:
             due_before = alerts.next_due()
+            # APPROVAL_NEEDED is passed as unknown, because `close_approval` resolves that alert.
             self._record(alerts.observe(current, (*unknown, EventKind.APPROVAL_NEEDED), workflow.now()))
             self._changed |= alerts.next_due() != due_before
 
@@ -157,13 +158,13 @@ class EventPublisher:
             self._close_approval_if_over()
             if self._state.delete is not None:
                 alerts.open.clear()
-            if self._end is None:
+            if self._end is None:  # `finish` has not been called.
                 self._record(alerts.announce_due(workflow.now()))
             self._changed = False
             if self._due is not None and self._due <= workflow.now():
                 await self._publish()
             elif self._end is not None and (self._due is None or self._due > self._end):
-                return
+                return  # Nothing is queued, or the next retry would come after the deadline of `finish`.
             else:
                 await self._wait(min(filter(None, (self._due, alerts.next_due())), default=None))
 
@@ -186,6 +187,7 @@ class EventPublisher:
             return
         paused_until = record.pause.until if record.pause else None
         task = stream.make_task(record.key, paused_until, last=self._end is not None, erase=self._erase)
+        # While this is set, continuing as new could send a notification twice.
         self.is_sending = any(notice.event.kind is not EventKind.OPERATION_DONE for notice in task.unsent)
         try:
             result = await _run_publish(task)

@@ -34,7 +34,6 @@ def validate_resume(cluster: ManagedCluster, request: ResumeRequest) -> None:
 
 
 async def pause(cluster: ManagedCluster, request: PauseRequest) -> Accepted:
-    """Handle the `pause` update."""
     await ensure_adopted(cluster)
     now, previous = workflow.now(), cluster.record.pause
     new_pause = Pause(
@@ -56,7 +55,6 @@ async def pause(cluster: ManagedCluster, request: PauseRequest) -> Accepted:
 
 
 async def resume(cluster: ManagedCluster, request: ResumeRequest) -> Accepted:
-    """Handle the `resume` update."""
     await ensure_adopted(cluster)
     _end_pause(cluster, describe_requester(request.requested_by), request.requested_by)
     return cluster.accepted("resume", *await _try_save(cluster))
@@ -76,18 +74,18 @@ def end_expired_pause(cluster: ManagedCluster) -> None:
 
 
 def _end_pause(cluster: ManagedCluster, why: str, by: str = "") -> None:
-    # It may have expired while the cluster was being adopted.
+    # The pause may have expired while the cluster was being adopted.
     if cluster.record.pause is None:
         return
     cluster.log_operation("resume", "the cluster", why, workflow.now(), by=by)
     if cluster.state.lost_since is not None:
-        # The policy's waiting time starts again: a user may be in the middle of restoring etcd by hand.
+        # The quorum is lost. Restart the wait for an automatic recovery: a user may be restoring etcd.
         cluster.state.lost_since = workflow.now()
     _set_pause(cluster, None)
 
 
 def _set_pause(cluster: ManagedCluster, new: Pause | None) -> None:
-    # Keep `updated`: a newer time would make activities reject the stored record until it is written.
+    # Do not advance `record.updated`, or activities would reject the bucket's copy as too old.
     cluster.state.record = cluster.record.model_copy(update={"pause": new})
     cluster.state.progress.settled = None
     cluster.show()

@@ -128,6 +128,7 @@ class RestoreObjects:
             raise invalid_request("plan", "no longer waits for a decision", "see the restore's result")
 
     async def _plan(self, task: PlanTask) -> StoredPlan:
+        """Plan the restore. If the request turns out to be invalid, close the sandbox before failing."""
         self._run.show("the plan")
         try:
             return await run_activity(
@@ -195,9 +196,10 @@ class RestoreObjects:
         if not workflow.patched("check-restored-workloads"):
             return None
         # Do not wait if an object was rejected: report it at once, as workloads may never become Ready.
-        seconds = 0 if applied.counts[Outcome.REFUSED] else self._request.wait_seconds
-        self._run.show("the workloads to be " + ("Ready" if seconds else "checked"))
-        seconds = seconds or (GRACE_SECONDS if applied.counts[Outcome.RESTORED] else 0)
+        wait_seconds = 0 if applied.counts[Outcome.REFUSED] else self._request.wait_seconds
+        self._run.show("the workloads to be " + ("Ready" if wait_seconds else "checked"))
+        # Even without a wait, give controllers a moment to start pods, or to report why they cannot.
+        seconds = wait_seconds or (GRACE_SECONDS if applied.counts[Outcome.RESTORED] else 0)
         task = ReadinessTask(
             request=self._request, steps=stored.steps, results=applied.objects, seconds=seconds
         )

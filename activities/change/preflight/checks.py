@@ -156,12 +156,12 @@ def check_requests(reads: Reads) -> Iterator[Finding]:
     """Find requests for APIs that the new version removes, using the API servers' metrics."""
     metrics = list(filter(None, reads.metrics().values()))
     yield from apis.check_requests(metrics, reads.scope.version, clock.now())
-    _require_metrics(reads)
+    _require_metrics(reads)  # Last, so that the findings of the masters that responded are kept.
 
 
 def check_served_certificates(reads: Reads) -> Iterator[Finding]:
     yield from apis.check_served_certificates(list(filter(None, reads.metrics().values())))
-    _require_metrics(reads)
+    _require_metrics(reads)  # Last, so that the findings of the masters that responded are kept.
 
 
 def _require_metrics(reads: Reads) -> None:
@@ -250,6 +250,7 @@ def check_daemon_sets(reads: Reads) -> Iterable[Finding]:
 
 
 def check_volumes(reads: Reads) -> Iterator[Finding]:
+    """Find the subscriptions and local volumes that replacing the machines would affect."""
     yield from nodes.check_subscriptions(reads.machines(), reads.replaced_nodes())
     yield from nodes.check_volumes(reads.nodes(), reads.removal_cost())
     yield from nodes.check_unlocated_volumes(*reads.volumes_and_pods())
@@ -306,16 +307,16 @@ def check_quota(reads: Reads) -> Iterable[Finding]:
     if limits.max_vcpus is None or limits.used_vcpus is None:
         raise checklist.NotCheckedError("ECS does not report the quota of vCPUs")
     vcpus = {offer.type_id: offer.cpu for offer in reads.instance_types().values()}
-    needs = {}
+    master_needs = {}
     if reads.scope.replaces_masters:
         new_vcpus = vcpus.get(reads.scope.target.iaas.instance, checklist.MIN_MASTER_VCPUS)
         old_vcpus = [vcpus.get(master.instance_type, new_vcpus) for master in reads.masters()]
-        needs["the masters"] = health.count_master_vcpus(new_vcpus, old_vcpus)
-    yield from health.check_quota(needs, limits.used_vcpus, limits.max_vcpus)
+        master_needs["the masters"] = health.count_master_vcpus(new_vcpus, old_vcpus)
+    yield from health.check_quota(master_needs, limits.used_vcpus, limits.max_vcpus)
     pool_vcpus = {machine.node_pool: vcpus.get(machine.instance_type, 0) for machine in reads.machines()}
     surging = [pool.name for pool in reads.replaced_pools() if nodes.surges(pool.spec)]
-    needs = {f"NodePool {name}": pool_vcpus.get(name, 0) for name in surging}
-    yield from health.check_quota(needs, limits.used_vcpus, limits.max_vcpus)
+    pool_needs = {f"NodePool {name}": pool_vcpus.get(name, 0) for name in surging}
+    yield from health.check_quota(pool_needs, limits.used_vcpus, limits.max_vcpus)
 
 
 def _candidate(clients: Clients, scope: Scope) -> checklist.Candidate:

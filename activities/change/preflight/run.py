@@ -148,7 +148,6 @@ def _summarize(results: Iterable[tuple[Check, Finding]]) -> list[PreflightFindin
 
 
 def _limit(findings: list[Finding]) -> list[Finding]:
-    """Return the first MAX_PER_CHECK findings and, if there are more, one that counts the rest."""
     shown, rest = findings[:MAX_PER_CHECK], findings[MAX_PER_CHECK:]
     if not rest:
         return shown

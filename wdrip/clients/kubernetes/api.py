@@ -375,7 +375,6 @@ class ClusterApi(ApiTransport):
             self._patch(f"{NODE_POOLS}/{metadata['name']}", body, f"mark node pool {metadata['name']}")
 
     def delete_node_pool(self, name: str) -> None:
-        """Delete a NodePool if it exists."""
         with suppress(NotFoundError):
             self._call("DELETE", f"{NODE_POOLS}/{name}", f"delete node pool {name}")
 
@@ -446,7 +445,6 @@ class ClusterApi(ApiTransport):
             self._call("DELETE", path, f"delete pod {namespace}/{name}")
 
     def delete_node(self, name: str) -> None:
-        """Delete a Node if it exists."""
         with suppress(NotFoundError):
             self._send("DELETE", f"{NODES}/{name}", f"delete node {name}", seconds=WEBHOOK_SECONDS)
 

@@ -322,10 +322,11 @@ async def _read_lines(response: "ClientResponse") -> AsyncIterator[bytes]:
 
 
 async def _error_from_response(response: "ClientResponse", kind: Kind | None) -> StreamError:
-    """Convert an HTTP error response to a StreamError. An unexpected 404 or 410 counts as unreadable."""
+    """Convert an HTTP error response to a StreamError. kind: what was listed or watched, if anything."""
     retry_after = response.headers.get("Retry-After", "")
     text = (await response.content.read(300)).decode(errors="replace")
     may_be_unknown = kind is not None and kind.may_be_unknown
+    # 404 is expected only for a kind whose CRD may be missing, and 410 only for a list or watch.
     if (response.status == 404 and not may_be_unknown) or (response.status == 410 and kind is None):
         return StreamError(StreamProblem.UNREADABLE, f"{response.status} {text}")
     # API servers send seconds. A date, which others may send, would depend on two clocks.

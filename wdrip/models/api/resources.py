@@ -49,7 +49,6 @@ _Column = tuple[str, str, str]
 
 
 def master_set_crd() -> dict[str, Any]:
-    """Return the CRD of MasterSet, with the status and scale subresources."""
     spec: _Schema = {
         "type": "object",
         "description": "The desired control plane.",
@@ -77,7 +76,6 @@ def master_set_crd() -> dict[str, Any]:
 
 
 def node_pool_crd() -> dict[str, Any]:
-    """Return the CRD of NodePool, with the status and scale subresources."""
     spec: _Schema = {
         "type": "object",
         "description": "The desired pool.",
@@ -352,7 +350,7 @@ def _taints() -> _Schema:
 
 
 def _string(description: str, pattern: str | None = None, max_length: int | None = None) -> _Schema:
-    """Return the schema of a string, which may be empty unless the pattern forbids that."""
+    """Return a string's schema. It is nullable if it may be empty: the 1.20 package reads '' as null."""
     limits = {"pattern": pattern, "maxLength": max_length}
     may_be_empty = pattern is None or re.fullmatch(pattern, "") is not None
     return {

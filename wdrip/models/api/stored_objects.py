@@ -135,16 +135,16 @@ class StoredObjects(_Frozen):
     def updated_with(self, new: "StoredObjects", ended: Collection[str] = ()) -> "StoredObjects":
         """Merge the observation `new` into this stored copy. Call it only while all CRDs are established.
 
-        A missing pool was deleted by a user, unless the CRD has changed too: then the pool was deleted with
-        its CRD, and stays in the copy.
+        If a pool is missing and the CRDs' UIDs have changed, it was deleted with its CRD, and the copy is
+        returned unchanged. Any other missing pool was deleted by a user.
 
         ended: names of NodePools that are terminating because their CRD was deleted. Those that a user had
         deleted before that remain deleted.
         """
-        present = {*new.deleted, *new.left_out, *(pool.name for pool in new.node_pools)}
-        lost = {pool.name for pool in self.node_pools} - present
+        accounted_for = {*new.deleted, *new.left_out, *(pool.name for pool in new.node_pools)}
+        missing = {pool.name for pool in self.node_pools} - accounted_for
         crds_changed = self.definitions and self.definitions != new.definitions
-        if crds_changed and lost:
+        if crds_changed and missing:
             return self
         deleted_earlier = set(self.deleted).intersection(ended)
         return new.model_copy(update={"deleted": tuple(sorted({*new.deleted, *deleted_earlier}))})

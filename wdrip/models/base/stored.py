@@ -24,6 +24,7 @@ class StoredEnum(StrEnum):
 
     @classmethod
     def _missing_(cls, value: object) -> Self | None:
+        """Create a member for an unknown string, so that the value is preserved instead of rejected."""
         if not isinstance(value, str):
             return None
         unknown = str.__new__(cls, value)

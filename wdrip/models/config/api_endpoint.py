@@ -60,10 +60,9 @@ class ApiEndpoint(StoredDocument):
     @field_validator("allowed_sources", mode="before")
     @classmethod
     def _reject_null(cls, sources: object) -> object:
-        """Turn null into an empty list, which is rejected. Commented-out entries must not open the port."""
+        """Turn null into [], which is rejected. Otherwise commenting out all entries would allow anyone."""
         return [] if sources is None else sources
 
     @property
     def is_restricted(self) -> bool:
-        """True if the endpoint is private or has an allow-list."""
         return not self.public or self.allowed_sources is not None

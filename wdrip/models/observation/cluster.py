@@ -183,7 +183,6 @@ class RetiredMachine(WorkflowState):
 
     @property
     def has_node(self) -> bool:
-        """True if the machine's Node exists and is not being deleted."""
         return self.node is not None and self.node.deleted is None
 
 
@@ -239,7 +238,6 @@ class CrdState(WorkflowState):
 
     @property
     def is_usable(self) -> bool:
-        """True if the CRD exists and is not being deleted."""
         return bool(self.uid) and not self.terminating
 
 

@@ -312,7 +312,8 @@ class Memory(WorkflowState):
 
     def not_before_resume(self, moment: datetime, instance_id: str = "") -> datetime:
         """Return `moment`, or the end of the cluster's or the machine's pause if that is later."""
-        return max(moment, self.resumed.get("", moment), self.resumed.get(instance_id, moment))
+        cluster_resumed = self.resumed.get("", moment)
+        return max(moment, cluster_resumed, self.resumed.get(instance_id, moment))
 
     @property
     def deleted_addons(self) -> tuple[str, ...]:

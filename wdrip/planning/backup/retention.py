@@ -89,7 +89,7 @@ def _list_recent_bad(entries: list[BackupEntry]) -> list[BackupEntry]:
 def _last_per_period(
     entries: Iterable[BackupEntry], count: int, period: Callable[[datetime], str]
 ) -> list[BackupEntry]:
-    """Return the newest entry of each of the latest `count` periods that contain a backup.
+    """Return the newest entry of each of the latest `count` periods that have one. entries: newest first.
 
     Periods use `taken_at`, not `date`: after a clock ran ahead, dates stay in the future and advance by only
     a minute per backup.

@@ -161,7 +161,7 @@ def find_doubt(snapshots: Iterable[BackupEntry], history: str) -> BackupEntry | 
 
 
 def with_doubt(point: PointInTime, snapshots: Sequence[BackupEntry]) -> PointInTime:
-    """Return the point, with a warning if its deltas may be wrong. snapshots: newest first."""
+    """Add a warning to the point if a snapshot marks its deltas as suspect. snapshots: newest first."""
     # A successful drill clears the warning only if it replayed from this point's snapshot or an older one.
     relevant = (
         entry
@@ -191,7 +191,7 @@ def place_deltas(
 ) -> list[Span]:
     """Convert deltas that no manifest lists yet into spans between `previous` and `following`.
 
-    The deltas are of one history. Revisions that those two spans cover are left out, and so never replaced.
+    The deltas are of one history. Each is trimmed to the revisions that no other span covers.
     """
     spans = []
     for delta in _order_deltas(deltas, previous.last_revision if previous else 0):
@@ -218,6 +218,7 @@ def _order_deltas(deltas: Iterable[Delta], revision: int) -> Iterator[Delta]:
     candidates: list[tuple[datetime, str, Delta]] = []
     while waiting or candidates:
         if not candidates:
+            # If revisions are missing, jump over the gap to the next delta.
             revision = max(revision, waiting[0].first_revision - 1)
         while waiting and waiting[0].first_revision <= revision + 1:
             delta = waiting.popleft()
@@ -232,11 +233,12 @@ def _is_clock_right(delta: Delta, previous: Span | None, snapshots: Sequence[Bac
     delay = delta.uploaded_at - delta.ended_at
     if delay <= CLOCK_TOLERANCE:
         return delay >= -CLOCK_TOLERANCE
-    # Either the clock is behind, or the bucket was unreachable. Only in the second case does the time agree
-    # with everything that has an earlier revision. The recorder's time stands still after a jump backwards.
+    # The upload looks late: either the recorder's clock is behind, or the bucket was unreachable. The clock
+    # is behind if the delta seems to end before a snapshot or span of an earlier revision.
     same_history = (entry for entry in snapshots if entry.history == delta.history)
     earlier = [entry.taken_at for entry in same_history if entry.revision < delta.last_revision]
     if previous is not None:
+        # The clock was already wrong, or has just jumped back, which makes the recorder's time stand still.
         if not previous.timed or delta.started_at == delta.ended_at == previous.end:
             return False
         earlier.append(previous.end)
@@ -250,8 +252,8 @@ def resolve_newest(timeline: Timeline, base: BackupEntry) -> PointInTime | None:
     chain = replace(timeline, snapshots=(base,)).find_chain(base.history, base.revision)
     revision, time = (chain.last_revision, chain.end) if chain else (base.revision, base.taken_at)
     warning = ""
-    # Later spans mean a loss, with one exception. A forged delta can name any revision, so ignore a damaged
-    # span that is older than `time` and does not directly follow `revision`.
+    # Spans after `revision` lie beyond a gap, so their changes are lost. Ignore a damaged span that ends
+    # before `time` and does not directly follow `revision`: it may be forged, with an invented revision.
     lost = [
         span
         for span in timeline.list_after(base.history, revision)
@@ -269,12 +271,12 @@ def locate_revision(timeline: Timeline, history: str, revision: int) -> Chain:
     if chain is not None:
         return chain
     # For the error, find the last recoverable revision before the requested one.
-    reached = [(chain.history, chain.last_revision, chain.end) for chain in timeline.chains]
-    reached += [(entry.history, entry.revision, entry.uploaded_at) for entry in timeline.snapshots]
-    earlier = [(last, time) for other, last, time in reached if other == history and last < revision]
-    last_revision, near = max(earlier, default=(0, datetime.min.replace(tzinfo=UTC)))
+    ends = [(chain.history, chain.last_revision, chain.end) for chain in timeline.chains]
+    ends += [(entry.history, entry.revision, entry.uploaded_at) for entry in timeline.snapshots]
+    earlier = [(last, time) for other, last, time in ends if other == history and last < revision]
+    last_revision, end = max(earlier, default=(0, datetime.min.replace(tzinfo=UTC)))
     cause = timeline.describe_gap(history, last_revision) if earlier else "no earlier snapshot is retained"
-    raise InvalidInput("--at", f"revision {revision} cannot be recovered: {cause}", _suggest(timeline, near))
+    raise InvalidInput("--at", f"revision {revision} cannot be recovered: {cause}", _suggest(timeline, end))
 
 
 def locate_time(timeline: Timeline, at: datetime, now: datetime) -> Chain:
@@ -300,11 +302,11 @@ def _explain(timeline: Timeline, at: datetime, now: datetime) -> str:
     if base is None or all(at < span.start for span in (*timeline.spans, *timeline.damaged)):
         return "is before the recoverable range"
     chain = timeline.find_chain(base.history, base.revision)
-    reached = chain.last_revision if chain else base.revision
-    if timeline.list_after(base.history, reached):
-        return f"is in a gap: {timeline.describe_gap(base.history, reached)}"
-    is_last = all(period.start < at for period in timeline.ranges)
-    return "is after the newest delta" if is_last else "is in a gap: nothing was recorded then"
+    last_recoverable = chain.last_revision if chain else base.revision
+    if timeline.list_after(base.history, last_recoverable):
+        return f"is in a gap: {timeline.describe_gap(base.history, last_recoverable)}"
+    no_later_range = all(period.start < at for period in timeline.ranges)
+    return "is after the newest delta" if no_later_range else "is in a gap: nothing was recorded then"
 
 
 def _suggest(timeline: Timeline, at: datetime) -> str:

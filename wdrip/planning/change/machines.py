@@ -38,6 +38,7 @@ class PlannedRollouts:
         cls, record: ClusterRecord, stages: Sequence[ChangeStage], template: Template | None = None
     ) -> Self:
         """Apply `template` and then each stage's template to the record, as the change will."""
+        # First pin the spec digests of untagged machines, or they would always seem up to date.
         record = record.model_copy(update={"untagged": untagged_specs(record)}).with_template(template)
         rollouts = []
         for stage in stages:

@@ -189,7 +189,7 @@ def _bridge_etcd(
         candidates = [package for package in packages if _is_etcd_bridge(package, running, target)]
         if not candidates:
             raise _missing_etcd_error(cluster, running, goal)
-        # Prefer the newest etcd, and then the oldest Kubernetes patch.
+        # Prefer the newest etcd, and then the oldest Kubernetes patch (`packages` is newest first).
         bridge = max(reversed(candidates), key=lambda package: parse_version(package.versions.etcd))
         yield bridge
         running = Versions.of_package(bridge)
@@ -208,15 +208,16 @@ def _is_etcd_bridge(package: PackageEntry, running: Versions, target: PackageEnt
 
 def _may_join(members: str, newcomer: str) -> bool:
     """True if etcd of version `newcomer` can join a cluster whose members have version `members`."""
-    distance = minor(newcomer)[1] - minor(members)[1]
-    oldest = _ETCD_BEFORE_NEXT_MINOR.get(minor(members), members)
-    return distance == 0 or (distance == 1 and parse_version(members) >= parse_version(oldest))
+    minors_ahead = minor(newcomer)[1] - minor(members)[1]
+    min_patch = _ETCD_BEFORE_NEXT_MINOR.get(minor(members), members)
+    return minors_ahead == 0 or (minors_ahead == 1 and parse_version(members) >= parse_version(min_patch))
 
 
 def _missing_etcd_error(cluster: str, running: Versions, goal: str) -> InvalidInput:
     """Return the error that names the next etcd version on the way to `goal`, which no package has."""
     major, number = minor(running.etcd)
     next_minor = _ETCD_BEFORE_NEXT_MINOR.get((major, number + 1), f"{major}.{number + 1}.0")
+    # If the running patch is too old for the next minor version, a newer patch must come first.
     next_etcd = next_minor if _may_join(running.etcd, next_minor) else _ETCD_BEFORE_NEXT_MINOR[major, number]
     kubernetes = _bare(running.kubernetes)
     can_be_built = minor(next_etcd) >= _OLDEST_BUILT_ETCD and minor(kubernetes) in map(minor, BUILT_MINORS)

@@ -43,8 +43,8 @@ def list_problems(
 ) -> list[InvalidInput]:
     """Return every reason why the cluster cannot use this VPC.
 
-    ranges: the VPC's CIDR blocks.
-    vswitches: by id. None means that the VPC or the vSwitch does not exist.
+    ranges: the VPC's CIDR blocks; None if the VPC does not exist.
+    vswitches: by id; None for one that does not exist.
     """
     if ranges is None:
         problem = f"the account has no VPC {vpc.id} in {config.iaas.region}"

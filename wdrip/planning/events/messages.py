@@ -104,16 +104,16 @@ def _list_briefly(items: Sequence[Item], room: int) -> tuple[list[str], int]:
     for item in items:
         groups.setdefault(item.title, []).append(item)
     lines, omitted = list[str](), 0
-    for title, (item, *more) in groups.items():
-        line = f"- {title}" + (f" (x{len(more) + 1})" if more else "")
+    for title, (item, *repeats) in groups.items():
+        line = f"- {title}" + (f" (x{len(repeats) + 1})" if repeats else "")
         if not item.event.is_good and not item.event.kind.is_operation:
-            # The message about a held machine has the command that gives consent.
+            # Append the command to run. For a held machine, that command is part of `item.what`.
             line += f": {item.what if item.event.reason == Reason.MACHINE_HELD else item.command}"
         room -= len(line.encode()) + 1
         if room >= 0:
             lines.append(line)
         else:
-            omitted += len(more) + 1
+            omitted += len(repeats) + 1
     return lines, omitted
 
 
@@ -124,7 +124,8 @@ def _rank(item: Item) -> tuple[bool, bool, bool, float]:
     # "The cluster is healthy again" is not minor news: it comes before the failures that preceded it.
     is_cluster_health = event.kind is EventKind.UNHEALTHY and not event.subject
     is_minor = event.is_good and not is_cluster_health
-    return not is_approval, is_minor, event.kind.is_operation or event.resolved, -event.at.timestamp()
+    is_over = event.kind.is_operation or event.resolved
+    return not is_approval, is_minor, is_over, -event.at.timestamp()
 
 
 def _one_line(text: str, limit: int) -> str:

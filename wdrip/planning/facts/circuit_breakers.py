@@ -74,7 +74,7 @@ class GoneMachine(NamedTuple):
 def find_gone(observation: ClusterObservation, memory: Memory) -> dict[str, GoneMachine]:
     """Return the machines that disappeared within CONFIRM_GONE_AFTER without wdrip deleting them.
 
-    Spot instances are left out even if no notice was seen: wdrip may have been down for those five minutes.
+    Spot instances never count: wdrip may have been down during ECS's five-minute notice of a reclaim.
     """
     spot_pools = {pool.name for pool in observation.node_pools or () if pool.spec.infra.spot is not None}
     gone: dict[str, GoneMachine] = {}

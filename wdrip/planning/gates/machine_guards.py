@@ -147,6 +147,7 @@ def plan_tags(plane: ControlPlane) -> Act | Settled:
 
 
 def _is_due_for_tags(plane: ControlPlane, machine: MachineState) -> bool:
+    """True if the ownership, spec or data disk tags should be restored now, and no backoff applies."""
     is_long_untagged = _can_be_tagged(machine) and _retag_time(plane, machine) <= plane.at
     needs_tags = is_long_untagged or (machine.is_confirmed and (machine.lost_spec or machine.lost_data_disks))
     return needs_tags and plane.pause_until(machine.instance_id, StepKind.TAG_MACHINES) is None
@@ -239,7 +240,7 @@ def _required_reads(plane: ControlPlane, act: Act) -> Iterator[ApiRead]:
     if act.target.node_pool:
         yield ApiRead.NODE_POOLS
     if act.step.traits.replaces and act.group:
-        # If the API server cannot read these objects, no replacement can join.
+        # The step replaces a machine, so the objects that the new one needs to join must be readable.
         yield ApiRead.JOIN
     if _depends_on_lease(plane, act.target.instance_id):
         yield ApiRead.LEASES

@@ -31,7 +31,7 @@ _MAX_TAGGED_VOLUMES = 14
 
 
 def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
-    """Yield a notice for each held master, and a deletion step for each machine that is no longer held."""
+    """Yield a notice for each master whose removal is on hold, and plan the release of former masters."""
     if not plane.nodes_readable:
         return
     ids = [master.id for master in plane.remaining_masters]
@@ -40,8 +40,8 @@ def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
     # `desired_masters` differs from `replicas` only if held masters end a scale-down early.
     blocks_scale_down = master_set is not None and master_set.replicas != plane.desired_masters
     for master in plane.remaining_masters:
-        is_due = blocks_scale_down or master.id in near_maintenance or plane.outdated.choose([master.id])
-        if is_due and (why := plane.why_master_held(master)):
+        must_leave = blocks_scale_down or master.id in near_maintenance or plane.outdated.choose([master.id])
+        if must_leave and (why := plane.why_master_held(master)):
             yield _notice(master.id, why)
     for machine in plane.observation.retired:
         if machine.hold:
@@ -63,7 +63,7 @@ def why_still_held(machine: RetiredMachine) -> str:
 
 
 def make_hold_tag(data: NodeData) -> str:
-    """Return the value of `names.TAG_HELD` for a machine with this data."""
+    """Return the value of a held machine's tag: the digests of its local volumes' names, joined by dots."""
     digests = [_digest(volume.name) for volume in data.volumes[:_MAX_TAGGED_VOLUMES]]
     return ".".join(digests) or UNKNOWN_VOLUMES
 

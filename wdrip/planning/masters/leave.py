@@ -69,7 +69,7 @@ def move_leader(plane: ControlPlane, leaving: Master, why: str) -> Act | None:
         return None
 
     def rank(master: Master) -> tuple[bool, bool, bool, int, str]:
-        # An outdated master would have to hand the leadership over again.
+        """Rank a successor; the highest wins. An outdated one would have to hand over again."""
         is_up_to_date = master.id not in plane.outdated.ids
         revision = master.member.revision if master.member else None
         return not plane.has_different_data(master), master.running, is_up_to_date, revision or 0, master.id
@@ -87,7 +87,7 @@ def _plan_drain(plane: ControlPlane, leaving: Master) -> Target | None:
 
     * A broken or scaled-down master is drained once, and leaves whatever the outcome.
     * A planned replacement needs a successful drain that waits for the workloads (`Target.watched`).
-    * After an abandoned replacement, the surplus master gets one watched drain. If that fails, an ordinary
+    * After an abandoned replacement, the surplus master gets one such drain. If that fails, an ordinary
       drain follows, because etcd must not stay at an even number of voters.
     """
     if leaving.node is None:
@@ -170,6 +170,7 @@ def plan_orphaned_member(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _remove_orphaned_member(plane: ControlPlane, member: EtcdMember, name: str) -> Act | Wait | None:
+    """Return the next step or wait in removing an etcd member that has no machine."""
     subject = instance_of(member.name) or member.id
     projected = plane.project_change(ChangeKind.REMOVE, member.id)
     if not projected.safe:
@@ -181,9 +182,9 @@ def _remove_orphaned_member(plane: ControlPlane, member: EtcdMember, name: str) 
             message=f"etcd member {name} could not be removed; the removal will be retried", until=until
         )
     by_wdrip = symptoms.was_removed_by_wdrip(plane.memory, subject)
-    tripped = None if member.learner or by_wdrip else plane.circuit_breaker_for_gone("")
-    if tripped is not None:
-        return tripped
+    breaker_wait = None if member.learner or by_wdrip else plane.circuit_breaker_for_gone(pool="")
+    if breaker_wait is not None:
+        return breaker_wait
     # A member that responds has a machine, whatever ECS lists.
     dead = member.health is not Health.HEALTHY
     return backup_first(plane, "", f"removing etcd member {name}", dead=dead) or Act(
@@ -215,18 +216,18 @@ def _wait_before_deleting(plane: ControlPlane, node: NodeState) -> Wait | None:
     instance = instance_of(node.name)
     since = plane.since(symptoms.NODE_WITHOUT_MACHINE, node.name) or plane.at
     deletion = plane.memory.last(instance, StepKind.DELETE_MACHINE)
-    by_wdrip = deletion is not None and deletion.outcome is Outcome.DONE
-    if not by_wdrip and plane.at - since < CONFIRM_AFTER:
+    deleted_by_wdrip = deletion is not None and deletion.outcome is Outcome.DONE
+    if not deleted_by_wdrip and plane.at - since < CONFIRM_AFTER:
         return Wait(message=f"ECS does not list the machine of Node {node.name}", until=since + CONFIRM_AFTER)
-    tripped = None if by_wdrip else plane.circuit_breaker_for_gone(_pool_of(plane, node))
-    if tripped is not None:
-        return tripped
-    until = plane.pause_until(instance, StepKind.DELETE_NODE)
-    last = plane.memory.last(instance, StepKind.DELETE_NODE)
-    if until is None or last is None:
+    breaker_wait = None if deleted_by_wdrip else plane.circuit_breaker_for_gone(_pool_of(plane, node))
+    if breaker_wait is not None:
+        return breaker_wait
+    retry_at = plane.pause_until(instance, StepKind.DELETE_NODE)
+    last_try = plane.memory.last(instance, StepKind.DELETE_NODE)
+    if retry_at is None or last_try is None:
         return None
-    message = last.describe_failure(f"Node {node.name} could not be deleted: ")
-    return Wait(message=message, until=until, reason_code=Reason.STEP_FAILED)
+    message = last_try.describe_failure(f"Node {node.name} could not be deleted: ")
+    return Wait(message=message, until=retry_at, reason_code=Reason.STEP_FAILED)
 
 
 def _pool_of(plane: ControlPlane, node: NodeState) -> str:

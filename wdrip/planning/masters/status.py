@@ -85,7 +85,6 @@ def masters_status(
 
 
 def _condition(type_: Type, holds: bool | None, reason: str, message: str = "") -> Condition:
-    """Build a condition. Its status is Unknown if `holds` is None."""
     status = "Unknown" if holds is None else str(holds)
     return Condition(type=type_, status=status, reason=reason, message=message)
 

@@ -150,7 +150,7 @@ def drain_start_time(node: NodeState | None, policy: DrainPolicy, scheduled: dat
     """
     if node is None or node.cordoned is None:
         return scheduled
-    # Move the start forward if less than `MIN_RESUMED_DURATION` would be left.
+    # Count from the cordon, or from later if the resumed drain would get less than MIN_RESUMED_DURATION.
     earliest = scheduled + MIN_RESUMED_DURATION - timedelta(seconds=policy.timeout_seconds)
     return min(scheduled, max(node.cordoned, earliest))
 

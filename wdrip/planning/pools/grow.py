@@ -36,10 +36,10 @@ def plan_growth(context: PoolContext, replaced: Sequence[MachineState] = ()) -> 
         return wait
     interrupted = find_interrupted(context)
     max_parallel = 1 if failures.identical >= MAX_IDENTICAL_FAILURES else MAX_LAUNCHES
-    slots = max_parallel - len(machines.joining)
-    if slots <= 0 and not interrupted:
+    free_slots = max_parallel - len(machines.joining)
+    if free_slots <= 0 and not interrupted:
         return wait_for_joins(context)
-    missing = min(pool.desired - len(machines.active), max(slots, 0))
+    missing = min(pool.desired - len(machines.active), max(free_slots, 0))
     new = _place_replacements(context, replaced[:missing]) if replaced else _place_launches(context, missing)
     due, waits = _apply_zonal_backoffs(context, new)
     launches = [*_resume_launches(pool.name, interrupted), *due]

@@ -46,14 +46,14 @@ def plan_during_reclaims(context: PoolContext) -> Decision | None:
         f"ECS reclaims {abbreviate_list(ids)} of pool {pool.name}; wdrip drains and replaces each machine"
     )
     wait = Wait(message=message, reason_code=Reason.REPLACING)
-    size = pool.desired - len(ids)
-    if pool.deleting or machines.failed or machines.refused or len(machines.active) >= size:
+    reduced_size = pool.desired - len(ids)
+    if pool.deleting or machines.failed or machines.refused or len(machines.active) >= reduced_size:
         return wait
     # The joining machines may be the replacements, whose joins are still running. Listed as unhealthy, they
     # count towards the size, but `plan_growth` does not resume their joins.
-    others = replace(machines, joining=(), unhealthy=(*machines.unhealthy, *machines.joining))
+    without_joins = replace(machines, joining=(), unhealthy=(*machines.unhealthy, *machines.joining))
     breaker = plane.wait_to_confirm_gone(pool.name) or plane.circuit_breaker_for_gone(pool.name)
-    growth = breaker or grow.plan_growth(replace(context, machines=others).with_size(size))
+    growth = breaker or grow.plan_growth(replace(context, machines=without_joins).with_size(reduced_size))
     return first_of((growth, wait))
 
 
@@ -61,6 +61,7 @@ def wait_for_release(context: PoolContext) -> Wait | None:
     """Return a wait if the only machines of a deleted pool are those that ECS is about to release."""
     name, machines = context.pool.name, context.plane.observation.machines
     ids = [machine.instance_id for machine in machines if machine.node_pool == name]
+    # `context.machines` leaves out the machines that ECS is reclaiming; `ids` includes them.
     if context.machines.all or not ids:
         return None
     return Wait(message=f"pool {name} is deleted once ECS has reclaimed {abbreviate_list(ids)}")
@@ -68,10 +69,11 @@ def wait_for_release(context: PoolContext) -> Wait | None:
 
 def count_replacements(plane: ControlPlane, pool: NodePoolState) -> int:
     """Return how many machines to launch so that the pool has its size once the reclaimed ones are gone."""
-    size, bounds = pool.desired, pool.spec.autoscaling
-    if bounds is not None:
+    size, autoscaling = pool.desired, pool.spec.autoscaling
+    if autoscaling is not None:
         pool_memory = (plane.memory.pools or {}).get(pool.name, PoolMemory())
-        size = min(max(size, pool_memory.size or 0), bounds.max)
+        # `pool_memory.size` is the autoscaler's last decision.
+        size = min(max(size, pool_memory.size or 0), autoscaling.max)
     machines = plane.machines_by_pool.get(pool.name, ())
     staying = sum(machine.instance_id not in plane.memory.held for machine in machines)
     return 0 if pool.deleting else max(size - staying, 0)

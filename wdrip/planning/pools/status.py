@@ -74,7 +74,7 @@ def _true_condition(kind: ConditionType, reason: str, message: str) -> Condition
 
 
 def _drain_condition(budget: str, failed_drain: Attempt | None) -> Condition:
-    """Name what blocked a drain, even while the next machine is being tried."""
+    """Return the DrainBlocked condition. budget: the blocking PodDisruptionBudget, if any."""
     if budget:
         message = f"PodDisruptionBudget {budget} allows no eviction"
         return _true_condition(ConditionType.DRAIN_BLOCKED, Reason.POD_DISRUPTION_BUDGET, message)
@@ -142,7 +142,7 @@ def _find_phase(pool: NodePoolState, decision: Decision, machines: PoolMachines)
 
 
 def _find_failed_drain(plane: ControlPlane, machines: PoolMachines) -> Attempt | None:
-    """Return the newest failed removal that has not been retried yet."""
+    """Of each machine's last removal, return the newest that failed within REMOVAL_BACKOFF."""
     failures = [
         last
         for machine in machines.all

@@ -114,6 +114,7 @@ def _has_disk_or_account_settings(cluster: StoredCluster) -> bool:
 
 
 def _has_disk_settings(spec: Mapping[str, object]) -> bool:
+    """True if the pool's spec has data disks, or system disk settings other than size and type."""
     infra = spec.get("infra")
     return isinstance(infra, dict) and (
         "dataDisks" in infra or bool(set(infra.get("disk") or ()) - {"size", "type"})

@@ -168,8 +168,7 @@ def find_workflows_to_rescue(versions: Iterable[VersionUse], current: str) -> li
 
 
 def is_settled(deployment: Deployment, versions: Iterable[VersionUse]) -> bool:
-    """True if every cluster is on the version where it should be: the current one, or for a ramp of 100 % the
-    ramping one. A smaller ramp counts as settled when no third version has clusters."""
+    """True if all clusters are on the current or the ramping version, whichever still gets a share."""
     target_builds = {deployment.current}
     if deployment.ramping and deployment.percentage:
         target_builds = (
@@ -181,7 +180,10 @@ def is_settled(deployment: Deployment, versions: Iterable[VersionUse]) -> bool:
 def find_clusters_leaving_ramp(
     versions: Iterable[VersionUse], deployment: Deployment, build: str = "", percentage: float = 0
 ) -> list[OpenWorkflow]:
-    """Return the clusters that may return to the current version if `build` now ramps at `percentage`."""
+    """Return the ramping version's clusters if a new ramp may move some back to the current version.
+
+    build, percentage: the new ramp. The defaults mean that the ramp ends.
+    """
     if percentage >= 100 or (build == deployment.ramping and percentage >= deployment.percentage):
         return []
     return [
@@ -256,6 +258,7 @@ def _is_newer(use: VersionUse, versions: Sequence[VersionUse], deployment: Deplo
 
 
 def _find_version(versions: Sequence[VersionUse], deployment: Deployment, build: str) -> VersionUse:
+    """Return the version to move clusters to. Raises InvalidInput if it is unknown or already current."""
     if build == deployment.current:
         raise InvalidInput("--build-id", f"version {build} is already current", _SEE_STATUS)
     for use in versions:

@@ -46,7 +46,7 @@ def plan_evictions(
 ) -> EvictionPlan:
     """Plan a drain without a workload outage. The caller has checked that local volumes may be deleted.
 
-    coming: see `assess_removal`.
+    coming: the replacement Nodes that do not exist yet.
     loss_accepted: a user has accepted the loss of the pods that are tied to these Nodes.
     replicated: the pool has replicated data, so remove one replica at a time even if `loss_accepted`.
     resumed: an earlier step has begun the drain.
@@ -61,7 +61,7 @@ def plan_evictions(
         stranded = [entry for entry in stranded if entry.pod.full_name not in unprotected]
     if stranded:
         return EvictionPlan(stranded[0].describe())
-    watched = [
+    protected = [
         pod
         for pod in cost.evicted
         if pod.workload
@@ -69,10 +69,10 @@ def plan_evictions(
         and must_move(pod)
         and pod.full_name not in unprotected
     ]
-    counts = count_ready((pod for pod in workload.pods if pod.full_name not in unprotected), ready_nodes)
-    ready = {pod.workload: counts[pod.workload] for pod in watched}
-    losing_data = [pod for pod in watched if pod.full_name in with_volumes]
-    if why := _why_volume_is_needed(losing_data, counts, replicas):
+    ready_now = count_ready((pod for pod in workload.pods if pod.full_name not in unprotected), ready_nodes)
+    required_ready = {pod.workload: ready_now[pod.workload] for pod in protected}
+    losing_data = [pod for pod in protected if pod.full_name in with_volumes]
+    if why := _why_volume_is_needed(losing_data, ready_now, replicas):
         return EvictionPlan(why)
     # Simulate again for the time in which the drained Nodes still exist, and `coming` does not yet.
     while_cordoned = assess_removal(workload, nodes, _as_drained(workload, nodes))
@@ -83,10 +83,10 @@ def plan_evictions(
     after_deletion = bool(coming or delayed)
     last_replicas = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in unprotected}
     if not last_replicas:
-        return EvictionPlan(ready=ready, after_deletion=after_deletion, delayed=delayed)
+        return EvictionPlan(ready=required_ready, after_deletion=after_deletion, delayed=delayed)
     # These workloads have all their Ready replicas here. One of each stays until another has moved.
     siblings = [
-        pod for pod in watched if pod.workload in last_replicas and pod is not last_replicas[pod.workload]
+        pod for pod in protected if pod.workload in last_replicas and pod is not last_replicas[pod.workload]
     ]
     movable = _select_movable(siblings, while_cordoned, resumed=resumed)
     for name, pod in last_replicas.items():
@@ -95,7 +95,7 @@ def plan_evictions(
     # If some pods can start only after the machine's deletion, evict nothing but the movable replicas now.
     staying = cost.evicted if after_deletion else (*last_replicas.values(), *siblings)
     keep = {pod.full_name for pod in staying}
-    return EvictionPlan(keep=frozenset(keep - {pod.full_name for pod in movable}), ready=ready)
+    return EvictionPlan(keep=frozenset(keep - {pod.full_name for pod in movable}), ready=required_ready)
 
 
 def _find_unprotected(
@@ -125,7 +125,7 @@ def _why_volume_is_needed(
 
 
 def _as_drained(workload: Workload, nodes: Collection[str]) -> list[NodeCapacity]:
-    """Return the Nodes as they are after their drain. They still count in topology spread constraints."""
+    """Return empty, cordoned copies of the Nodes: drained Nodes still count in topology spreading."""
     return [
         node.model_copy(update={"name": f"{node.name}, drained", "unschedulable": True})
         for node in workload.nodes

@@ -36,6 +36,7 @@ def needs_eviction(pod: PodState, cordoned_at: datetime | None = None) -> bool:
     """True if a drain must wait for this pod to leave."""
     if pod.mirror or pod.owner == "DaemonSet" or pod.phase in ("Succeeded", "Failed"):
         return False
+    # A new pod that tolerates the cordon could return after every eviction, so it is left alone.
     came_back = cordoned_at is not None and pod.created > cordoned_at
     return not (came_back and any(tolerates(toleration, CORDON) for toleration in pod.tolerations))
 

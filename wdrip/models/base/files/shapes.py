@@ -179,6 +179,7 @@ def find_public_keys(model: type[BaseModel]) -> IsPublic:
     visit(shape_of(model))
 
     def is_public(key: str, parent: str) -> bool:
+        """True if the value of `key` under `parent` may be shown. The key ITEM stands for a list item."""
         key, parent = key.lower(), parent.lower()
         if key == ITEM:
             return parent in lists and parent not in secrets

@@ -56,7 +56,7 @@ class ReplicaSet(Workload):
 
     def create(self, draft: Draft, context: Context) -> None:
         super().create(draft, context)
-        self.export(draft, context)
+        self.export(draft, context)  # Keeps the revision annotation.
         if owner := kinds.controller_of(draft.item):
             draft.notes.append(f"the rollout of Deployment {owner['name']} was paused or unfinished")
 
@@ -78,10 +78,10 @@ class StatefulSet(Workload):
     """
 
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
-        """Record the revision of the pods below the partition. `ControllerRevision` adds its template."""
+        """Record the ControllerRevision that the pods below the partition run."""
         super().remember(resource, item, backup)
         if revision := _find_partition_revision(item):
-            backup.held_templates[revision] = None
+            backup.held_templates[revision] = None  # `ControllerRevision.remember` fills in the template.
 
     def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
         yield from super().list_needs(item, backup)
@@ -104,7 +104,7 @@ class StatefulSet(Workload):
 
     def list_unfinished_specs(self, draft: Draft, context: Context) -> Iterable[Json]:
         spec = _build_first_spec(draft, context)
-        # The API server may have filled in the default retention policy.
+        # An interrupted restore leaves this temporary spec, perhaps with the API server's default policy.
         return (spec, spec | {_RETENTION: _DEFAULT_RETENTION}) if spec else ()
 
     def overwrite(self, draft: Draft, live_spec: Json, context: Context) -> None:
@@ -141,7 +141,7 @@ class DaemonSet(Workload):
 
     def create(self, draft: Draft, context: Context) -> None:
         super().create(draft, context)
-        self.export(draft, context)
+        self.export(draft, context)  # Warns of an unfinished rollout.
 
     def export(self, draft: Draft, context: Context) -> None:
         status = nested(draft.item, "status")
@@ -184,7 +184,11 @@ def _find_partition_revision(stateful_set: Json) -> Key | None:
 
 
 def _build_first_spec(draft: Draft, context: Context) -> Json | None:
-    """Return a temporary spec with the old template and zero replicas; None if none is needed or safe."""
+    """Return a temporary spec to create a partitioned StatefulSet with; None if not needed or not safe.
+
+    It has zero replicas and the old template, because the pods below the partition get the first template
+    that the controller observes. The real spec is written afterwards.
+    """
     revision = _find_partition_revision(draft.item)
     template = context.backup.held_templates.get(revision) if revision else None
     # With zero replicas, the controller would delete pods left by `kubectl delete --cascade=orphan`.

@@ -56,7 +56,7 @@ class Secret(Rule):
 
     def create(self, draft: Draft, context: Context) -> None:
         _check_release(draft, context)
-        self.export(draft, context)
+        self.export(draft, context)  # Warns that a token Secret gets a new token.
         if account := _account_of(draft.item):
             draft.notes.append("with a new token")
             draft.step["account"] = account
@@ -119,8 +119,10 @@ class Endpoints(_Lockable):
     """Restores only Endpoints that Kubernetes does not manage, as for a Service without a selector."""
 
     def describe_controller(self, item: Json) -> str:
+        """Return `Kubernetes` if it recreates these Endpoints; empty if they must be restored."""
+        is_empty = not (item.get("subsets") or _has_state(item))
         is_generated = (
-            not (item.get("subsets") or _has_state(item))
+            is_empty
             or "endpoints.kubernetes.io/managed-by" in labels_of(item)
             or kinds.managers_of(item) & _CONTROL_PLANE
         )
@@ -156,19 +158,19 @@ def find_release(item: Json) -> tuple[Key, int] | None:
 
 def _check_release(draft: Draft, context: Context) -> None:
     """Skip the backup's deployed Helm revision if newer revisions exist: only one can be deployed."""
-    recorded = find_release(draft.content)
-    if recorded is None or labels_of(draft.item).get("status") != "deployed":
+    release = find_release(draft.content)
+    if release is None or labels_of(draft.item).get("status") != "deployed":
         return
-    (namespace, name), revision = recorded
-    revisions = context.cluster.releases.get((namespace, name), ())
-    if newer := [str(number) for number in sorted(revisions) if number > revision]:
-        command = f"helm rollback {name} {revision}" if revision in revisions else "helm upgrade"
+    (namespace, name), revision = release
+    live_revisions = context.cluster.releases.get((namespace, name), ())
+    if newer := [str(number) for number in sorted(live_revisions) if number > revision]:
+        command = f"helm rollback {name} {revision}" if revision in live_revisions else "helm upgrade"
         draft.warnings.append(
             f"Helm has newer revisions of {name} ({abbreviate_list(newer)}) than the restored objects; "
             f"run `{command}` afterwards"
         )
         draft.skip_unless_named("the release would have two deployed revisions")
-    elif revisions and revision not in revisions:
+    elif live_revisions and revision not in live_revisions:
         draft.warnings.append(
             f"Helm has other revisions of {name}, perhaps of a new installation; check that "
             f"`helm history {name}` shows only one as deployed"

@@ -44,22 +44,24 @@ def find_newest_schedulable(
 ) -> datetime:
     """Return the creation time of the pool's newest Node that has ever been schedulable.
 
-    Without a previous value, only Nodes younger than `STARTUP_DEADLINE` can later count as stuck.
+    previous: the last result. Without one, the result is at most STARTUP_DEADLINE ago, so that the taints of
+    older Nodes are never mistaken for startup taints.
     """
     created = [
         node.created for node in nodes if node.created and node.ready and not _extra_taints(node, declared)
     ]
-    return max([min(previous, now) if previous else now - STARTUP_DEADLINE, *created])
+    lower_bound = min(previous, now) if previous else now - STARTUP_DEADLINE
+    return max([lower_bound, *created])
 
 
 def is_starting(
     node: NodeCapacity, declared: Sequence[Taint], newest_schedulable: datetime | None, now: datetime
 ) -> bool:
-    """True if the Node is young and waits for a taint to be removed."""
+    """True if a new Node is Ready, but still has a taint that is not `declared` in its pool's spec."""
     if not node.ready or node.created is None or now >= node.created + STARTUP_DEADLINE:
         return False
     if newest_schedulable is not None and node.created <= newest_schedulable and node.unschedulable:
-        # A newer Node is already schedulable, so a user has most likely cordoned this one.
+        # This Node or a newer one has been schedulable, so the cordon is most likely a user's.
         return False
     return bool(_extra_taints(node, declared))
 

@@ -78,8 +78,7 @@ def _find_bucket_name() -> str:
 
     try:
         config = WdripConfig.load(os.environ, chosen_context())
-        # Read the file first, because `provider()` needs credentials. Of equal names, the first entry is
-        # used.
+        # Prefer the file, because `provider()` needs credentials. `reversed` lets the first duplicate win.
         buckets = {entry.name: entry.provider.value.bucket_name for entry in reversed(config.file.providers)}
         return buckets.get(config.current_provider_key) or config.provider().bucket
     except InvalidInput as error:

@@ -120,11 +120,11 @@ def _restore(session: "ObjectsSession", request: "RestoreRequest", output: str) 
     if request.dry_run:
         run.result()
         return DONE
-    # If the plan shares cloud resources without permission, the workflow rejects it and `result` raises.
+    # Do not ask if `check_sharing` returns an error: the workflow rejects that plan, and `run.result` raises.
     must_ask = (
         not request.consented
         and plan.changes
-        and not plan.check_sharing(allowed=request.allow_shared_resources)
+        and plan.check_sharing(allowed=request.allow_shared_resources) is None
     )
     if must_ask and not _ask(run, request, plan):
         log("nothing was changed")

@@ -91,14 +91,14 @@ class Snapshots:
         min_revision: if given, a lost quorum is accepted, and the member must have a higher revision.
         different: the members whose data differs from the majority's; see `choose_backup_member`.
         to_restore: a backup that the machine's etcd must be able to read.
-        Raises TemporaryError if no member is suitable, PermanentError if none has a higher revision or reads
-            that backup.
+        Raises TemporaryError if no member is suitable, and PermanentError if none is above `min_revision` or
+        can read `to_restore`.
         """
         machines = machines_in_service(self.ecs, self.record)
         members = read_members(self.ecs, machines)
         if members is None:
             message = "etcd's member list cannot be read from any master, so no backup can be taken"
-            # After a permanent loss of the quorum, a retry cannot help.
+            # With `min_revision`, the quorum may be lost for good, so that a retry cannot help.
             raise TemporaryError(message) if min_revision is None else PermanentError(message)
         running = {machine.node_name: machine for machine in machines if machine.status == "Running"}
         if to_restore is not None:

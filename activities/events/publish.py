@@ -138,7 +138,7 @@ async def publish(
         except (WdripError, TimeoutError) as error:
             errors.append(f"the history was not written: {str(error) or 'the bucket does not answer'}")
             return False
-        except Exception:  # noqa: BLE001 - if the activity failed, its messages would be sent again
+        except Exception:  # noqa: BLE001 - raising would make the notifications be sent again
             _log.exception("%s: the history was not written", task.cluster.name)
             return False
         return True

@@ -46,7 +46,6 @@ DISK_PAUSES = (0, 1, 2, 4, 8, 15)
 
 
 def run(clients: Clients, task: NodeTask, operation: NodeOperation) -> str:
-    """Run an operation on the machine and return its output."""
     return run_operation(clients.ecs(task.record.provider), task.machine.instance_id, operation)
 
 
@@ -78,9 +77,10 @@ def prepare_disks(
     if not disks:
         return
     if were_used and not machine.data_disks:
-        # Restore the lost tag. The disks must be mounted even if ECS has no room for it.
+        # Restore the tag that counts the disks. Mount them even if the instance has too many tags for that.
         with suppress(PermanentError):
             ecs.tag_instances([machine.instance_id], {names.TAG_DATA_DISKS: str(len(disks))})
+    # The third value marks a new encrypted disk, which is blank although it does not read as zeros.
     listed = [(disk.disk_id, disk.use, disk.encrypted and not were_used) for disk in disks]
     run(clients, task, operations.prepare_disks(listed))
 
@@ -92,7 +92,7 @@ def _await_data_disks(ecs: EcsClient, machine: MachineRecord) -> list[MachineDis
         pause(seconds)
         all_disks = ecs.own_disks(machine.instance_id)
         disks = [disk for disk in all_disks if re.fullmatch(known_uses, disk.use)]
-        # A count of 0 may only mean that the tag was lost, so ECS's list decides.
+        # `data_disks` is read from an instance tag. It is also 0 if the tag was lost, so 0 accepts any count.
         if all_disks and machine.data_disks in (0, len(disks)):
             return disks
     if not all_disks:
@@ -141,10 +141,10 @@ def _load_other_images(clients: Clients, task: NodeTask) -> None:
     """During an upgrade, load the add-on images of the Kubernetes version that the machine does not run."""
     record = task.record
     installed = record.worker_software if task.machine.role == names.ROLE_WORKER else None
-    for other in list_other_image_sources(record):
-        # A package that a user has deleted must not stop healing.
-        if other != installed and has_package(clients.bucket(record.provider), other):
-            load_images(clients, task, find_trusted_package(clients, record, other))
+    for package in list_other_image_sources(record):
+        # Skip a package that a user has deleted from the bucket, so that machines can still be healed.
+        if package != installed and has_package(clients.bucket(record.provider), package):
+            load_images(clients, task, find_trusted_package(clients, record, package))
 
 
 def load_images(

@@ -79,7 +79,6 @@ class NodeJoiner:
         setup.run_after_join()
 
     def run(self, node: NodeTask, operation: NodeOperation) -> str:
-        """Run an operation on the machine and return its output."""
         return bootstrap.run(self._clients, node, operation)
 
     def _join(self, node: NodeTask, join: NodeOperation) -> None:
@@ -87,7 +86,7 @@ class NodeJoiner:
         if not node.record.config.network.is_ours:
             self.run(node, join)
             return
-        # In parallel with the join: a kubelet that starts without its network is Ready ten seconds later.
+        # Start the pod network during the join, or the Node would take ten seconds longer to become Ready.
         name, pod_cidr = node.machine.node_name, str(node.record.config.network.podcidr)
         early_network = operations.configure_pod_network(name, pod_cidr, deadline_seconds=0)
         run_parallel([partial(self.run, node, join), partial(self.run, node, early_network)], 2)

@@ -75,13 +75,13 @@ def _read_groups(
 ) -> dict[str, NodeData]:
     """Read each Node's data. In each group, stop listing pods once enough Nodes are safe to remove."""
     deadline = monotonic() + MAX_SECONDS
-    located = locate_volumes(api)
-    locations = located or VolumeLocations((), ())
+    volumes = locate_volumes(api)  # None if the cluster has no PersistentVolumes.
+    locations = volumes or VolumeLocations((), ())
     # Without volumes, the pods matter only for the order of a rollout.
     pools_in_rollout = {
         pool.name for pool in plane.observation.node_pools or () if find_rollout(plane, pool).is_active
     }
-    groups_to_read = [group for group in groups if located or group[0].node_pool in pools_in_rollout]
+    groups_to_read = [group for group in groups if volumes or group[0].node_pool in pools_in_rollout]
     mounted = plane.memory.mounted_claims
     data: dict[str, NodeData] = {}
     for group in groups_to_read:
@@ -102,7 +102,7 @@ def _read_groups(
 def with_held_data(
     clients: Clients, record: ClusterRecord, observation: ClusterObservation
 ) -> ClusterObservation:
-    """Add the volumes of the held machines. After a failed read, the remaining machines are skipped."""
+    """Add the volumes of the retired machines that are held for their data. Stop at the first failed read."""
     retired = list(observation.retired)
     if not any(machine.hold for machine in retired):
         return observation
@@ -120,6 +120,7 @@ def with_held_data(
 def with_data(api: ClusterApi, machine: RetiredMachine) -> RetiredMachine:
     """Return the machine with its local volumes. If a read fails, they are unknown."""
     data = read_node_data(api, machine.node_name)
+    # A hostPath volume cannot be located once its pod is gone, so look up those that the hold tag lists.
     if machine.hold and not data.unknown and not data.volumes:
         try:
             data = with_tagged_volumes(data, machine.hold, volume_states(api.list_volumes(), ()))

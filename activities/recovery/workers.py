@@ -92,7 +92,7 @@ class RecoveryWorkers(ActivityGroup):
                 late = expected - list_reconnected()
             except TemporaryError as error:
                 return Pending(seen=str(error))
-            return not late or Pending(seen=f"not back: {abbreviate_list(sorted(late))}")
+            return Pending(seen=f"not back: {abbreviate_list(sorted(late))}") if late else True
 
         with cluster_api(self._clients, task.record) as api:
             try:

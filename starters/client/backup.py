@@ -51,6 +51,7 @@ async def request_verify(client: Client, request: VerifyRequest) -> VerifyResult
     )
     while True:
         verified = await _run(client, job, request)
+        # A drill that was already running may have tested another backup. If so, start a new one.
         if request.date in ("", verified.entry.date):
             return verified
         # We joined the drill of another backup; try again.
@@ -66,6 +67,7 @@ async def request_full_drill(client: Client, request: FullDrillRequest) -> FullD
     job = _job("FullDrill", workflow_id, summary, FullDrillResult, "drill", f"status {request.cluster}")
     while True:
         result = await _run(client, job, request)
+        # A drill that was already running may have tested another backup. If so, start a new one.
         if request.date in ("", result.date):
             return result
 
@@ -171,7 +173,7 @@ async def _start_or_join(
 
 
 def _require_uid(uid: str, workflow_id: str, request: BackupRequest) -> None:
-    """Raise InvalidInput if `uid`, from the joined workflow, is not the uid of the requested cluster."""
+    """Raise InvalidInput if the running workflow's cluster, which has `uid`, is not the requested one."""
     if uid != request.uid:
         raise InvalidInput(
             "--name",

@@ -166,7 +166,7 @@ class LocalStack:
 
     def _ports(self) -> dict[str, int]:
         # The default stack uses Temporal's default ports, so that the `temporal` CLI finds it. Other stacks
-        # use other ports.
+        # ask for port 0, which means any free port.
         usual = {"temporal": 7233, "webUi": 8233, "temporalMetrics": 9233}
         return load_or_assign_ports(self.state_dir, usual if self._is_default else dict.fromkeys(usual, 0))
 
@@ -303,7 +303,7 @@ async def _deploy_version(address: str, pid: int | None) -> list[str]:
     if state.deployment.current != build:
         await promote(client, build)
         lines.append(f"version {build} is now current, replacing {state.deployment.current}")
-    # Temporal lists a worker that has died for a while.
+    # Any worker of another version has stopped, although Temporal still lists it for a while.
     others = [replace(use, workers=()) for use in state.versions if use is not own_version]
     return lines + describe_stranded(others)
 

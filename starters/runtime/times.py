@@ -13,13 +13,13 @@ _ZONE_NAME = re.compile(r".*:\d\d(?:\.\d+)?\s*\[?(?P<zone>(?!UTC)[A-Z]{3,5}|[A-Z
 def parse_at(text: str, now: datetime, backup: str | None = None) -> datetime:
     """Parse --at. Raises InvalidInput, also if --backup is given too.
 
-    A time in the future is returned, so that it is rejected together with the times that can be recovered.
+    A time in the future is accepted here. A later check rejects it, and lists the recoverable times.
     """
     if backup:
         raise InvalidInput("--at", "conflicts with --backup", "leave one of them out")
     text = text.strip()
     if re.fullmatch(names.BACKUP_DATE, text):
-        # In ISO 8601, this is a day's midnight with a UTC offset.
+        # A snapshot's name, such as 20211002-1024, would be misread as an ISO 8601 time.
         raise InvalidInput("--at", f"{text} is the name of a snapshot, not a time", f"write --backup {text}")
     if named := _ZONE_NAME.fullmatch(text):
         problem = f"a time in the zone {named['zone']} can be ambiguous, for example when clocks change"

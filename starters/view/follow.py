@@ -178,13 +178,14 @@ class ProgressLines(_Lines):
         self._pause: Pause | None = None
 
     def show(self, progress: Progress, rows: Sequence[Row], now: datetime | None = None) -> None:
-        """Print the rows that have ended, and a changed pause or a wait that is slow or needs the user."""
+        """Print the rows that have ended. Then report that the cluster was paused or resumed, or else what
+        it waits for, if that is slow or needs the user."""
         now = now or datetime.now(UTC)
         lines = list(changed_lines(self._shown, rows, now))
         wait = (progress.waiting_for, progress.waiting_since)
         if lines or self._silent_since is None:
             self._silent_since = now
-        # Silence counts too, because `waiting_since` restarts whenever the wait's text changes.
+        # Also count the time without output, because `waiting_since` restarts when the wait's text changes.
         is_slow = now - min(progress.waiting_since or now, self._silent_since) >= _SLOW
         if progress.pause != self._pause:
             lines.append(f"… {summary(progress, now)}")

@@ -76,7 +76,7 @@ class AccountClient:
             max_spot_vcpus=number("max-spot-instance-vcpu-count"),
             used_spot_vcpus=number("used-spot-instance-vcpu-count"),
             max_daily_commands=number("max-axt-invocation-daily"),
-            # The third value, `unnecessary`, is that of a region outside the mainland.
+            # Regions outside mainland China report `unnecessary`, which counts as verified.
             verified=None if verified is None else verified not in ("no", "none"),
         )
 
@@ -164,7 +164,7 @@ class OffersClient(EcsSdk):
             http_tokens=iaas.metadata_tokens,
             tag=[models.RunInstancesRequestTag(key=key, value=value) for key, value in tags.items()],
         )
-        # The borrowed network may have a kind of security group that excludes the additional ones.
+        # Omit the extra security groups: `network` is another machine's, whose group may be of another type.
         replace(MachineOptions.of_master(iaas), security_group_ids=()).add_to(request, models)
         self._call(self._send_dry_run, request, f"launch {iaas.instance} in {iaas.zoneid}")
 

@@ -64,7 +64,6 @@ class MasterKey:
         return type(self)(keys.pop(fingerprint), tuple(keys.values()))
 
     def with_key(self, other: Self) -> Self:
-        """Return these keys with another one appended."""
         return type(self)(self.key, (*self.others, other.key))
 
     def text(self) -> str:
@@ -101,7 +100,7 @@ def parse_keys(content: bytes, source: str, field: str = FIELD) -> MasterKey:
     for number, piece in enumerate(pieces, start=1):
         encoded = re.sub(f"[^{_BASE64}]", "", piece)
         if keys and len(encoded) < _MIN_KEY_FRAGMENT:
-            continue
+            continue  # Short text after a key is a user's note, not a damaged key.
         if len(encoded) != _KEY_CHARACTERS:
             raise damage_error(f"is damaged: key {number} is not {KEY_BYTES} bytes in base64")
         keys.append(base64.b64decode(f"{encoded}="))
@@ -125,7 +124,8 @@ def is_missing(path: Path) -> bool:
 
 
 def missing_file_error(path: Path, detail: str = "", field: str = FIELD) -> InvalidInput:
-    """Return the error for a key file that does not exist. `detail` is appended to the remedy."""
+    """Return the error for a missing key file. For the configured file (`FIELD`), the remedy is to restore
+    it, followed by `detail`. Any other `field` names a saved copy of that file."""
     remedy = f"restore it from a copy, such as the worker's key file: {LOSS}{detail}"
     return InvalidInput(field, f"{path} is missing", remedy if field == FIELD else "name the saved copy")
 

@@ -46,10 +46,10 @@ def record_hashes(store: TimelineStore, seconds: float) -> None:
             continue
         previous = unrecorded.previous
         verified = _verify(store, unrecorded.deltas, password, deadline)
-        while hashes := dict(islice(verified, MANIFEST_DELTAS)):
-            by_key = {delta.key: sha256 for delta, sha256 in hashes.items()}
-            spans = place_deltas(hashes, previous, unrecorded.following, store.index.entries)
-            _write_manifests(store, [replace(span, sha256=by_key[span.key]) for span in spans])
+        while batch := dict(islice(verified, MANIFEST_DELTAS)):
+            hash_by_key = {delta.key: sha256 for delta, sha256 in batch.items()}
+            spans = place_deltas(batch, previous, unrecorded.following, store.index.entries)
+            _write_manifests(store, [replace(span, sha256=hash_by_key[span.key]) for span in spans])
             previous = spans[-1] if spans else previous
         store.refresh()
 
@@ -86,7 +86,7 @@ def _write_manifests(store: TimelineStore, deltas: Iterable[Span]) -> None:
 
 
 def copy_deltas(first: TimelineStore, second: TimelineStore, since: datetime, seconds: float) -> None:
-    """Copy the recorded deltas that follow a snapshot of the second bucket, and then their manifests.
+    """Copy verified deltas and their manifests from `first` to `second`, if they follow a snapshot there.
 
     The newest are copied first, for about `seconds`. Deltas that ended before `since` are left out.
     """
@@ -104,35 +104,35 @@ def copy_deltas(first: TimelineStore, second: TimelineStore, since: datetime, se
         )
         return has_base and not is_copied
 
-    recorded = (span for span in first.load().spans if span.is_manifest or span.sha256)
+    verified = (span for span in first.load().spans if span.is_manifest or span.sha256)
     with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
-        for span in sorted(filter(is_wanted, recorded), key=lambda span: span.end, reverse=True):
+        for span in sorted(filter(is_wanted, verified), key=lambda span: span.end, reverse=True):
             if span.end < since or time.monotonic() >= deadline:
                 return
             _copy_span(first, second, span, pool)
 
 
-def _copy_span(first: TimelineStore, second: TimelineStore, span: Span, pool: ThreadPoolExecutor) -> None:
-    """Copy the span's intact deltas and write their manifests. Mark the damaged ones in the first bucket."""
+def _copy_span(source: TimelineStore, target: TimelineStore, span: Span, pool: ThreadPoolExecutor) -> None:
+    """Copy the span's intact deltas and write their manifests. Mark the damaged ones in `source`."""
 
     def copy(delta: Span) -> Span | DamagedDeltaError:
         try:
-            content = require_unchanged(delta, first.bucket.get(delta.key))
+            content = require_unchanged(delta, source.bucket.get(delta.key))
         except DamagedDeltaError as error:
             return error
         with suppress(ImmutableError):
-            second.bucket.put(delta.key, content)
+            target.bucket.put(delta.key, content)
         return delta
 
     try:
-        results = list(pool.map(copy, first.expand(span)))
+        results = list(pool.map(copy, source.expand(span)))
     except DamagedDeltaError as error:
         results = [error]
-    _write_manifests(second, (result for result in results if isinstance(result, Span)))
+    _write_manifests(target, (result for result in results if isinstance(result, Span)))
     for result in results:
         if isinstance(result, DamagedDeltaError):
             _log.warning("%s is not copied: %s", result.delta.key, result)
-            first.mark_damaged(result)
+            source.mark_damaged(result)
 
 
 def delete_expired_deltas(store: TimelineStore, plan: DeltaRetention, *, only_old: bool = False) -> None:
@@ -145,11 +145,12 @@ def delete_expired_deltas(store: TimelineStore, plan: DeltaRetention, *, only_ol
     with suppress(ImmutableError):
         for folder in (store.folder, store.deltas_folder):
             _delete(store.bucket, _list_expired(store.bucket, folder, plan, only_old))
-        # A forged delta can name revisions that the cluster never reaches, so it would never expire above.
+        # The loop above expires deltas by revision. A forged delta can name revisions that the cluster never
+        # reaches, so a damaged delta beyond all known revisions expires by age instead.
         for span in timeline.damaged:
             known = (*timeline.spans, *store.list_manifests())
-            reached = [other.last_revision for other in known if other.history == span.history]
-            if span.end < plan.cutoff and span.last_revision > max([0, *reached]):
+            last_revisions = [other.last_revision for other in known if other.history == span.history]
+            if span.end < plan.cutoff and span.last_revision > max([0, *last_revisions]):
                 store.bucket.delete(span.key)
                 store.bucket.delete(store.mark_key(span.key))
 
@@ -164,17 +165,17 @@ def _list_expired(bucket: Bucket, folder: str, plan: DeltaRetention, only_old: b
     """Yield the expired keys. They come first in each history, so the rest of it is never listed."""
     listing = bucket.list_after(folder, "")
     while (info := next(listing, None)) is not None:
-        name = _REVISIONS.match(info.key.removeprefix(folder))
-        if name is None:
+        match = _REVISIONS.match(info.key.removeprefix(folder))
+        if match is None:
             continue
-        history, first, last = name[1], int(name[2]), int(name[3])
+        history, first_revision, last_revision = match[1], int(match[2]), int(match[3])
         # A history that the plan does not name expires by upload time instead of by revision.
         last_expired = plan.expired.get(history)
         is_too_new = (last_expired is None or only_old) and info.modified >= plan.cutoff
-        if is_too_new or (last_expired is not None and first > last_expired):
+        if is_too_new or (last_expired is not None and first_revision > last_expired):
             # Skip to the next history: `~` sorts after every revision.
             listing = bucket.list_after(folder, f"{folder}{history}/~")
-        elif last_expired is None or last <= last_expired:
+        elif last_expired is None or last_revision <= last_expired:
             yield info.key
 
 

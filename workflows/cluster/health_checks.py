@@ -43,7 +43,7 @@ async def check_backups_during_change(cluster: ManagedCluster) -> None:
     """Check the backups between the steps of a change, during which the loop may not be idle for hours."""
     if cluster.record.stage_kind is None or cluster.state.record_unsaved or not _is_backup_check_due(cluster):
         return
-    # The two cases were added separately, so recorded histories have a patch marker for each.
+    # The first check and the later checks were introduced separately, so each has its own patch marker.
     is_first = cluster.state.reconcile.backups_seen is None
     if workflow.patched("backup-policy-during-change" if is_first else "backup-checks-during-change"):
         await _check_backups(cluster)
@@ -118,7 +118,7 @@ async def _check_addons(cluster: ManagedCluster) -> None:
     if state.addons is None or state.addons.ok or checked_recently:
         return
     if state.looked is None or state.looked.api is not Health.HEALTHY:
-        return
+        return  # The last reconcile pass did not see a healthy API server.
     stage_failure = await retry_unfinished_stages(cluster)
     task = AddonsTask(cluster=cluster.record.key, patience=_ADDONS_WAIT_SECONDS)
     try:

@@ -81,7 +81,6 @@ class ManagedCluster:
         return max((observed.replicas if observed else None) or 0, recorded, 1)
 
     def accepted(self, operation: str, *notes: str) -> Accepted:
-        """Return the result of an accepted update."""
         return Accepted(cluster=self.name, operation=operation, notes=list(notes))
 
     def show(self) -> None:
@@ -145,10 +144,10 @@ class ManagedCluster:
         if not self.state.record_unsaved:
             return ""
         if self.run.saving_updates and workflow.patched("save-after-updates"):
-            # Let the updates write first. Their copy is older, and the next pass would reject it.
+            # Wait for update handlers that are saving an older copy, which must not overwrite this one.
             with suppress(TimeoutError):
                 await workflow.wait_condition(lambda: not self.run.saving_updates, timeout=_SAVE_NOW_DEADLINE)
-        stored_at = self.record.updated
+        previous_timestamp = self.record.updated
         # A new timestamp makes every cached copy stale.
         self.update_record()
         record = self.record
@@ -158,10 +157,11 @@ class ManagedCluster:
             if failure_type(error) == TAKEN_OVER:
                 self.state.taken_over = describe_failure(error)
             if record.change is not None and self.record.updated == record.updated:
-                # Restore the timestamp, or activities would reject the stored record and healing would stop.
-                self.state.record = self.record.model_copy(update={"updated": stored_at})
+                # Undo the new timestamp. Activities reject a stored record that is older than the
+                # workflow's, so healing would stop.
+                self.state.record = self.record.model_copy(update={"updated": previous_timestamp})
             return f"the index could not be updated: {describe_failure(error)}"
-        # An update may have changed the record during the write.
+        # If an update handler changed the record during the write, it is still unsaved.
         if self.state.record is record:
             self.state.record_unsaved = False
         return ""

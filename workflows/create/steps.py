@@ -87,7 +87,6 @@ def list_first_master_steps(config: ClusterConfig) -> tuple[StepInfo, ...]:
 
 
 def list_create_steps(request: CreateRequest) -> tuple[StepInfo, ...]:
-    """Return the steps that apply to this request."""
     skipped = set() if request.manifests_reference or request.manifests else {MANIFESTS}
     if not enabled_addons(request.config.addons):
         skipped.add(OPTIONAL_ADDONS)

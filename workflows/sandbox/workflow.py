@@ -84,9 +84,9 @@ class Sandbox:
             failure = await self._serve()
         except asyncio.CancelledError:
             cancelled = ApplicationError("the sandbox was cancelled", type=PERMANENT, non_retryable=True)
-            await run_shielded(self._close([cancelled] * len(self._jobs)), lambda: None)
+            await run_shielded(self._close([cancelled] * len(self._jobs)), on_cancellation=lambda: None)
             raise
-        await run_shielded(self._close([failure] if failure else []), lambda: None)
+        await run_shielded(self._close([failure] if failure else []), on_cancellation=lambda: None)
 
     async def _serve(self) -> ApplicationError | None:
         """Answer requests until the sandbox must close. Return the last request's error, if it failed."""
@@ -102,8 +102,10 @@ class Sandbox:
             try:
                 job.answer = await self._answer(resources, job.request)
             except FailureError as error:
-                # Someone may have stopped or deleted the waiting machine; a new sandbox tries again.
-                return None if reuses_machine and failure_type(error) != INVALID_INPUT else unwrap(error)
+                if reuses_machine and failure_type(error) != INVALID_INPUT:
+                    # The idle machine may have been stopped. Close, so that the client tries a new sandbox.
+                    return None
+                return unwrap(error)
             self._jobs.pop(0)
         return None
 

@@ -43,7 +43,7 @@ _NO_MACHINE = MachineRecord(instance_id="", private_ip="", zone_id="", role=name
 
 
 def write_config(clients: Clients, record: ClusterRecord) -> list[str]:
-    """Write the secrets, role bindings and ConfigMaps that the record's new machines need to join."""
+    """Write the secrets, role bindings and ConfigMaps that new machines need. Return notes for the user."""
     complete_bundle(clients, record)
     kubelet_config = kubelet_config_map_name(record.kubernetes_version)
     with cluster_api(clients, record) as api:
@@ -106,6 +106,7 @@ def _add_missing_bindings(api: ClusterApi, record: ClusterRecord) -> None:
 
 def desired_cluster_configuration(record: ClusterRecord, live: Document) -> Document:
     """Return the live ClusterConfiguration, updated for the record's masters."""
+    # The merge needs what wdrip wrote earlier, to distinguish those values from users' edits.
     former = [render_shared(state)[0] for state in list_former_records(record)]
     dns_tag = addon_tags(record.software).get(DNS) if record.software else None
     packaged_tags = [addon_tags(package).get(DNS, "") for package in list_known_packages(record)]
@@ -134,7 +135,8 @@ def render_shared(record: ClusterRecord) -> tuple[Document, Document]:
 
 
 def _edit_config(api: ClusterApi, name: str, key: str, change: Callable[[Document], Document]) -> list[str]:
-    """Edit the document in a ConfigMap, and read it back in case a mutating webhook reverted the edit."""
+    """Apply `change` to the YAML under a ConfigMap's `key`, and return notes for the user. A second round
+    reads it back, in case a mutating webhook reverted the edit."""
     for is_read_back in (False, True):
         config_map = api.system_object("configmaps", name) or {}
         live = parse_document((config_map.get("data") or {}).get(key, ""))

@@ -54,7 +54,7 @@ def complete_bundle(clients: Clients, record: ClusterRecord) -> None:
 
 
 def rewrite_secrets(clients: Clients, record: ClusterRecord) -> list[str]:
-    """Rewrite every Secret, so that the API servers store it encrypted."""
+    """Rewrite every Secret, so that the API servers store it encrypted. Return no notes for the user."""
     with cluster_api(clients, record) as session:
         api = OwnObjectsApi.sharing(session)
         by_namespace = api.list_secret_names()
@@ -78,6 +78,7 @@ def _rewrite_namespace(api: OwnObjectsApi, namespace: str, secrets: list[str]) -
             api.rewrite_secret(namespace, name)
             count += 1
         except WdripError as error:
+            # Let Temporal retry a temporary error, unless it comes from admission or RBAC.
             if isinstance(error, TemporaryError) and extract_refusal(error) is None:
                 raise
             refusals.append(str(error))

@@ -112,7 +112,7 @@ class Reads(ExitStack):
 
     @_once
     def replaced_pools(self) -> list[NodePoolState]:
-        """Return the pools whose machines the change replaces."""
+        """Return the pools whose machines are replaced: all in an upgrade, else those with a `strategy`."""
         manifests = self.api().node_pools() if self.scope.replaces_workers else []
         pools = [
             node_pool_state(pool) for pool in manifests if self.scope.all_pools or "strategy" in pool["spec"]
@@ -192,7 +192,7 @@ class Reads(ExitStack):
         for machine in self.machines():
             if machine.node_name not in replaced_nodes:
                 continue
-            # The check `capacity` reports these failures. They must not hide a local volume.
+            # The `capacity` check reports unknown types. Raising here would hide findings on local volumes.
             with suppress(WdripError, KeyError):
                 types, pool = self.instance_types(), machine.node_pool
                 old = types[machine.instance_type]

@@ -78,9 +78,10 @@ class Span:
         found = _MANIFEST_KEY.fullmatch(key)
         if found is None:
             return None
-        first, last, start, end, size = map(int, found.groups()[1:6])
+        history, *numbers, untimed_suffix = found.groups()
+        first, last, start, end, size = map(int, numbers)
         times = from_milliseconds(start), from_milliseconds(end)
-        return cls(key, found[1], first, last, *times, size, timed=not found[7])
+        return cls(key, history, first, last, *times, size, timed=not untimed_suffix)
 
     @property
     def is_manifest(self) -> bool:

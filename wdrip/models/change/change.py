@@ -90,19 +90,17 @@ class Change(Stored):
 
     @property
     def is_active(self) -> bool:
-        """True if the change is running or stopping."""
         return self.phase in (ChangePhase.RUNNING, ChangePhase.STOPPING)
 
     @property
     def stage(self) -> ChangeStage | None:
-        """The running stage; None if the change has stopped or is done."""
+        """The running stage, or the clean-up stage of a stopping change; None once the change has ended."""
         if self.phase is ChangePhase.STOPPING:
             return _UNDO
         return self.stages[self.index] if self.phase is ChangePhase.RUNNING else None
 
     @property
     def remaining(self) -> list[ChangeStage]:
-        """The stages that are not done."""
         return self.stages[self.index :]
 
     @property

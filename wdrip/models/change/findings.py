@@ -19,7 +19,6 @@ class Status(StrEnum):
 
 
 def failed_if(condition: bool) -> Status:
-    """Return FAILED if the condition holds, and WARNING otherwise."""
     return Status.FAILED if condition else Status.WARNING
 
 
@@ -50,7 +49,6 @@ class Finding:
 
     @property
     def text(self) -> str:
-        """The field and the message."""
         return f"{self.field}: {self.message}" if self.field else self.message
 
     def __str__(self) -> str:

@@ -130,16 +130,16 @@ def unpack_manifests(content: bytes) -> list[Manifest]:
 def _objects(document: Any) -> Iterator[Any]:
     """Yield the document's Kubernetes objects: the items if it is a list, and otherwise the document."""
     kind = document.get("kind") if isinstance(document, dict) else None
-    is_list = isinstance(kind, str) and kind.endswith("List")
-    # False stands for a missing key, because `items: null` is an empty list.
+    has_list_kind = isinstance(kind, str) and kind.endswith("List")
+    # False stands for a missing key. None cannot, because `items: null` in a List means an empty list.
     items = document.get("items", False) if isinstance(document, dict) else False
-    if not isinstance(items, list) and not (is_list and items is None):
+    if not (isinstance(items, list) or (has_list_kind and items is None)):
         if document is not None:
             yield document
         return
     for item in items or ():
         # The API server leaves the type out of the items of a typed list.
-        if is_list and isinstance(item, dict) and not item.get("kind") and not item.get("apiVersion"):
+        if has_list_kind and isinstance(item, dict) and not item.get("kind") and not item.get("apiVersion"):
             yield item | {"apiVersion": document.get("apiVersion"), "kind": str(kind).removesuffix("List")}
         else:
             yield from _objects(item)
@@ -148,10 +148,10 @@ def _objects(document: Any) -> Iterator[Any]:
 def _lines(source: Source, line: int) -> Lines:
     """Return the lines for an error in `line`, hiding the values of Secrets and environment variables."""
     lines = Lines.of(source, nothing_is_public)
-    markers = [number for number, text in enumerate(lines.lines) if text.startswith("---")]
-    first = max((number for number in markers if number < line), default=0)
-    last = min((number for number in markers if number > line), default=len(lines.lines))
-    if any("Secret" in text for text in lines.lines[first:last]):
+    separators = [number for number, text in enumerate(lines.lines) if text.startswith("---")]
+    document_start = max((number for number in separators if number < line), default=0)
+    document_end = min((number for number in separators if number > line), default=len(lines.lines))
+    if any("Secret" in text for text in lines.lines[document_start:document_end]):
         return replace(lines, is_public=lambda key, _: key in ("apiVersion", "kind"))
     return replace(lines, is_public=_is_public)
 
@@ -169,14 +169,14 @@ def _find_lookalike_node(node: Node) -> tuple[int, Cause] | None:
     suspects = [node, *(key for key, _ in pairs)]
     suspects += [value for key, value in pairs if key.text in ("apiVersion", "kind")]
     for metadata in (value for key, value in pairs if key.text == "metadata"):
-        suspects += [metadata, *metadata.children[::2]]
+        suspects += [metadata, *metadata.children[::2]]  # Keys and values alternate.
     return next(((item.line, cause) for item in suspects if (cause := find_lookalike(item.text))), None)
 
 
 def _find_missing_field(content: Any) -> str:
     """Return the first required field that the object lacks; empty if it is complete."""
     if not isinstance(content, dict):
-        return "keys"
+        return "keys"  # The caller reports that the document "has no keys".
     metadata = content.get("metadata")
     fields = {
         "apiVersion": content.get("apiVersion"),

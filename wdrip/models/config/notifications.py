@@ -28,6 +28,7 @@ _MAX_RECEIVERS = 20
 def _is_url(text: str, schemes: Collection[str]) -> bool:
     try:
         parts = urlsplit(text)
+        # Reading `port` raises ValueError if it is not a valid number.
         valid = parts.scheme in schemes and bool(parts.hostname) and parts.port != 0
     except ValueError:
         return False

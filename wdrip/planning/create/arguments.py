@@ -183,6 +183,7 @@ def _require_values(field: str, kind: str, value: Mapping[str, object]) -> None:
 
 def _require_nested_fields(path: str, value: object) -> None:
     """Raise InvalidInput for an unknown field at any depth, which kubeadm would reject."""
+    # NESTED_FIELDS has the full paths of the known fields. Any other path must be a mapping above them.
     if path in kinds.NESTED_FIELDS:
         _require_duration(path, value)
         return

@@ -80,7 +80,6 @@ class MachineInventory:
     members: Sequence[EtcdMember] | None
 
     def unlisted_ids(self) -> tuple[str, ...]:
-        """Return the ids of machines that are known but not listed."""
         return tuple(sorted(self._known.keys() - {machine.instance_id for machine in self.listed}))
 
     def machines(self, looked_up: LookupResult) -> tuple[MachineState, ...]:
@@ -88,6 +87,7 @@ class MachineInventory:
         existing = [_fill_in(machine, self._known) for machine in (*self.listed, *looked_up.found)]
         resolved = {machine.instance_id for machine in existing} | looked_up.foreign
         failed_lookups = set(looked_up.failed) & self._known.keys()
+        # A machine that ECS did not return may exist if its lookup failed, or its Node or member responds.
         uncertain = (failed_lookups | self._responding_ids) - resolved
         return (*existing, *(_uncertain_machine(id_, self._known[id_]) for id_ in sorted(uncertain)))
 
@@ -101,7 +101,7 @@ class MachineInventory:
         return {instance: facts for instance, facts in known.items() if instance}
 
     def _list_known_facts(self) -> Iterator[tuple[str, _Facts]]:
-        """Yield what each source knows, the most reliable source last."""
+        """Yield (instance id, facts) from etcd, the record, Nodes and memory; the most reliable last."""
         times = {"created": self.record.created, "seen": self.at}
         referenced = set()
         for member in self.members if self.members is not None else self.memory.last_members:
@@ -144,10 +144,14 @@ class MachineInventory:
         """True if the Node is alive. After wdrip deletes its machine, only a later lease renewal counts."""
         if not is_alive(node, self.at) or leases.has_stopped(node, self.memory.first_seen):
             return False
-        last = self.memory.last(instance_of(node.name), StepKind.DELETE_MACHINE, StepKind.SHRINK_POOL)
-        if last is None or last.outcome is not Outcome.DONE or self.at - last.finished > JUST_DELETED:
+        removal = self.memory.last(instance_of(node.name), StepKind.DELETE_MACHINE, StepKind.SHRINK_POOL)
+        if (
+            removal is None
+            or removal.outcome is not Outcome.DONE
+            or self.at - removal.finished > JUST_DELETED
+        ):
             return True
-        return node.lease_renewed is not None and node.lease_renewed > last.finished
+        return node.lease_renewed is not None and node.lease_renewed > removal.finished
 
 
 def _facts_of_node(node: NodeState, created: datetime, at: datetime) -> _Facts:
@@ -169,7 +173,7 @@ def _fill_in(machine: MachineState, known: Mapping[str, _Facts]) -> MachineState
     lacks_role_or_pool = not machine.role or (machine.role == names.ROLE_WORKER and not machine.node_pool)
     if not lacks_role_or_pool and machine.is_confirmed:
         return machine
-    # BY_ID marks the machine as one whose tags must be restored.
+    # The machine has lost ECS tags. `Discovery.BY_ID` tells the planner to restore them.
     role = machine.role or facts.get("role", "")
     pool = machine.node_pool or (facts.get("node_pool", "") if role == names.ROLE_WORKER else "")
     return machine.model_copy(update={"role": role, "node_pool": pool, "discovery": Discovery.BY_ID})

@@ -20,12 +20,13 @@ Fingerprint = tuple[tuple[str, ...], bytes]
 
 
 def is_compared(resource: ApiResource, namespace: str) -> bool:
+    """True if the resource is in scope and can be restored. Nodes cannot, but are compared anyway."""
     in_scope = resource.namespaced or not namespace or resource.name == kinds.NAMESPACES
     return in_scope and (resource.name not in NEVER or resource.name == NODES)
 
 
 def digest(resource: str, cleaned: Json) -> str:
-    """Return a digest of the fields of a cleaned object that overwriting can change."""
+    """Hash a cleaned object, without the fields that a restore cannot change when it overwrites one."""
     content = without_last_applied(cleaned)
     content["metadata"].pop("finalizers", None)
     if resource in (kinds.CLAIMS, kinds.VOLUMES):
@@ -44,6 +45,7 @@ class Comparison:
         self._shared_paths: dict[tuple[str, ...], tuple[str, ...]] = {}
 
     def remember(self, item: Json) -> None:
+        """Store the fingerprint of one of the backup's objects, for `compare`."""
         if self._is_in_scope(item):
             self._old[kinds.key_of(item)] = self._fingerprint(item)
 
@@ -57,12 +59,12 @@ class Comparison:
         for item in filter(self._is_in_scope, live):
             key = kinds.key_of(item)
             unseen.discard(key)
+            # Leases and generated objects have the fingerprint None, so `old` can be None for a known key.
             old, new = self._old.get(key), self._fingerprint(item)
             if kinds.is_terminating(item):
                 if old:
                     yield self._describe(key, Change.DELETED, message="still terminating")
             elif new and not old:
-                # A known key without a fingerprint was a lease or a generated object at the backup.
                 yield self._describe(key, Change.CHANGED if key in self._old else Change.ADDED)
             elif old and old != new:
                 fields = _list_different_fields(old, new or self._digest_fields(item))
@@ -70,6 +72,7 @@ class Comparison:
         yield from (self._describe(key, Change.DELETED) for key in unseen if self._old[key])
 
     def _is_in_scope(self, item: Json) -> bool:
+        """False for the other Namespace objects when only one namespace is compared."""
         if self._namespace and self._resource.name == kinds.NAMESPACES:
             return bool(item["metadata"]["name"] == self._namespace)
         return True
@@ -96,12 +99,12 @@ class Comparison:
     def _describe(
         self, key: Key, change: Change, fields: tuple[str, ...] = (), message: str = ""
     ) -> ChangedObject:
-        resource = self._resource
+        namespace, name = key
         return ChangedObject(
-            namespace=key[0],
-            group=resource.group,
-            kind=resource.kind,
-            name=key[1],
+            namespace=namespace,
+            group=self._resource.group,
+            kind=self._resource.kind,
+            name=name,
             change=change,
             fields=fields,
             message=message,
@@ -121,5 +124,6 @@ def _list_different_fields(old: Fingerprint, new: Fingerprint) -> tuple[str, ...
 
 
 def _split_by_field(fingerprint: Fingerprint) -> set[tuple[str, bytes]]:
+    """Return each field's path with its own slice of the concatenated digests."""
     paths, digests = fingerprint
     return {(path, digests[index * _DIGEST_BYTES :][:_DIGEST_BYTES]) for index, path in enumerate(paths)}

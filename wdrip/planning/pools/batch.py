@@ -77,23 +77,24 @@ def plan_batch(
 
     chosen: list[str] = []
     blocked = {}
-    accepted = EvictionPlan()
+    chosen_plan = EvictionPlan()
     # Finish an interrupted drain before starting another. A further Node joins the batch only if all pods of
-    # the batch can still be evicted at once.
+    # the batch can still be evicted at once: `keep` lists the pods that would have to wait for others.
     for name in draining or nodes:
         trial = plan([*chosen, name])
         if trial.blocker and not chosen:
             blocked[name] = f"{trial.blocker}; see drain.workloadTimeoutSeconds"
         elif not chosen or not (trial.blocker or trial.keep):
             chosen.append(name)
-            accepted = trial
-    ready, after_deletion = dict(accepted.ready), accepted.after_deletion
+            chosen_plan = trial
+    ready, after_deletion = dict(chosen_plan.ready), chosen_plan.after_deletion
     if earlier and draining and chosen:
+        # A resumed drain must also wait for the workloads that it evicted before the interruption.
         ready = merge_ready_counts(ready, earlier.ready)
-        after_deletion |= earlier.after_deletion and not accepted.keep
+        after_deletion |= earlier.after_deletion and not chosen_plan.keep
     evicted = EvictedWorkloads(since=now, nodes=tuple(chosen), ready=ready, after_deletion=after_deletion)
     postponed = frozenset(nodes) - {*chosen, *blocked}
-    return Batch(blocked, postponed, accepted.keep, evicted if ready else None)
+    return Batch(blocked, postponed, chosen_plan.keep, evicted if ready else None)
 
 
 def can_grow_back(workload: Workload, pool: NodePoolState) -> bool:
@@ -152,6 +153,7 @@ def must_read_workloads(plane: ControlPlane, pool: NodePoolState, evicted: Evict
     if is_draining(plane, evicted):
         # Pods that can start only after the machine's deletion cannot be Ready yet.
         return not evicted.after_deletion
+    # Stop checking long after the timeout, unless an unready pod has stalled the rollout.
     return plane.at < evicted.since + timeout + RETENTION or bool(why_stalled(plane, pool))
 
 
@@ -162,20 +164,21 @@ def with_deadline(
     policy = pool.spec.drain
     pool_memory = (plane.memory.pools or {}).get(pool.name, PoolMemory())
     # A replica that fails late in a long drain also gets the full timeout.
-    starts = [evicted.since, pool_memory.unready_since or plane.at]
+    timeout_starts = [evicted.since, pool_memory.unready_since or plane.at]
     # A pod that is recreated again and again must not extend the deadline forever.
     drain_deadline = evicted.since + timedelta(seconds=policy.timeout_seconds)
-    starts.append(
+    timeout_starts.append(
         drain_deadline if unready.terminating else min(unready.pod_created or evicted.since, drain_deadline)
     )
     if evicted.after_deletion:
+        # The pods may need the replacement machines, so there is no deadline until those are launched.
         launch_times = _list_launch_times(plane, pool.name, evicted.since)[: len(evicted.nodes)]
         machines = classify_machines(plane, pool.name)
         is_below_size = len(machines.ready) + len(machines.unhealthy) < pool.desired
         if is_below_size and len(launch_times) < len(evicted.nodes):
             return WorkloadWait(message=unready.message, until=None)
-        starts += launch_times
-    until = max(starts) + timedelta(seconds=policy.workload_timeout_seconds)
+        timeout_starts += launch_times
+    until = max(timeout_starts) + timedelta(seconds=policy.workload_timeout_seconds)
     return WorkloadWait(message=unready.message, until=until)
 
 

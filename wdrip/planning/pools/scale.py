@@ -114,7 +114,6 @@ def plan_pool(
 def find_pool_problems(
     plane: ControlPlane, pool: NodePoolState, cluster_zones: Sequence[str]
 ) -> tuple[Finding, ...]:
-    """Return the problems for which the pool is refused."""
     return (
         *find_name_problems(pool.name),
         *find_tag_count_problems(pool.spec, plane.config.iaas.tags),
@@ -160,16 +159,16 @@ def _plan_size(context: PoolContext) -> tuple[int, Act | Wait | Settled]:
     if scaling is None:
         # The autoscaler made no decision. Do not grow above max: it would remove those machines again.
         return min(current, max(bounds.max, len(context.machines.active))), Settled()
-    size = current if scaling.remove else scaling.desired
-    # If another writer keeps resetting the field, work towards the size without writing it.
+    new_size = current if scaling.remove else scaling.desired
+    # If another writer keeps resetting `desiredCapacity`, work towards the size without writing it.
     if contested_until(plane, pool) is not None:
-        return size, Settled()
+        return new_size, Settled()
     if (wait := write_backoff(plane, pool.name, StepKind.SET_DESIRED)) is not None:
-        return min(size, current), wait
-    if size == current:
+        return min(new_size, current), wait
+    if new_size == current:
         return current, Settled()
     return current, context.act(
-        StepKind.SET_DESIRED, Target(node_pool=pool.name, desired=size), scaling.reason
+        StepKind.SET_DESIRED, Target(node_pool=pool.name, desired=new_size), scaling.reason
     )
 
 
@@ -196,15 +195,16 @@ def _plan_machines(context: PoolContext) -> Decision:
 def _plan_rollout(context: PoolContext) -> Decision | None:
     """Return the rollout's next step; None if the pool must first shrink to a lower size."""
     machines = context.machines
-    surge, _ = context.limits
+    max_surge, _ = context.limits
     if context.is_shrink_requested:
         return None
     if (check := rollout.check_new_machines(context)) is not None:
         return check
     # After a failed launch, even a pool with `maxSurge: 0` has launched a surge machine.
-    surge = max(surge, len(find_replacements(context.plane, machines)))
-    # A machine that was launched for an earlier spec is no replacement: it may never have been checked.
-    if context.surplus > min(surge, len(rollout.select_staying(context, machines.active))):
+    max_surge = max(max_surge, len(find_replacements(context.plane, machines)))
+    # Only up-to-date machines count as surge machines: one of an earlier spec may never have been checked.
+    up_to_date = rollout.select_staying(context, machines.active)
+    if context.surplus > min(max_surge, len(up_to_date)):
         return None
     if machines.joining or machines.refused or context.surplus < 0:
         # Count the surge machines as wanted while their joins finish.
@@ -221,6 +221,7 @@ def _plan_without_excess(context: PoolContext) -> Decision:
     plane, pool, machines = context.plane, context.pool, context.machines
     interrupted = grow.find_interrupted(context)
     if machines.refused:
+        # A webhook or policy refused these joins, and would refuse new machines too, so retry the same ones.
         wait = join_backoff(plane, machines.refused, context.facts)
         if wait is None or interrupted:
             retried = [*interrupted, *machines.refused]
@@ -318,19 +319,19 @@ def why_drain_is_preempted(plane: ControlPlane, running: Act, chosen: Decision) 
     """
     if running.step is not StepKind.SHRINK_POOL or not isinstance(chosen, Act):
         return ""
-    ids = set(running.target.instance_ids)
-    targets_same_machine = not ids.isdisjoint({chosen.target.instance_id, *chosen.target.instance_ids})
+    draining = set(running.target.instance_ids)
+    targets_same_machine = not draining.isdisjoint({chosen.target.instance_id, *chosen.target.instance_ids})
     if targets_same_machine and chosen.step is not StepKind.UNCORDON:
         return ""
     nodes = [
         plane.nodes.get(machine.node_name)
         for machine in plane.observation.machines
-        if machine.instance_id in ids
+        if machine.instance_id in draining
     ]
-    if len(nodes) < len(ids):
+    if len(nodes) < len(draining):
         # The step has deleted a machine, and must end normally to record that: a preempted step cannot.
         return ""
-    # A cordon without a timestamp was set by a user, before the drain.
+    # Let the drain run for MIN_DRAIN_TIME after each cordon. A user's earlier cordon has no timestamp.
     cordons = [node.cordoned for node in nodes if node is not None and node.unschedulable]
     if not cordons or any(since is not None and plane.at < since + MIN_DRAIN_TIME for since in cordons):
         return ""
@@ -374,7 +375,7 @@ def _merge_launches(acts: Sequence[Act]) -> Act:
     launches = [launch for launch in chain.from_iterable(rounds) if launch is not None][: grow.MAX_LAUNCHES]
     groups = [act.group for act in acts]
     launches.sort(key=lambda launch: groups.index(pool_group(launch.node_pool)))
-    # Any further pools got no launch.
+    # Each round takes one launch from each pool, so only the first MAX_LAUNCHES pools got any.
     merged = acts[: grow.MAX_LAUNCHES]
     if len(merged) == 1:
         return merged[0]

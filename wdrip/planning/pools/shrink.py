@@ -46,15 +46,16 @@ def plan_shrinking(context: PoolContext) -> Decision:
     """Remove the machines above the desired size."""
     plane, pool, machines = context.plane, context.pool, context.machines
     excess = len(machines.confirmed) - pool.desired
-    bounds = pool.spec.autoscaling
+    autoscaling = pool.spec.autoscaling
     reason = f"pool {pool.name} scales down from {len(machines.active)} to {pool.desired}"
     draining = [machine for machine in machines.confirmed if is_being_removed(plane, machine)]
     draining = draining[: min(excess, MAX_REMOVALS)]
-    awaits_workloads = pool.evicted is not None and any(
+    awaits_evicted_pods = pool.evicted is not None and any(
         machine.node_name in pool.evicted.nodes for machine in draining
     )
-    if bounds is not None and draining and not awaits_workloads and len(machines.confirmed) <= bounds.max:
-        # The autoscaler chose these machines. Passing a size makes the step recheck the autoscaler's rules.
+    is_within_max = autoscaling is not None and len(machines.confirmed) <= autoscaling.max
+    if draining and is_within_max and not awaits_evicted_pods:
+        # Resume the autoscaler's scale-down. Passing a size makes the step recheck the autoscaler's rules.
         return _wait_if_unreadable(context, draining) or _remove(context, draining, reason, pool.desired)
     candidates = _sort_for_removal(context)
     if context.is_shrink_requested:
@@ -71,7 +72,7 @@ def plan_shrinking(context: PoolContext) -> Decision:
 
 
 def _remove_requested(
-    context: PoolContext, candidates: Sequence[MachineState], number: int, reason: str
+    context: PoolContext, candidates: Sequence[MachineState], count: int, reason: str
 ) -> Decision:
     """Remove machines after a user lowered the size.
 
@@ -81,17 +82,18 @@ def _remove_requested(
     until = (context.memory.limit_changed or plane.at) + UNREADABLE_VOLUMES_GRACE
     read_errors = (plane.node_data(machine).unknown for machine in candidates if plane.why_held(machine))
     error = next(filter(None, read_errors), "")
-    if error and number < len(candidates) and plane.at < until:
+    # If some machines stay, their volumes decide which ones, so wait a while for a successful read.
+    if error and count < len(candidates) and plane.at < until:
         prefix = f"pool {context.pool.name} shrinks once volumes are readable, or at {until:%H:%M:%S} UTC: "
         return Wait(
             message=describe_failure(prefix, error), until=until, reason_code=Reason.WORKLOAD_UNREADABLE
         )
     fallbacks = [
         machine
-        for machine in candidates[number:]
+        for machine in candidates[count:]
         if not (plane.node_data(machine).volumes and plane.why_held(machine))
     ]
-    return with_target(remove_some(context, [*candidates[:number], *fallbacks], number, reason), ordered=True)
+    return with_target(remove_some(context, [*candidates[:count], *fallbacks], count, reason), ordered=True)
 
 
 def watch_workloads(context: PoolContext, decision: Decision) -> Decision:
@@ -142,7 +144,8 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
         for machine in machines.failed
         if removal_backoff(plane, machine, context.facts) is None and not plane.why_held(machine)
     ]
-    # The circuit breaker ignores a rollout's new machines: they fail together, and the old ones still run.
+    # If too many machines that had joined fail at once, a circuit breaker stops their removal. It ignores
+    # failed set-ups, and a rollout's new machines, which fail together while the old ones still run.
     had_node = [
         machine
         for machine in failed
@@ -151,7 +154,8 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
         and not find_failed_setup(plane, machine)
     ]
     tripped = is_tripped(len(had_node), len(machines.all) - len(machines.held))
-    if removable := [machine for machine in failed if not tripped or machine not in had_node][:MAX_LAUNCHES]:
+    protected = had_node if tripped else []
+    if removable := [machine for machine in failed if machine not in protected][:MAX_LAUNCHES]:
         problem = _describe_failed_launch(plane, removable[0])
         return _remove(context, removable, f"{describe_machines(removable)} {problem}")
     if not tripped:
@@ -176,7 +180,8 @@ def _describe_failed_launch(plane: ControlPlane, machine: MachineState) -> str:
 
 
 def remove_unneeded(context: PoolContext) -> Act | None:
-    """Remove the machines that the autoscaler chose from a pool that has its desired size."""
+    """Remove the Nodes that the autoscaler chose, if that leaves the pool at exactly the autoscaler's size.
+    The step also writes that size to the NodePool, so it is not planned while that write backs off."""
     scaling, active = context.scaling, context.machines.active
     if scaling is None or context.pool.spec.autoscaling is None:
         return None
@@ -198,25 +203,26 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
     if state is None or plane.observation.nodes is None or describe_crd_problem(plane, state):
         return ()
     machines = classify_machines(plane, pool)
-    unwanted = [machine.instance_id for machine in machines.failed]
+    broken = [machine.instance_id for machine in machines.failed]
     active = {machine.instance_id for machine in machines.active}
     size = effective_size(plane, state, removing=planned)
     if state.spec.autoscaling is not None:
         # A size above max may stay in the spec: another writer resets it, or wdrip's write is refused.
         size = min(size, state.spec.autoscaling.max)
     if state.deleting or not size:
-        unwanted += [machine.instance_id for machine in machines.held]
+        broken += [machine.instance_id for machine in machines.held]
     rollout = find_rollout(plane, state)
-    if rollout.is_active and active.intersection(planned) <= {machine.instance_id for machine in rollout.due}:
+    outdated = {machine.instance_id for machine in rollout.due}
+    if rollout.is_active and outdated.issuperset(active.intersection(planned)):
         # A rollout may take the pool below its size.
         _, max_unavailable = (state.spec.strategy or Strategy()).limits(size)
         size -= max_unavailable
     excess = len(active) if state.deleting else max(0, len(machines.confirmed) - size)
-    # The Node may have been annotated during the drain, which no pass has seen yet.
+    # A user may have paused the Node by annotation during the drain, after the removal was planned.
     paused = {instance_of(node.name) for node in plane.observation.nodes if node.paused}
     planned = [instance_id for instance_id in planned if instance_id not in paused]
-    due = [instance_id for instance_id in planned if instance_id in active][:excess]
-    return tuple(instance_id for instance_id in planned if instance_id in unwanted or instance_id in due)
+    above_size = [instance_id for instance_id in planned if instance_id in active][:excess]
+    return tuple(instance_id for instance_id in planned if instance_id in broken or instance_id in above_size)
 
 
 def with_target(decision: Decision, **fields: object) -> Decision:
@@ -227,16 +233,17 @@ def with_target(decision: Decision, **fields: object) -> Decision:
 
 
 def list_held(plane: ControlPlane, pool: NodePoolState) -> list[Wait]:
-    """Return a notice for each held machine that is broken, outdated or due for the cloud's maintenance."""
-    subscribed = any(machine.subscribed_until for machine in plane.machines_by_pool.get(pool.name, ()))
-    if pool.deleting or not (plane.observation.node_data or subscribed):
+    """Return a notice for each machine that is broken, outdated or due for ECS maintenance, but is held:
+    its local volumes or its subscription prevent its deletion."""
+    has_subscriptions = any(machine.subscribed_until for machine in plane.machines_by_pool.get(pool.name, ()))
+    if pool.deleting or not (plane.observation.node_data or has_subscriptions):
         return []
     machines = classify_machines(plane, pool.name)
     ready = {machine.instance_id for machine in machines.ready}
     events = find_due(plane.memory, ready, plane.config.maintenance_windows, plane.at)
-    due = {*plane.memory.held, *(event.instance_id for event in events)}
-    due |= {machine.instance_id for machine in (*machines.failed, *find_rollout(plane, pool).held)}
-    held = (machine for machine in machines.all if machine.instance_id in due and plane.why_held(machine))
+    unfit = {*plane.memory.held, *(event.instance_id for event in events)}
+    unfit |= {machine.instance_id for machine in (*machines.failed, *find_rollout(plane, pool).held)}
+    held = (machine for machine in machines.all if machine.instance_id in unfit and plane.why_held(machine))
     return [report_held(plane, machine) for machine in held]
 
 
@@ -261,6 +268,7 @@ def _sort_for_removal(context: PoolContext) -> list[MachineState]:
     empty = NodeLoad(pods=0, bare=0)
 
     def sort_key(machine: MachineState) -> tuple[float | str, ...]:
+        """The lowest key is removed first, so each condition that is True delays the machine's removal."""
         load = context.facts.loads.get(machine.node_name, empty)
         return (
             context.plane.is_paused(machine.instance_id),
@@ -285,6 +293,7 @@ def _remove_first(
 ) -> Decision:
     """Remove the first candidates whose removal has not failed recently, or wait for the next retry."""
     plane, facts = context.plane, context.facts
+    # ECS does not delete a machine before its subscription ends.
     if all(machine.subscribed_until for machine in candidates):
         return report_held(plane, candidates[0])
     candidates = [machine for machine in candidates if not machine.subscribed_until]
@@ -333,6 +342,7 @@ def _wait_if_unreadable(context: PoolContext, machines: Sequence[MachineState]) 
 def _remove(
     context: PoolContext, machines: Sequence[MachineState], reason: str, desired: int | None = None
 ) -> Act:
+    """Return the step that removes the machines. desired: the pool's new size, if the autoscaler chose it."""
     ids = tuple(machine.instance_id for machine in machines)
     target = Target(node_pool=context.pool.name, instance_ids=ids, desired=desired)
     return context.act(StepKind.SHRINK_POOL, target, reason)

@@ -14,17 +14,20 @@ from wdrip.planning.pools.shrink import report_held
 def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineState]]:
     """Return each outdated machine that has a Ready replacement, as (old, new) pairs.
 
-    An interrupted launch records no pair. Its machine is paired with the next outdated machine in its zone.
+    An interrupted launch does not record which machine it replaces. The newest machines above the pool's size
+    are therefore paired with the remaining outdated ones, in the same zone if possible.
     """
-    due = {machine.instance_id for machine in context.rollout.due}
+    outdated = {machine.instance_id for machine in context.rollout.due}
     unpaired = {machine.instance_id: machine for machine in context.rollout.replaceable}
     new_machines = {
-        machine.instance_id: machine for machine in context.machines.ready if machine.instance_id not in due
+        machine.instance_id: machine
+        for machine in context.machines.ready
+        if machine.instance_id not in outdated
     }
     pairs = [
-        (unpaired.pop(old), new_machines.pop(machine.instance_id))
-        for old, machine in find_replacements(context.plane, context.machines).items()
-        if old in unpaired and machine.instance_id in new_machines
+        (unpaired.pop(old_id), new_machines.pop(machine.instance_id))
+        for old_id, machine in find_replacements(context.plane, context.machines).items()
+        if old_id in unpaired and machine.instance_id in new_machines
     ]
     newest_first = sorted(
         new_machines.values(), key=lambda machine: (machine.created, machine.instance_id), reverse=True
@@ -32,7 +35,7 @@ def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineS
     for machine in newest_first:
         if len(pairs) >= context.surplus or not unpaired:
             break
-        same_zone = [old for old, other in unpaired.items() if other.zone_id == machine.zone_id]
+        same_zone = [old_id for old_id, other in unpaired.items() if other.zone_id == machine.zone_id]
         partner = same_zone[0] if same_zone else next(iter(unpaired))
         pairs.append((unpaired.pop(partner), machine))
     return pairs[: max(context.surplus, 0)]
@@ -43,6 +46,7 @@ def remove_unused_surge(context: PoolContext) -> Decision | None:
     plane, pool = context.plane, context.pool
     if context.surplus <= 0 or context.is_shrink_requested:
         return None
+    # The surge machines, by the instance id of the old machine that each was going to replace.
     unused = {old: new for old, new in _find_unused(context).items() if not plane.is_paused(new.instance_id)}
     for machine in context.machines.ready:
         old = machine.instance_id
@@ -68,20 +72,21 @@ def _find_unused(context: PoolContext) -> dict[str, MachineState]:
     """Return the surge machines that will replace nothing, by the instance id of the machine that stays."""
     plane, rollout, stall = context.plane, context.rollout, context.memory.stall
     replacements = find_replacements(plane, context.machines) or _guess_replacements(context)
-    due = {machine.instance_id for machine in rollout.due}
+    outdated = {machine.instance_id for machine in rollout.due}
     being_replaced = {machine.instance_id for machine in rollout.replaceable if rollout.is_active}
     near_maintenance = {event.instance_id for event in find_near(plane.memory, replacements, plane.at)}
     held = {machine.instance_id for machine in context.machines.active if plane.why_held(machine)}
 
-    def is_used(old: str, new: MachineState) -> bool:
-        """True if `new` is still expected to replace `old`, in a rollout or before ECS maintenance."""
-        if old in being_replaced:
-            return new.instance_id not in due
+    def is_used(old_id: str, new: MachineState) -> bool:
+        """True if `new` is still expected to replace `old_id`, in a rollout or before ECS maintenance."""
+        if old_id in being_replaced:
+            return new.instance_id not in outdated
         has_stalled = stall is not None and stall.at > new.created
-        was_removal_tried = plane.memory.last(old, StepKind.SHRINK_POOL) is not None
-        return old in near_maintenance and not (old in held or has_stalled or was_removal_tried)
+        was_removal_tried = plane.memory.last(old_id, StepKind.SHRINK_POOL) is not None
+        is_abandoned = old_id in held or has_stalled or was_removal_tried
+        return old_id in near_maintenance and not is_abandoned
 
-    return {old: new for old, new in replacements.items() if not is_used(old, new)}
+    return {old_id: new for old_id, new in replacements.items() if not is_used(old_id, new)}
 
 
 def _guess_replacements(context: PoolContext) -> dict[str, MachineState]:
@@ -89,6 +94,7 @@ def _guess_replacements(context: PoolContext) -> dict[str, MachineState]:
     plane = context.plane
     change = plane.record.change if plane.record else None
     ready = sorted(context.machines.ready, key=lambda machine: (machine.created, machine.instance_id))
+    # The surge machines are the newest ones above the size, if the stopped rollout can have launched them.
     new = ready[-context.surplus :]
     if context.rollout.failure:
         new = [machine for machine in new if machine not in context.rollout.due]

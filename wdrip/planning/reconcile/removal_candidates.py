@@ -17,19 +17,20 @@ from wdrip.planning.pools.size import effective_size
 def list_candidates(plane: ControlPlane, observed: Observed) -> list[Sequence[MachineState]]:
     """Return the machines that may be removed soon, in groups that are sorted by likely order of removal.
 
-    plane: with the memory of the previous pass.
+    `plane.memory` is still that of the previous reconcile pass.
     """
     ids = [machine.instance_id for machine in plane.observation.machines]
     near_maintenance = {event.instance_id for event in find_near(plane.memory, ids, plane.at)}
-    suspects = {*near_maintenance, *plane.memory.held}
+    # `memory.held` lists the broken worker nodes that stay because of their local volumes.
+    at_risk = {*near_maintenance, *plane.memory.held}
     groups: list[Sequence[MachineState]] = []
-    if _may_remove_master(plane) or any(master.id in suspects for master in plane.masters):
+    if _may_remove_master(plane) or any(master.id in at_risk for master in plane.masters):
         groups.append([master.machine for master in plane.masters])
     failed_removals = find_failed_removals(plane.memory)
     scaled_down = _find_scaled_down(plane, observed)
     for pool in plane.observation.node_pools or ():
         machines = classify_machines(plane, pool.name)
-        stable = {machine.instance_id for machine in machines.ready if _is_stable(plane, machine)} - suspects
+        stable = {machine.instance_id for machine in machines.ready if _is_stable(plane, machine)} - at_risk
         surplus = _list_surplus(plane, pool, machines.active, scaled_down=pool.name in scaled_down)
         rollout = find_rollout(plane, pool)
         urgent = [machine for machine in machines.all if machine.instance_id not in stable]
@@ -51,8 +52,8 @@ def _is_stable(plane: ControlPlane, machine: MachineState) -> bool:
 def _may_remove_master(plane: ControlPlane) -> bool:
     masters = plane.masters
     rolling = plane.record is not None and plane.record.stage_kind is StageKind.ROLL_MASTERS
-    surplus = len(masters) > (plane.desired_masters or len(masters))
-    return rolling or surplus or len(plane.healthy_masters) < len(masters)
+    desired = plane.desired_masters or len(masters)
+    return rolling or len(masters) > desired or len(plane.healthy_masters) < len(masters)
 
 
 def _list_surplus(
@@ -67,10 +68,10 @@ def _list_surplus(
 
 def _find_scaled_down(plane: ControlPlane, observed: Observed) -> set[str]:
     """Return the pools from which the autoscaler would remove machines if none had local volumes."""
-    times = (
+    under_used_since = (
         since for pool in (plane.memory.pools or {}).values() for since in pool.under_used_since.values()
     )
-    if not any(since + UNDER_USED_FOR <= plane.at for since in times):
+    if not any(since + UNDER_USED_FOR <= plane.at for since in under_used_since):
         return set()
     decisions = plan_autoscaling(observed, plane.memory, plane.config, plane.record)
     return {name for name, decision in decisions.items() if decision.remove}

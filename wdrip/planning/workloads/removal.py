@@ -88,6 +88,7 @@ def assess_removal(
     ]
     ready_elsewhere = count_ready(workload.pods, ready_nodes - removed)
     replicas = count_replicas(workload.pods)
+    # One pod of each replicated workload whose Ready replicas are all on the removed Nodes.
     last_replicas = {
         pod.workload: pod
         for pod in running
@@ -157,25 +158,26 @@ def _find_stranded(
     )
     # Try the replacement of the pod's Node first: that keeps the packing, and saves a search of all Nodes.
     targets = {target.node.name: [target] for target in layout.nodes}
-    others = [
+    not_on_replacement = [
         pod
         for pod in constrained_first
         if pod.pinned or layout.place(pod, targets.get(replacements.get(pod.node, ""), [])) is None
     ]
-    unplaced = [pod for pod in others if pod.pinned or layout.place(pod) is None]
+    unplaced = [pod for pod in not_on_replacement if pod.pinned or layout.place(pod) is None]
     for pod in unplaced:
         if pod.pinned:
             yield StrandedPod(pod, "its template sets nodeName", pinned=True)
         # A second try succeeds for a pod whose affinity needs one that was placed after it.
         elif layout.place(pod) is None:
-            pinned = not any(matches_node(pod, node) for node in nodes)
-            yield StrandedPod(pod, _why_stranded(layout, pod), pinned)
+            matches_no_node = not any(matches_node(pod, node) for node in nodes)
+            yield StrandedPod(pod, _why_stranded(layout, pod), pinned=matches_no_node)
 
 
 def _why_stranded(layout: Layout, pod: PodState) -> str:
     """Return why the pod does not fit on the newest worker node, which is usually the replacement."""
 
     def rank(target: SimulatedNode) -> tuple[bool, bool, float]:
+        """Rank schedulable Nodes highest, then worker nodes, then the newest."""
         node = target.node
         return (
             not node.unschedulable,

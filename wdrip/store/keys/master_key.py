@@ -51,7 +51,7 @@ def record_index(bucket: Bucket, index: KeyIndex) -> KeyIndex:
     try:
         return update_index(bucket, lambda latest: latest or index)
     except NotUnderstoodError:
-        return index
+        return index  # A newer version wrote the stored index, and this one cannot read it.
 
 
 def require_active_key(
@@ -150,8 +150,8 @@ def creation_notice(path: Path) -> str:
 
 
 def usable_fingerprints(provider: Provider, bucket: Bucket) -> frozenset[str]:
-    """Return the values of `BackupEntry.key_id` that the key file may be able to decrypt. They include
-    retired keys, because a rotation re-encrypts a backup's secrets without updating its entry."""
+    """Return the values of `BackupEntry.key_id` that the key file may be able to decrypt. With the active
+    key, they include retired keys: a rotation re-encrypts a backup's secrets but leaves its `key_id`."""
     index = resolve_key_index(bucket) or KeyIndex()
     in_file = frozenset(load_key(provider).ids)
     if in_file.isdisjoint(index.active):

@@ -70,7 +70,7 @@ def require_trusted(
     """
     allow_unsigned = not (pinned or provider.require_signed_packages)
     if allow_unsigned and original is not None:
-        # A cluster that predates signing keeps trusting its package when another of that name is signed.
+        # The cluster predates signing. Pin its package, or signing another of that name would invalidate it.
         pinned = (package_hash(original),)
     for entry in entries:
         is_pinned = package_hash(entry) in pinned

@@ -27,15 +27,16 @@ class Workload(Rule):
     """The path of the pod spec within the object."""
 
     def remember(self, resource: str, item: Json, backup: BackupFacts) -> None:
-        """Record the workload's owners: a custom resource that owns one is not a one-off task."""
+        """Record the workload's owners, so that a restore does not mistake them for finished tasks."""
         backup.workload_owners.update(owner["uid"] for owner in kinds.owners_of(item))
 
     def list_needs(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
         return self._list_classes(item)
 
     def list_related(self, item: Json, backup: BackupFacts) -> Iterable[Ref]:
-        account = kinds.key_of(item)[0], self._account_of(item)
-        return *self._list_classes(item), *backup.cluster_bindings.get(account, ())
+        namespace, _ = kinds.key_of(item)
+        service_account = namespace, self._account_of(item)
+        return *self._list_classes(item), *backup.cluster_bindings.get(service_account, ())
 
     def create(self, draft: Draft, context: Context) -> None:
         warn_of_lost_bindings(draft, self._account_of(draft.item), context)
@@ -50,6 +51,7 @@ class Workload(Rule):
         return kinds.nested(item, *self.pod_spec).get("serviceAccountName") or "default"
 
     def _list_classes(self, item: Json) -> list[Ref]:
+        """Return the PriorityClass and RuntimeClass that the pod spec names."""
         spec = kinds.nested(item, *self.pod_spec)
         return [Ref(resource, "", spec[field]) for field, resource in _CLASSES.items() if spec.get(field)]
 
@@ -92,6 +94,7 @@ class Job(Workload):
         spec = content["spec"]
         if spec.get("manualSelector"):
             return
+        # The generated labels and selector contain the old Job's uid, which the API server would reject.
         kinds.drop_metadata(content, "labels", _JOB_UID_LABELS)
         metadata = spec["template"].get("metadata") or {}
         labels = without(metadata.get("labels"), _JOB_UID_LABELS)

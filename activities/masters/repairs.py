@@ -43,7 +43,8 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
         if not components:
             return "; ".join(notes)
         machine = require_machine(ecs, task.record, instance_id)
-        # An outdated master has neither the images nor the files of the present configuration.
+        # During a change, use the record that this master was installed from: if it is outdated, it has
+        # neither the images nor the files of the present configuration.
         state = find_machine(ecs, task.record, instance_id) if task.record.change else None
         config = _kubeadm_config(made_from(task.record, state.spec) if state else task.record, machine)
         operation = operations.restart_controllers(config, components)
@@ -54,6 +55,7 @@ def restart_controllers(clients: Clients, task: StepCall) -> StepResult:
         return "; ".join([*notes, *_describe_replaced(output)])
 
     def attempt_restart(instance_id: str) -> Attempt:
+        """Run `restart`, and record in its attempt which components run without leader election."""
         attempt = run_attempt_on(task, instance_id, partial(restart, instance_id))
         cause = attempt.known_cause.model_copy(update={"unelected": tuple(sorted(unelected))})
         return attempt.model_copy(update={"cause": cause})
@@ -94,6 +96,5 @@ def _kubeadm_config(record: ClusterRecord, machine: MachineRecord) -> str:
 
 
 def _describe_replaced(output: str) -> list[str]:
-    """Return a note that says where the script saved the content it replaced, if it replaced any."""
     paths = operations.parse_replaced_paths(output)
     return [f"the replaced content is saved on the machine as {', '.join(paths)}"] if paths else []

@@ -98,6 +98,7 @@ def _find_loads(view: ApiView, pool: NodePoolState, nodes: Collection[str]) -> d
     """Return the pod counts of the pool's Nodes, which help to choose the machines to remove."""
     bounds = pool.spec.autoscaling
     size = min(pool.desired, bounds.max) if bounds else pool.desired
+    # The view has all pods if any pool is autoscaled, and otherwise only the counts of shrinking pools.
     if view.pods and (pool.deleting or len(nodes) > size):
         return dict(loads_by_node(pod for pod in view.pods if pod.node in nodes))
     return {name: load for name, load in view.loads.items() if name in nodes}

@@ -171,7 +171,7 @@ def read_api(
         autoscaled = machines is not None and any(pool.spec.autoscaling for pool in node_pools or ())
         kubelet_starts, oom_killed = reads.get(ApiRead.EVENTS, lambda: _read_kubelet_events(api)) or ({}, {})
         pods = reads.get(ApiRead.PODS, lambda: cache.cached_pods(api)) if autoscaled else None
-        # A launch is decided only with the Nodes' current resources and taints.
+        # Read the full Nodes if pods may be pending: a launch depends on their current resources and taints.
         may_launch = autoscaled and (pods is None or any(pod.unschedulable_since for pod in pods))
         # The leases are not read yet, so assume that each kubelet's last start has just happened.
         may_be_crashing = any(is_crashing(times, max(times)) for times in kubelet_starts.values())
@@ -239,7 +239,8 @@ def _read_nodes(
     if cache is not None:
         raw, capacities = cache.read(api, full=full)
     else:
-        raw, capacities = api.list_nodes() if full else api.list_node_summaries(), ()
+        raw = api.list_nodes() if full else api.list_node_summaries()
+        capacities = ()
     return capacities, tuple(node_state(node, manages_pod_network=api.manages_pod_network) for node in raw)
 
 
@@ -326,9 +327,7 @@ def _read_volumes(
 
 
 def read_crds(api: ClusterApi) -> tuple[CrdState, ...]:
-    """Read the CRDs of MasterSet and NodePool."""
-    crds = (MASTER_SET_CRD, NODE_POOL_CRD)
-    return tuple(crd_state(name, api.crd(name)) for name in crds)
+    return tuple(crd_state(name, api.crd(name)) for name in (MASTER_SET_CRD, NODE_POOL_CRD))
 
 
 def was_deleted_with_earlier_crd(crds: Sequence[CrdState], pool: Mapping[str, Any]) -> bool:
@@ -367,8 +366,8 @@ def _read_loads(
     """Count the pods that a drain would evict from each Node of a shrinking pool. Raises the client's errors.
 
     Pods are read for every special Node (unhealthy, cordoned, or in `failed_removals`), and for the ordinary
-    Nodes with the fewest pods. The other Nodes are assumed to have only bare pods. The cluster's pods are all
-    listed only if too many Nodes are special, or too few can be removed without losing a pod.
+    Nodes with the fewest pods. For the others the worst is assumed: that all their pods are bare, i.e. have
+    no controller. All pods are listed only if too many Nodes are special, or too few are free of bare pods.
     """
     shrinking, special = _classify_shrinking_nodes(pools, machines, nodes, failed_removals)
     if len(special) > MAX_EXAMINED:

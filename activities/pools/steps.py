@@ -90,7 +90,7 @@ class PoolSteps:
     def shrink_pool(self, task: StepCall) -> StepResult:
         """Lower `desiredCapacity` if the step has a size, then drain and delete the machines in parallel.
 
-        Each failed removal raises the size again. Otherwise a later step would remove a machine in use.
+        Each failed removal adds 1 to the size again, or a later step would remove a busy machine instead.
         An unfinished removal records no attempt, and the next step resumes it. That happens if a drain is
         still blocked when another drain is done, or if the evicted pods are not Ready again yet.
         """
@@ -154,6 +154,7 @@ class PoolSteps:
         finished = list[Attempt]()
 
         def should_stop() -> bool:
+            """True if blocked drains should be left to a later step, so that ended removals get reported."""
             return bool(finished) and clock.now() >= activity.info().scheduled_time + SHARED_DRAIN_TIMEOUT
 
         def remove(instance_id: str) -> Attempt | None:
@@ -220,7 +221,8 @@ class PoolSteps:
     ) -> bool:
         """Finish a resumed launch whose Node is already Ready. Return False if the whole join must run.
 
-        The machine completes the set-up that it has received, even if the cluster's has changed since.
+        This applies only in a rollout, or if the cluster has a `nodeSetup`. A repeated join would run the
+        newest set-up on a Node that is in use, so the machine only completes the one that it has received.
         """
         if not (launch.rollout or task.record.config.node_setup.revisions):
             return False
@@ -230,7 +232,8 @@ class PoolSteps:
                 return False
             joined = NodeTask(record=task.record, machine=machine.record)
             MachineSetup(self._clients, joined, pool.spec.setup or "").run_after_join()
-            if not (launch.rollout or node.last_applied) and (pool.spec.labels or pool.spec.taints):
+            needs_annotation = not launch.rollout and not node.last_applied
+            if needs_annotation and (pool.spec.labels or pool.spec.taints):
                 record_registration(api, node.name, pool.spec.marks)
         return True
 

@@ -140,13 +140,13 @@ class PassContext:
             observation.machines, key=lambda machine: (machine.created, machine.instance_id)
         )
         machines = [machine.record for machine in oldest_first if machine.private_ip]
-        # No machine at all most likely means that the list from ECS lags.
+        # Keep the recorded machines if ECS lists none: its list most likely lags.
         changes = {"machines": machines or record.machines, "pause": self.task.pause}
         if changes == {"machines": record.machines, "pause": record.pause}:
             workflow_copy_at = self.task.cluster.as_of
             if workflow_copy_at is None or record.updated <= workflow_copy_at:
                 return None
-            # An earlier try of this pass wrote it, and its reply was lost.
+            # The workflow's copy is stale: an earlier try of this pass saved the record, but did not reply.
             masters = tuple(record.without_workers.machines)
             return RecordChange(updated=record.updated, added=masters, complete=True)
         new = record.model_copy(update={**changes, "updated": max(observation.at, record.updated)})
@@ -160,10 +160,10 @@ class PassContext:
     def save_memory(self, scaling: Mapping[str, ScalingDecision]) -> int | None:
         """Save the memory if it has changed. Return its version, or None if the bucket does not have it."""
         memory = record_scaling(self.memory, scaling)
-        stored, at = self.loaded.document, self.observed.observation.at
-        if stored is not None and self.loaded.stored and not stored.is_due(memory, at):
-            return stored.version
-        version = max(stored.version if stored else 0, self.task.memory_version) + 1
+        old, is_in_bucket, at = self.loaded.document, self.loaded.stored, self.observed.observation.at
+        if old is not None and is_in_bucket and not old.is_due(memory, at):
+            return old.version
+        version = max(old.version if old else 0, self.task.memory_version) + 1
         document = StoredMemory(cluster_uid=self.record.uid, version=version, at=at, memory=memory)
         try:
             self.access.save_memory(self.task.cluster, document)
@@ -174,7 +174,6 @@ class PassContext:
 
 
 def _compare_masters(old: ClusterRecord, new: ClusterRecord) -> RecordChange:
-    """Return which masters were added, changed or removed between the two records."""
     before = {master.instance_id: master for master in old.without_workers.machines}
     after = {master.instance_id: master for master in new.without_workers.machines}
     return RecordChange(
@@ -227,7 +226,8 @@ def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, 
     observation = observed.observation
     memory = refresh_memory(previous, observation, observed.pools, record.config.node_setup.extra_time)
     if task.unwritten:
-        # The MasterSet still has the backup's size, so the recovery's size would look like a scale-up.
+        # A recovery has not written the requested size to the restored MasterSet yet. Forget the number of
+        # masters reached so far, or that size would look like a scale-up.
         memory = memory.model_copy(update={"masters_reached": 0})
     memory = record_pauses(memory, observation, task.pause)
     memory = record_held(ControlPlane(observation, memory, record.config, record))
@@ -249,11 +249,12 @@ def _store_objects(
         notes.append(f"the copy of MasterSet and NodePools could not be read: {error}")
         return None, False
     if task.unwritten:
-        # The cluster still has a backup's sizes. Only the copy has the requested ones, so keep it.
+        # A recovery has not written the requested sizes to the cluster yet. Only the copy has them: keep it.
         return old, in_bucket
     new = observed.objects or old
-    # A recovery replaces the CRDs too, so objects that are missing after it were not deleted with a CRD.
-    if old and observed.objects and task.forget is Forget.NOTHING:
+    # Keep the objects that were deleted with their CRD. After a recovery, a new CRD is no sign of that.
+    follows_recovery = task.forget is not Forget.NOTHING
+    if old and observed.objects and not follows_recovery:
         new = old.updated_with(observed.objects, [pool.name for pool in observed.terminating_pools])
     if new is not None and observed.terminating_pools:
         new = new.with_terminating(observed.terminating_pools)

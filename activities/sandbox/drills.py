@@ -40,7 +40,6 @@ from wdrip.store.sandboxes import SandboxStore
 class FullDrillStages(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
     def check_full_drill_due(self, request: BackupRequest) -> bool:
-        """True if the cluster's policy asks for a full drill now."""
         record = read_running_cluster(self._clients, request)
         drills = SandboxStore(self._clients.bucket(record.provider), record.name, record.uid).full_drills()
         return is_full_drill_due(record.config.backup, drills, clock.now())

@@ -77,7 +77,7 @@ class ConfiguredClients:
     access key needs no restart."""
 
     def __init__(self, environment: Mapping[str, str], namespace_id: Callable[[], str] = str) -> None:
-        """namespace_id: asks Temporal for the id of the worker's namespace; by default it is unknown."""
+        """namespace_id: asks Temporal for the id of the worker's namespace. The default returns ""."""
         self._environment = environment
         self._namespace_id = namespace_id
         self._last_valid: WdripConfig | None = None

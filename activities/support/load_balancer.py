@@ -72,7 +72,7 @@ def update_stack(
     for seconds in CONFIRM_PAUSES:
         pause(seconds)
         stack = _wait_until_idle(ros, record)
-        # If nothing had to change, a completed rollback is that of an earlier update.
+        # `created` is False after a rollback. If no update has started, that rollback was an earlier one's.
         was_rolled_back = started and not stack.created
         if find_incomplete_update(stack) or was_rolled_back:
             reasons = "; ".join(ros.failures(record.stack_id)) or stack.reason
@@ -102,8 +102,6 @@ def _current_parameters(stack: Stack, record: ClusterRecord) -> dict[str, str]:
 
 
 def _wait_until_idle(ros: RosClient, record: ClusterRecord) -> Stack:
-    """Return the stack once no operation is running in it."""
-
     def probe() -> Stack | Pending:
         stack = ros.stack(record.stack_id)
         if stack is None or stack.deleted:

@@ -34,7 +34,8 @@ _Dumper: Any = type(
 
 def _represent_text(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
     needs_quotes = _AMBIGUOUS.fullmatch(text) or not text.replace("\n", "").isprintable()
-    style = '"' if needs_quotes else "|" if "\n" in text else None
+    unquoted_style = "|" if "\n" in text else None
+    style = '"' if needs_quotes else unquoted_style
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style)
 
 

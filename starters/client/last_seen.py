@@ -83,12 +83,13 @@ def _read_symptoms(memory: Memory) -> tuple[datetime | None, dict[str, str]]:
 def _are_members_unread(memory: Memory, at: datetime, *, api_down: bool) -> bool:
     """True if the reconcile pass at `at` needed etcd's member list from the masters, but did not get it."""
     if memory.members_read is None:
-        # No time is stored, so judge by symptoms. `split` means that the masters form two etcd clusters.
+        # The time of the last read is unknown. Assume a failure if the API is down or etcd has split in two.
         return api_down or memory.split
     has_symptoms = bool(memory.first_seen)
     was_read_recently = at - memory.members_read < timedelta(hours=1)
     if memory.members_read == at or (was_read_recently and not has_symptoms):
         return False
+    # The planners are slow to import, so the common cases are answered above.
     from wdrip.planning.facts.etcd_health import must_query_masters
 
     return must_query_masters(memory, at)

@@ -122,7 +122,7 @@ def _read_disks(
     """Return the disks by instance id. To save calls, read only one machine for each pool and spec."""
 
     def read(instance_id: str) -> tuple[BilledDisk, ...]:
-        # The system disk, whose `use` is empty, comes first.
+        # Sort (is a data disk, disk) pairs, so that the system disk comes first. Only it has no `use`.
         found = sorted(
             (bool(disk.use), BilledDisk.of(disk.category, disk.gigabytes, disk.performance_level))
             for disk in ecs.own_disks(instance_id)

@@ -130,7 +130,7 @@ class Update(Generic[_Answer]):
 
     async def _can_expect_answer(self) -> bool:
         """True if a worker is alive or has accepted the request, or if the server has recently failed."""
-        # An RPCError means that no worker has answered; the other two cases follow below.
+        # First query the workflow. An RPCError means that no worker has answered.
         with suppress(RPCError):
             # Even a failed query proves that a worker is alive.
             with suppress(WorkflowQueryFailedError):

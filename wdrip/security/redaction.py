@@ -73,8 +73,7 @@ def redact_document(document: object, key: str = "") -> object:
 
 
 def _hide_cut_keys(log: str) -> str:
-    """Hide the end of a private key whose beginning is missing, in the middle of a log or with a prefix on
-    each line."""
+    """Hide each private key that lacks its BEGIN line: its END line, and the base64 lines above that."""
     lines: list[str] = []
     for line in log.split("\n"):
         end = _KEY_END.search(line)
@@ -85,7 +84,7 @@ def _hide_cut_keys(log: str) -> str:
 
 
 def _drop_trailing_base64(lines: list[str]) -> None:
-    """Remove the body of a key from the end of `lines`. Only each line's last word has to be base64."""
+    """Remove a key's base64 body from the end of `lines`. A line may have a prefix, such as a timestamp."""
     # Only the last line of a key may be short.
     shortest = 1
     while lines and _is_base64(lines[-1].rstrip().rpartition(" ")[2], shortest):

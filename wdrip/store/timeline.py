@@ -151,7 +151,7 @@ class TimelineStore:
                     for delta in self.expand(span)
                     if delta.overlaps(after + 1, until) and (since is None or delta.end >= since)
                 ]
-            # Spans can overlap, so the next one contributes only what follows this one.
+            # Spans can overlap, so raise the lower bound: the next span adds only later revisions.
             after = span.last_revision
         if after < until:
             raise PermanentError(f"the recorded changes have a gap: {timeline.describe_gap(history, after)}")
@@ -169,10 +169,10 @@ class TimelineStore:
         if self._manifests is None:
             manifests = []
             for info in self.bucket.list(self.folder):
-                key = self.deltas_folder + info.key.removeprefix(self.folder).removesuffix(_DAMAGED)
+                marked = self.deltas_folder + info.key.removeprefix(self.folder).removesuffix(_DAMAGED)
                 if manifest := Span.parse_manifest_key(info.key):
                     manifests.append(manifest)
-                elif delta := Delta.parse(key, 0, info.modified):
+                elif delta := Delta.parse(marked, 0, info.modified):
                     self._exclude(delta)
             self._manifests = manifests
         return self._manifests
@@ -281,6 +281,7 @@ class TimelineStore:
                     last_revision = max((event.revision for event in events), default=0)
                     return chain.point_at(max(revision, last_revision), at)
                 elif at - known_until <= CLOCK_TOLERANCE:
+                    # No delta covers `at`, but the gap is short enough to be clock skew.
                     return chain.point_at(revision, at)
                 else:
                     period = f"{format_time(known_until)} to {format_time(delta.start)}"
@@ -294,10 +295,11 @@ class TimelineStore:
         if span is None:
             return chain.point_at(revision, chain.end)
         delta = next(delta for delta in self.expand(span) if delta.last_revision > revision)
-        later = next((event for event in self.read_events([delta]) if event.revision > revision), None)
-        # Without `timed`, the master's clock was wrong, and only the time of the upload is known.
-        time = later.received_at - timedelta(milliseconds=1) if later and delta.timed else delta.end
-        return chain.point_at(revision, time)
+        next_event = next((event for event in self.read_events([delta]) if event.revision > revision), None)
+        if next_event and delta.timed:
+            return chain.point_at(revision, next_event.received_at - timedelta(milliseconds=1))
+        # The events of a delta that is not `timed` have a wrong clock's times. Its `end` is its upload time.
+        return chain.point_at(revision, delta.end)
 
     def _decode(self, span: Span, content: bytes | None) -> Iterator[DeltaEvent]:
         return decode_delta(_to_delta(span), require_unchanged(span, content), self.password(span.history))
@@ -319,6 +321,7 @@ class TimelineStore:
         first_revisions = {delta.first_revision for delta in deltas if delta.key not in self._damaged}
         if before and next_revision not in first_revisions:
             # If another master's recorder took over, its first delta overlaps the recorded revisions.
+            # List again from the earliest manifest that it can overlap.
             start = next(span for span in before if span.end >= before[-1].end - _MAX_OVERLAP)
             deltas = self._list_from(history, start.first_revision, following)
         new = [delta for delta in deltas if delta.last_revision >= next_revision]
@@ -347,8 +350,7 @@ class TimelineStore:
             return []
 
     def _exclude(self, delta: Delta) -> None:
-        """Record the delta as damaged."""
-        # The key of a forged delta can name any time.
+        """Record the delta as damaged. Its times end at its upload, as a forged key can name any time."""
         end = min(delta.ended_at, delta.uploaded_at)
         revisions = delta.first_revision, delta.last_revision
         self._damaged[delta.key] = Span(
@@ -394,7 +396,8 @@ def _may_list(manifest: Span, delta: Span) -> bool:
     revisions = manifest.first_revision, manifest.last_revision
     if delta.history != manifest.history or not delta.overlaps(*revisions):
         return False
-    # A forged delta can overlap all later manifests. Comparing the times avoids reading them all.
+    # A forged key can claim the revisions of all later manifests. To avoid downloading them all, a delta
+    # whose revisions reach beyond the manifest counts only if it did not end long before the manifest began.
     return delta.last_revision <= manifest.last_revision or manifest.start <= delta.end + _MAX_OVERLAP
 
 

@@ -32,7 +32,6 @@ _OPERATIONS = {
 
 
 async def find_cluster(request: BackupRequest) -> OwnedRef:
-    """Look up the requested cluster in the index."""
     summary = f"Read the index entry of {request.cluster}"
     return await run_activity(Backups.find_cluster, request, summary, READ_DEADLINE, Queue.PASSES)
 

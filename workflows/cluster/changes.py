@@ -136,17 +136,13 @@ async def stop(cluster: ManagedCluster, request: StopRequest) -> Accepted:
 def enforce_deadline(cluster: ManagedCluster, decision: Decision) -> Decision:
     """Stop a change that has stalled. Return the decision, with the deadline added to a long wait."""
     state, change, now = cluster.state.reconcile, cluster.record.change, workflow.now()
-    gap = now - (cluster.run.last_pass or now)
+    since_last_pass = now - (cluster.run.last_pass or now)
     cluster.run.last_pass = now
-    if (
-        change is None
-        or change.phase is not ChangePhase.RUNNING
-        or _is_stopping(change)
-        or cluster.record.pause
-    ):
+    is_running = change is not None and change.phase is ChangePhase.RUNNING and not _is_stopping(change)
+    if not is_running or cluster.record.pause:
         state.stalled_seconds = 0
         return decision
-    state.stalled_seconds += min(gap, _MAX_COUNTED_GAP).total_seconds()
+    state.stalled_seconds += min(since_last_pass, _MAX_COUNTED_GAP).total_seconds()
     stalled = timedelta(seconds=state.stalled_seconds)
     if stalled >= STALL_LIMIT and isinstance(decision, Act | Wait):
         hours = STALL_LIMIT / timedelta(hours=1)
@@ -196,7 +192,7 @@ async def is_pass_stale(cluster: ManagedCluster, before: Change | None, *, decid
     decided: True if the record was saved before the pass, and the pass succeeded.
     """
     if cluster.run.applying and cluster.record.stage_kind is not None:
-        # No step may begin: the plan that replaces the running change must still hold when it is accepted.
+        # An `apply` is planning to replace the running change. A step now could invalidate its plan.
         await workflow.wait_condition(lambda: not cluster.run.applying)
         return True
     may_have_read_old_record = decided and before is not None and cluster.state.record_unsaved
@@ -208,6 +204,7 @@ def complete_step(cluster: ManagedCluster, step: Act, note: str = "") -> None:
     if step.step is StepKind.FINISH_STAGE and (change := cluster.record.change):
         cluster.log_operation("stage", step.title, step.reason, change.stage_started)
     elif step.step is StepKind.STOP_CHANGE and not step.target.stage:
+        # A stop that belongs to no stage, such as a roll forward, is an operation of its own.
         cluster.log_operation(step.step.value, "the cluster", step.reason, workflow.now())
     record = apply_step(cluster.record, step, workflow.now())
     notes = [*record.notes, f"{step.reason}: {note}"] if note else record.notes

@@ -137,6 +137,7 @@ async def run_step(record: ClusterRecord, step: Act, info: DecidedStep) -> StepR
     if activity := STEP_SPECS[step.step].activity:
         task = StepTask(cluster=record.key, act=step, attempt_id=info.attempt_id)
         return await run_activity(activity, task, summary, info.deadline)
+    # Only the backup step has no activity in STEP_SPECS.
     backup = BackupTask(cluster=record.key, reason=step.reason, attempt_id=info.attempt_id)
     await run_activity(Backups.take_backup, backup, summary, info.deadline)
     return StepResult(attempts=_make_attempts(step, started, workflow.now(), Outcome.DONE))
@@ -185,7 +186,6 @@ def make_failed_attempts(
 def _make_attempts(
     step: Act, started: datetime, finished: datetime, outcome: Outcome, detail: str = ""
 ) -> tuple[Attempt, ...]:
-    """Build one attempt per subject of the step, all with the same outcome."""
     cause = Cause.from_error(detail) if detail else None
     return tuple(
         Attempt(

@@ -61,7 +61,7 @@ class Recover:
             try:
                 await self._run_until_switch()
             except (FailureError, asyncio.CancelledError) as error:
-                problems = await run_shielded(self._roll_back(), lambda: None)
+                problems = await run_shielded(self._roll_back(), on_cancellation=lambda: None)
                 raise _make_error(error, problems) from error
             await self._run_after_switch()
             if self._task.plan.has_setup:

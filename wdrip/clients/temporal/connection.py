@@ -89,6 +89,7 @@ def connect_settings(config: WdripConfig) -> dict[str, Any]:
     environment = config.environment
     section = _section_settings(config)
     profile = _load_profile(environment)
+    # Environment variables always win. A profile overrides wdrip's section only if a variable selects it.
     if any(environment.get(name) for name in _PROFILE_VARIABLES):
         settings = {**section, **profile}
     else:

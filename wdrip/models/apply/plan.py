@@ -128,7 +128,6 @@ class ChangePlan(BaseModel):
 
     @property
     def blocking(self) -> list[InvalidInput]:
-        """An error for each finding that blocks the change."""
         return [
             InvalidInput(f"preflight check {finding.check}", finding.problem, finding.remedy)
             for finding in self.findings

@@ -70,7 +70,6 @@ class RehearsalReport(BaseModel):
 
     @property
     def summary(self) -> str:
-        """The result in one line."""
         subject = f"the rehearsal of Kubernetes {self.new_version}"
         if self.failures:
             return f"{subject} failed: {self.failure}"

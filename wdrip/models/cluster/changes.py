@@ -14,7 +14,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 def begin_change(record: ClusterRecord, change: Change, template: Template | None = None) -> ClusterRecord:
     """Return the record with `change` started, replacing the last change. `template` is applied first."""
     change = change.model_copy(update={"origin": record.template})
-    # `first_zones` and `untagged` are derived from the original configuration, so store them while it lasts.
+    # `first_zones` and `untagged` derive from the original configuration: store them before it changes.
     first_zones = record.first_zones or list(record.config.iaas.all_zones)
     record = record.model_copy(
         update={"change": change, "first_zones": first_zones, "untagged": untagged_specs(record)}
@@ -51,9 +51,9 @@ def stop_change(
     record: ClusterRecord, why: str, now: datetime, template: Template | None = None
 ) -> ClusterRecord:
     """Stop the change, and roll the record back to `template` if one is given."""
-    # A WriteConfig that has failed may have written some of its objects.
-    undo = template is not None or record.stage_kind is StageKind.WRITE_CONFIG
-    phase = ChangePhase.STOPPING if undo else ChangePhase.STOPPED
+    # The ConfigMaps are rewritten in the phase Stopping. A failed WriteConfig may have changed some of them.
+    must_rewrite_config = template is not None or record.stage_kind is StageKind.WRITE_CONFIG
+    phase = ChangePhase.STOPPING if must_rewrite_config else ChangePhase.STOPPED
     return _update_change(
         _apply_template(record, template), phase=phase, message=why, previous=None, ended=now
     )
@@ -61,6 +61,7 @@ def stop_change(
 
 def apply_step(record: ClusterRecord, step: Act, now: datetime) -> ClusterRecord:
     """Return the record after a step of a change has succeeded; unchanged if the step is stale."""
+    # `target.stage` is the change's position when the step was planned; empty if it belongs to no stage.
     if record.change is None or step.target.stage not in ("", record.change.position):
         return record
     if step.step is StepKind.STOP_CHANGE:
@@ -124,8 +125,8 @@ def _update_change(record: ClusterRecord, **fields: object) -> ClusterRecord:
 def track_rollback(before: ClusterRecord, after: ClusterRecord) -> ClusterRecord:
     """Return `after`, with `before` stored as the rollback target if the masters' package has changed.
 
-    A rollback keeps the stored releases, because machines and backups of both still exist. The rollback
-    window stays open while worker nodes are rolled back, which can take days.
+    If the package changes back, the target stays, because machines and backups of both releases still exist.
+    A rollback of the worker nodes can take days, so it clears the end (`until`) of the rollback window.
     """
     old, new, rollback = before.software, after.software, before.way_back
     workers_roll_back = (

@@ -61,7 +61,8 @@ class DesiredSpecs:
         """True if a worker node is outdated in what it inherits from the cluster, such as the package."""
         current = tag.partition(".")[0] or self.untagged.workers
         setup_digest = self.setups.get(pool.setup or "", "")
-        if tag and not current.endswith(setup_digest):
+        has_other_setup = tag and not current.endswith(setup_digest)
+        if has_other_setup:
             return True
         # The parts are software, image, disk and machine. A pool may have its own image and disk.
         inherited = (True, not pool.infra.image_id, pool.infra.disk is None, True)
@@ -69,7 +70,7 @@ class DesiredSpecs:
         return any(is_inherited and actual != desired for is_inherited, actual, desired in parts)
 
     def is_behind_version(self, tag: str) -> bool:
-        """True if a worker node has another version of Kubernetes or of the container runtime."""
+        """True if a worker node's Kubernetes or runtime version differs. Its tag begins with their digest."""
         return (tag or self.untagged.workers)[:_LENGTH] != self.workers[:_LENGTH]
 
 
@@ -127,9 +128,9 @@ def untagged_specs(record: ClusterRecord) -> UntaggedSpecs:
 
 
 def tag_with_new_disk(record: ClusterRecord, tag: str, *, master: bool) -> str:
-    """Return a machine's tag after its system disk is replaced, which updates only the SOFTWARE part.
+    """Return a machine's tag after its system disk is replaced, which updates only the first part, SOFTWARE.
 
-    Empty if the machine has no tag and needs none.
+    An untagged machine (`tag` is empty) stays untagged if its software does not change.
     """
     untagged = untagged_specs(record)
     current = tag or (untagged.masters if master else untagged.workers)
@@ -140,7 +141,7 @@ def tag_with_new_disk(record: ClusterRecord, tag: str, *, master: bool) -> str:
 
 
 def runs_package(record: ClusterRecord, tag: str, role: str, package: PackageEntry) -> bool:
-    """True if the machine has the package's versions. For a worker node, etcd is ignored."""
+    """True if the machine's tag begins with the digest of the package's versions (a worker's omits etcd)."""
     other = record.with_template(Template(software=package, worker_software=package))
     untagged = untagged_specs(record)
     if role == names.ROLE_MASTER:
@@ -163,8 +164,8 @@ def _setup_digests(record: ClusterRecord) -> dict[str, str]:
 
 
 def _versions(record: ClusterRecord, package: PackageEntry | None) -> Versions:
-    """Return the package's versions. An old record has no package, so its own versions are used."""
-    return Versions.of_package(package) if package else record.actual or record.asked
+    """Return the package's versions. An old record has no package: use its installed or requested ones."""
+    return Versions.of_package(package) if package else (record.actual or record.asked)
 
 
 def _join_parts(

@@ -125,9 +125,9 @@ class EventStream(BaseModel):
             self.unstored = [event for event in self.unstored if event not in task.unstored]
         self.deliveries = result.deliveries
         # A notice stays until the slowest receiver has it. Without receivers, all in the task are done.
-        offered = task.unsent[-1].number if task.unsent else 0
-        sent = min((delivery.sent for delivery in result.deliveries.values()), default=offered)
-        self.unsent = [notice for notice in self.unsent if notice.number > sent]
+        last_in_task = task.unsent[-1].number if task.unsent else 0
+        last_sent = min((delivery.sent for delivery in result.deliveries.values()), default=last_in_task)
+        self.unsent = [notice for notice in self.unsent if notice.number > last_sent]
 
     def confirm_reported(self, events: Sequence[Event]) -> None:
         """Remove the events that were written as Kubernetes Events from their queue."""
@@ -139,8 +139,8 @@ class EventStream(BaseModel):
         if event.kind is EventKind.OPERATION_DONE:
             return 0
         # Keep the newest notice. Otherwise a queue full of old problems would block all new notices.
-        minor = (event.kind.is_operation or event.reminder) and notice.number != self.count
-        return 1 if minor else 2
+        is_newest = notice.number == self.count
+        return 1 if (event.kind.is_operation or event.reminder) and not is_newest else 2
 
 
 def _trim(items: list[_Item], limit: int, rank: Callable[[_Item], int]) -> list[_Item]:

@@ -119,7 +119,6 @@ class RecoveredSettings(_Model):
     """The set-ups, if another cluster's backup adds to the target's own."""
 
     def applied_to(self, record: ClusterRecord) -> ClusterRecord:
-        """Return the record with these settings."""
         record = record.with_template(self.template)
         config = record.config.model_copy(update={"kubernetes": self.kubernetes, "addons": self.addons})
         if self.node_setup is not None:

@@ -85,8 +85,8 @@ def choose_backup_member(
         healthy = [member for member in healthy if member.leader] or healthy
 
     def rank(member: EtcdMember) -> tuple[bool, bool, bool, int, str]:
-        is_new = member.name not in old
-        return member.id in different, is_new, member.leader, -(member.revision or 0), member.name
+        data_differs, is_upgraded = member.id in different, member.name not in old
+        return data_differs, is_upgraded, member.leader, -(member.revision or 0), member.name
 
     return min(healthy, key=rank)
 
@@ -99,9 +99,10 @@ def choose_surviving_member(
 ) -> EtcdMember:
     """Choose the voter with the highest revision, for a snapshot after etcd has lost its quorum.
 
-    Only members above `min_revision` qualify, and those in `different` are the last choice. Raises
-    PermanentError if no member qualifies, or if they all report the CORRUPT alarm. Such a snapshot would
-    become the newest backup, and a recovery would restore the alarm.
+    different: ids of the members whose data differs from the majority's. They are the last choice.
+    old: names of the members that an upgrade has not replaced yet. They win a tie.
+    Raises PermanentError if no member is above `min_revision`, or if all of those report the CORRUPT alarm:
+    their snapshot would become the newest backup, and a recovery would restore the alarm.
     """
     newer = [member for member in _list_voters(members) if (member.revision or 0) > min_revision]
     if not newer:

@@ -86,12 +86,12 @@ def plan_rollback(
 def plan_finalize(record: ClusterRecord, machines: Sequence[MachineState]) -> ChangePlan:
     """Plan `--finalize`, which ends the rollback window. Raises InvalidInput if masters differ in version."""
     rollback, name = require_rollback(record, "--finalize"), record.name
-    present = rollback.old if record.software == rollback.old.software else rollback.new
+    final_release = rollback.old if record.software == rollback.old.software else rollback.new
     masters = [machine for machine in machines if machine.role == names.ROLE_MASTER]
-    if not all(runs(record, master, present) for master in masters):
+    if not all(runs(record, master, final_release) for master in masters):
         remedy = f"finish the upgrade, or run `wdrip upgrade {name} --back`"
         raise InvalidInput("--finalize", f"the masters of {name} run two versions", remedy)
-    summary = f"Stay on {_describe(rollback, present)}"
+    summary = f"Stay on {_describe(rollback, final_release)}"
     note = f"you can no longer roll back, and backups of {_describe(rollback, rollback.old)} expire as usual"
     return ChangePlan(cluster=name, summary=summary, finalize=True, notes=[note])
 
@@ -150,7 +150,8 @@ def _replace_masters(record: ClusterRecord, rollback: WayBack, *, has_old_voter:
             ChangeStage(kind=StageKind.UPDATE_ADDONS, title=f"Roll back the add-ons to {old}"),
             _roll_back_pools(record, rollback),
         ]
-    # Name both packages, so that new machines get the images of both: the add-ons may be upgraded already.
+    # The template names the workers' package beside the masters' old one, so that new machines get the images
+    # of both. Once no old master is left, that is the new package: the add-ons may be upgraded already.
     workers = (record.worker_software or record.software) if has_old_voter else rollback.new.software
     template = template_of(record, rollback, rollback.old)
     return {
@@ -186,7 +187,7 @@ def _restore_masters(
         # The rollback ends the running upgrade, which may have configured kubeadm for its next version.
         stages.insert(0, ChangeStage(kind=StageKind.WRITE_CONFIG, title="Configure kubeadm for the masters"))
     if stages:
-        # The rollback overwrites the last change in the record, so it takes over the pending stages.
+        # The record holds only one change, so the rollback must also run the last one's pending stages.
         stages += list_pending_stages(record)
     return {"stages": stages, "restores": backup.date, "notes": notes}
 
@@ -194,7 +195,8 @@ def _restore_masters(
 def _roll_back_pools(record: ClusterRecord, rollback: WayBack) -> ChangeStage:
     """Return the stage that rolls back the worker nodes. If they run an even older package, they keep it."""
     old = rollback.old
-    if record.worker_software not in (None, rollback.new.software):
+    workers_lag_behind = record.worker_software not in (None, rollback.new.software)
+    if workers_lag_behind:
         old = old.model_copy(update={"software": record.worker_software})
     title = f"Replace the worker nodes with ones that run {_describe(rollback, old)}"
     return ChangeStage(

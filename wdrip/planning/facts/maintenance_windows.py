@@ -35,7 +35,7 @@ class Maintenance:
     def admit(self, planned: Decision, urgent: Decision | None = None) -> Decision:
         """Return the planned step, or defer it if it needs a maintenance window and none is open.
 
-        urgent: the planner's decision about work that cannot wait. If it is a step, it is returned instead.
+        urgent: the decision about work that cannot wait. If it is a step, it replaces a deferred step.
         """
         if not isinstance(planned, Act) or not planned.step.traits.can_wait:
             return planned

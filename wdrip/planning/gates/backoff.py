@@ -28,22 +28,22 @@ _SUSPICIOUS_REPEATS = 5
 """After this many repetitions (half a minute), a lagging list no longer explains the missing effect."""
 
 
-def count_repeat(memory: Memory, key: str, repeated: int, at: datetime) -> Memory:
-    """Record that the workflow's last step has run once more, and return the memory. This is idempotent.
+def count_repeat(memory: Memory, key: str, runs_in_a_row: int, at: datetime) -> Memory:
+    """Return the memory with the latest run of the workflow's last step counted, unless it already is.
 
     key: the step's `Act.key`; empty if there is no last step.
-    repeated: how many times in a row the step has run.
+    runs_in_a_row: the workflow's own count of the step's runs, which restarts when another step runs.
     """
     if not key:
         return memory
-    before = memory.repeats.get(_digest(key))
-    count = max(repeated, 1)
-    if before is not None:
-        ran_again = any(attempt.finished > before.at for attempt in memory.attempts)
-        # If neither the attempts nor the workflow show a new run, this repetition is already counted.
-        if not ran_again and repeated <= before.count:
+    counted = memory.repeats.get(_digest(key))
+    if counted is None:
+        count = max(runs_in_a_row, 1)
+    else:
+        has_newer_attempt = any(attempt.finished > counted.at for attempt in memory.attempts)
+        if not has_newer_attempt and runs_in_a_row <= counted.count:
             return memory
-        count = before.count + 1
+        count = counted.count + 1
     # The Temporal worker that ran the step may have a clock that is ahead of this one.
     seen = max([at, *(attempt.finished for attempt in memory.attempts)])
     repeats = {**memory.repeats, _digest(key): Repeat(count=count, at=seen)}
@@ -102,7 +102,7 @@ class Pacer:
     def _repeat_at(self, act: Act, repeat: Repeat | None) -> datetime:
         """Return the earliest time at which a step that had no visible effect may run again."""
         now = self.plane.at
-        # A time far ahead is from a clock that was wrong.
+        # `released` is the step whose backoff is known to be over. A time far ahead is from a wrong clock.
         if repeat is None or act.key == self.released or repeat.at > now + MAX_PAUSE:
             return now
         # The pauses are 1, 3, 7, 15, … seconds.
@@ -117,6 +117,7 @@ class Pacer:
             times.append(self.plane.pause_until(target.subject, act.step) or self.plane.at)
         is_node_step = target.instance_id and (target.node_pool or act.step is StepKind.DELETE_NODE)
         if failure and is_node_step:
+            # Pause after a failure on another Node too, or retries on many Nodes would starve other steps.
             last = self.plane.memory.attempts[-1]
             if last.outcome is Outcome.FAILED and last.subject != failure.subject:
                 times.append(last.finished + RETRY_GAP)

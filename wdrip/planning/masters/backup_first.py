@@ -46,9 +46,9 @@ def needs_backup(plane: ControlPlane, subject: str = "") -> bool:
 def backup_first(plane: ControlPlane, subject: str, change: str, *, dead: bool = False) -> Act | Wait | None:
     """Return the backup or wait that must precede `change`; None if there is a fresh backup.
 
-    subject: see `needs_backup`.
+    subject: the master to change. Earlier changes to the same master do not make a backup stale.
     dead: the change affects only a member that does not work. That risks little, so the backup has a short
-        timeout, and the change does not wait for an unreachable bucket.
+        timeout, and the change goes ahead without it after one failed attempt.
     """
     if not needs_backup(plane, subject) or (dead and plane.count_failures("", StepKind.BACK_UP)):
         return None

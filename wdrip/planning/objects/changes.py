@@ -60,7 +60,7 @@ class Pattern:
 
     def matches(self, ref: Ref) -> bool:
         namespace = ref.name if ref.resource == kinds.NAMESPACES else ref.namespace
-        # As in a restore, a cluster-scoped kind can be named beside a namespace.
+        # An empty field matches all. A cluster-scoped object is in any namespace's scope if a kind is named.
         is_in_scope = self.namespace in ("", namespace) or (self.kind and not namespace)
         if not is_in_scope or self.name not in ("", ref.name):
             return False
@@ -125,7 +125,7 @@ def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -
     # The change that began each deletion that is still in progress.
     begun: dict[Ref, ObjectChange] = {}
     deletions: dict[Pattern, Deletion] = {}
-    recent = deque[ObjectChange](maxlen=_MAX_RELATED)
+    recently_deleted = deque[ObjectChange](maxlen=_MAX_RELATED)
     namespaces = {target.namespace for target in targets} - {""}
     for change in changes:
         if change.verb is Verb.CHANGED:
@@ -138,14 +138,15 @@ def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -
             continue
         if ref not in begun:
             parents = Ref(kinds.NAMESPACES, "", ref.namespace), Ref(kinds.CRDS, "", ref.resource)
-            # Changes sort by revision, so this is the earliest.
+            # The earliest of this change and the deletions of its namespace and CRD. They sort by revision.
             first = min([change, *(begun[parent] for parent in parents if parent in begun)])
             begun[ref] = first
             for target in matching:
-                related = _select_shortly_before(first, recent) if ref.resource == kinds.NAMESPACES else ()
+                is_namespace = ref.resource == kinds.NAMESPACES
+                related = _select_shortly_before(first, recently_deleted) if is_namespace else ()
                 deletions[target] = Deletion(first, related)
             if ref.namespace in namespaces and ref.resource not in _ROUTINE:
-                recent.append(first._replace(ref=ref))
+                recently_deleted.append(first._replace(ref=ref))
         if change.verb is Verb.DELETED:
             del begun[ref]
     if not deletions or deletions.keys() != set(targets):
@@ -165,12 +166,12 @@ def add_undo_point(
     Snapshots newer than the chain are searched first, because the objects may have been created again.
     """
     first = deletion.first
-    covered = {base.date for base in chain.bases}
+    chain_dates = {base.date for base in chain.bases}
     newer = [date for date in search.dates if date > point.date]
     notes = [
         f"backup {date} is not used: it was taken after the deletion began"
         for date in newer
-        if date in covered
+        if date in chain_dates
     ]
     notes.append(f"this is the state just before the deletion of {first.ref} began")
     if deletion.related:
@@ -179,5 +180,5 @@ def add_undo_point(
         listed = abbreviate_list(list(dict.fromkeys(str(change.ref) for change in deletion.related)), 3)
         notes.append(f"for what was deleted shortly before that, add --at {before}: {listed}")
     notes.append(point.warning)
-    after_chain = sum(date not in covered for date in newer)
+    after_chain = sum(date not in chain_dates for date in newer)
     return search.model_copy(update={"point": point, "dates_before_point": after_chain}).with_notes(*notes)

@@ -114,14 +114,14 @@ def _is_in_cycle(namespace: str, waits_for: Mapping[str, str]) -> bool:
 def _find_deadlock(
     dry_run: RefusedDryRun, webhook: Webhook | None, waits_for: Mapping[str, str], essential: Collection[str]
 ) -> Deadlock | None:
-    """Return the blocker that a rejected dry run reveals; None if it does not deadlock the cluster.
+    """Return the deadlock that a rejected dry run reveals, ranked from 0 (worst) to 2; None without one.
 
     A denied pod or CSINode proves nothing: a rule may deny the dry run's object and admit real ones.
     """
     refusal = dry_run.refusal
     if webhook is None or refusal.kind is not RefuserKind.WEBHOOK:
-        policy = refusal.kind in (RefuserKind.VALIDATING_POLICY, RefuserKind.MUTATING_POLICY)
-        if dry_run.blocked is BlockedKind.NODE and policy:
+        is_policy = refusal.kind in (RefuserKind.VALIDATING_POLICY, RefuserKind.MUTATING_POLICY)
+        if dry_run.blocked is BlockedKind.NODE and is_policy:
             return Deadlock(1, f"{refusal.refuser} blocks every new Node", refusal.remedy)
         return None
     if not refusal.unreachable:

@@ -37,7 +37,7 @@ class VolumeLocations:
         self._zones = {node.labels.get(ZONE) for node in nodes}
         self._matches: dict[Selector, list[str]] = {}
         self._on_node: dict[str, list[VolumeState]] = {}
-        self._follows_pod: dict[str, VolumeState] = {}
+        self._local_by_claim: dict[str, VolumeState] = {}
         """The `local` and `hostPath` volumes by claim. They have data wherever a pod mounts them."""
         self._zonal: set[str] = set()
         for volume in volumes:
@@ -49,13 +49,13 @@ class VolumeLocations:
         """Return the Node's local volumes and other ties to its workloads. The Node need not exist.
 
         pods: those on the Node.
-        mounted_before: see `Memory.mounted_claims`.
+        mounted_before: the claims (`namespace/name`) that pods on the Node were seen to mount earlier.
         """
         users: dict[str, list[str]] = {claim: [] for claim in mounted_before}
         for pod in pods:
             for claim in pod.claims:
                 users.setdefault(f"{pod.namespace}/{claim}", []).append(pod.full_name)
-        mounted = (self._follows_pod[claim] for claim in users if claim in self._follows_pod)
+        mounted = (self._local_by_claim[claim] for claim in users if claim in self._local_by_claim)
         located = {volume.name: volume.claim for volume in self._on_node.get(node, ())}
         claims = located | {volume.name: volume.claim for volume in mounted}
         return NodeData(
@@ -77,7 +77,7 @@ class VolumeLocations:
         rules = [rule for term in volume.terms for rule in term.requirements]
         matching = {name for term in volume.terms for name in self._select(term)}
         if volume.storage == "node":
-            self._follows_pod[volume.claim] = volume
+            self._local_by_claim[volume.claim] = volume
         elif volume.storage == "network" or all(map(self._is_shared, rules)):
             # The data outlives the Node, but a replacement may have to be in the same zone.
             if any(self._is_zone(rule) and len(rule.values) == 1 for rule in rules):
@@ -90,13 +90,13 @@ class VolumeLocations:
             return
         if volume.selected_node in matching:
             holders = {volume.selected_node}
-        # The labels of a deleted Node are unknown, but most drivers use its name as the value.
+        # If no Node matches, it may be deleted. Guess its name: most drivers use that as the selected value.
         selector_values = {value for rule in rules if rule.operator == "In" for value in rule.values}
         for name in holders or {volume.selected_node, *selector_values}:
             self._on_node.setdefault(name, []).append(volume)
 
     def _select(self, term: Selector) -> list[str]:
-        """Return the Nodes that match the term, without testing every Node for every volume."""
+        """Return the Nodes that match the term. For speed, test only those of its narrowest `In` rule."""
         if term not in self._matches:
             candidates = [
                 [name for value in rule.values for name in self._by_label.get((rule.key, value), ())]
@@ -108,11 +108,10 @@ class VolumeLocations:
         return self._matches[term]
 
     def _is_newer(self, node: str, volume: VolumeState) -> bool:
-        created = self._nodes[node].created
-        return bool(created and volume.created and created > volume.created)
+        node_created = self._nodes[node].created
+        return bool(node_created and volume.created and node_created > volume.created)
 
     def _is_zone(self, rule: Requirement) -> bool:
-        """True if the requirement selects zones, judging by its key or its values."""
         return rule.key.endswith("/zone") or not self._zones.isdisjoint(rule.values)
 
     def _is_shared(self, rule: Requirement) -> bool:

@@ -50,7 +50,6 @@ class Lock:
                 self._bucket.delete(self._prefix + self._holder)
 
     def renew(self) -> None:
-        """Extend the lease if it is no longer fresh."""
         if not self._is_fresh():
             self._acquire()
 
@@ -64,9 +63,9 @@ class Lock:
         return 0 <= time.time() - self._renewed < _RENEW_SECONDS
 
     def _acquire(self) -> None:
-        """Write this holder's marker. Raises LockedError if a conflicting marker has not expired."""
+        """Write this holder's marker. Raises LockedError on a conflict: only workers may share the lock."""
         own_marker, began = self._prefix + self._holder, time.time()
-        # A cluster whose bucket is gone can still be deleted.
+        # Tolerate a missing bucket, so that its cluster can still be deleted.
         with suppress(NotFoundError):
             self._bucket.put(own_marker, b"")
         markers = {info.key: info.modified for info in self._bucket.list(self._prefix)}

@@ -92,7 +92,7 @@ class QuorumLossHandler:
         return _wait_for_start(policy)
 
     def _clear_if_quorum_returned(self) -> None:
-        """Clear the quorum loss and its offer once a quorum is observed. A failed observation keeps them."""
+        """Once a quorum is observed, forget its loss, and withdraw an unapproved offer made only for it."""
         observed, offer = self._state.reconcile.looked, self._state.offer
         if observed is None or not observed.quorum:
             return

@@ -35,6 +35,7 @@ IsPublic = Callable[[str, str], bool]
 
 
 def nothing_is_public(key: str, parent: str) -> bool:
+    """Treat every value as a possible secret. This is an `IsPublic` callback."""
     del key, parent
     return False
 
@@ -81,9 +82,9 @@ class Lines:
         if _SECRET_WORD.search(parent) and not self.is_public(parent, grandparent):
             return line[:start] + _HIDDEN if line else ""
         begins_with_key = bool(keys) and not line[start : keys[0].start()].strip("{[ ")
-        # Without a key, only an item of a list has a known meaning.
+        # A line without a key is shown only if it is an item (`- value`) of a list that has no secrets.
         is_public_item = bool(line[:start].strip()) and self.is_public(ITEM, parent)
-        # Text that ends with `=` may be a secret in base64, and not a key.
+        # A match's groups are the key and its separator. Text before `=` may be a base64 secret, not a key.
         if begins_with_key and keys[0][2] == "=" and not self.is_public(keys[0][1], parent):
             return line[:start] + _HIDDEN
         has_content = line[start:].strip("{}[], ")
@@ -123,6 +124,7 @@ class Lines:
 
 def _hide_keyless_entry(line: str) -> str:
     """Hide the rest of a `{…}` line from the first entry without a key, which may be part of a secret."""
+    # A match is the comma before a keyless entry, or a whole `[…]` list, whose commas are thus skipped.
     entries = _LIST_OR_KEYLESS.finditer(line, line.index("{")) if "{" in line else ()
     return next((line[: match.end()] + _HIDDEN for match in entries if match["comma"]), line)
 

@@ -58,7 +58,7 @@ def syntax_error(error: yaml.MarkedYAMLError, lines: Lines) -> InvalidInput:
     return InvalidInput(lines.name, f"is not YAML: it {problem}", f"{remedy} ({lines.locate(number)})")
 
 
-def _find_suspects(lines: Lines, error_line: int, context: int) -> Iterator[int]:
+def _find_suspects(lines: Lines, error_line: int, construct_start: int) -> Iterator[int]:
     """Yield the lines that may have the mistake: keyless lines above the error, then the reported lines."""
     above = []
     for number in range(error_line - 1, max(error_line - _LINES_BACK, -1), -1):
@@ -67,7 +67,7 @@ def _find_suspects(lines: Lines, error_line: int, context: int) -> Iterator[int]
                 break
             above.append(number)
     yield from reversed(above)
-    yield from (context, error_line)
+    yield from (construct_start, error_line)
     # An unclosed quote further up may have been closed by the quote of a later value.
     yield from (
         number
@@ -94,7 +94,9 @@ def _find_cause(written: str) -> Cause | None:
     value = entry[1] if entry else ""
     is_flow = value.startswith(("[", "{"))
     structure = line if is_flow else line.removesuffix(value)
-    if mistake := find_lookalike(structure) or (find_variable(line) if is_flow or not entry else None):
+    if mistake := find_lookalike(structure):
+        return mistake
+    if (is_flow or not entry) and (mistake := find_variable(line)):
         return mistake
     if not entry and re.match(r" *[\w.-]+:\S", line):
         return "lacks the space after a colon", "write `key: value`"
@@ -103,6 +105,7 @@ def _find_cause(written: str) -> Cause | None:
 
 def _find_need_for_quotes(value: str, *, is_flow: bool) -> Cause | None:
     """Find a character that YAML reads as syntax in an unquoted value. is_flow: it is in brackets."""
+    # A value cannot begin with `*`, except in an alias (`*name`), nor with a reserved character such as `@`.
     if re.search(r"[\[{,:] *\*(?![\w-])" if is_flow else r"^(?:\*(?![\w-]+$)|[@%`,])", value):
         return f"has a value that begins with `{'*' if is_flow else value[0]}` and lacks quotes", _QUOTES
     if not is_flow and re.search(r":(?: |$)", value):

@@ -63,7 +63,8 @@ class NodeFacts:
             return False
         size = max(self.spec.requested, 1)
         surge, unavailable = (self.spec.strategy or Strategy()).limits(size)
-        return surge < size and unavailable > 0
+        can_surge_whole_pool = surge >= size
+        return not can_surge_whole_pool and unavailable > 0
 
     @property
     def lost_labels(self) -> list[str]:
@@ -102,22 +103,22 @@ def check_budgets(
     blocked = _group_by_blocking_budget(replaced, pods, budgets)
     budget_names = {budget.full_name for budget in budgets}
     for name, blocked_pods in sorted(blocked.items()):
-        names = abbreviate_list([pod.name for pod in blocked_pods], 2)
+        stuck = abbreviate_list([pod.name for pod in blocked_pods], 2)
         specs = [replaced[pod.node].spec for pod in blocked_pods]
         stops_change = not all(spec and spec.drain.on_timeout == "Delete" for spec in specs)
         # If several budgets cover a pod, `name` lists them all, e.g. `shop/a and shop/b`.
         if name not in budget_names:
-            text = f"PodDisruptionBudgets {name} overlap, so pod {names} can never be evicted"
+            text = f"PodDisruptionBudgets {name} overlap, so pod {stuck} can never be evicted"
             yield Finding(
                 text, "change their selectors so that each pod has only one budget", failed_if(stops_change)
             )
         elif name in healthy:
             text = (
-                f"PodDisruptionBudget {name} allows no eviction of {names}, though all its pods are healthy"
+                f"PodDisruptionBudget {name} allows no eviction of {stuck}, though all its pods are healthy"
             )
             yield Finding(text, _advise_on_budget(name, in_pools=all(specs)), failed_if(stops_change))
         else:
-            text = f"PodDisruptionBudget {name} allows no eviction of {names} while it has unhealthy pods"
+            text = f"PodDisruptionBudget {name} allows no eviction of {stuck} while it has unhealthy pods"
             yield Finding(text, "fix the unhealthy pods, or the drain will wait", Status.WARNING)
 
 
@@ -188,7 +189,6 @@ def _describe_loss(pod: PodState, node: NodeFacts) -> str:
 
 
 def _report_lost_selector(subject: str, lost: str) -> Finding:
-    """Return the error for a pod or DaemonSet that no new Node matches."""
     remedy = "select a label from spec.labels of a NodePool, or node-role.kubernetes.io/control-plane"
     return Finding(f"{subject} selects {lost}; a new Node will not match", remedy)
 
@@ -264,10 +264,10 @@ def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterat
     by_lost_selector, by_reason = dict[str, list[str]](), dict[str, list[str]]()
     for stranded in cost.stranded:
         pod, node = stranded.pod, by_name[stranded.pod.node]
-        # `stranded.pinned` means that the pod selects no other Node; `pod.pinned`, that it has a `nodeName`.
-        loses_its_match = stranded.pinned and matches_node(pod, node.node)
+        has_node_name = pod.pinned
+        only_matches_here = stranded.pinned and matches_node(pod, node.node)
         # A matching Node that is not Ready now may be Ready by the time of the drain.
-        if pod.pinned or (loses_its_match and not any(matches_node(pod, other) for other in staying)):
+        if has_node_name or (only_matches_here and not any(matches_node(pod, other) for other in staying)):
             by_lost_selector.setdefault(_describe_loss(pod, node), []).append(pod.full_name)
         else:
             by_reason.setdefault(stranded.reason, []).append(pod.full_name)

@@ -96,7 +96,7 @@ def check_crd(crd: CrdFacts, can_convert: bool) -> Iterator[Finding]:
             f"the conversion webhook of CRD {crd.name} has no ready pod, so its objects may be impossible to "
             "list, and garbage collection would stall",
             f"start the pods of Service {'/'.join(crd.converter)}, or delete the CRD if it is a leftover",
-            failed_if(len(crd.versions) > 1),
+            failed_if(len(crd.versions) > 1),  # A single version needs no conversion.
         )
 
 

@@ -73,7 +73,7 @@ def plan_autoscaling(
         if template is None:
             continue
         pool_nodes = [node for node in workload.nodes if node.pool == pool.name]
-        # The time of the set-up does not count towards a Node's startup deadline.
+        # Judge the Nodes as of an earlier time, so that the set-up does not use up their startup deadline.
         taints, as_of = pool.spec.taints, now - setup_times[pool.name]
         starting |= {
             node.name for node in pool_nodes if is_starting(node, taints, facts.newest_schedulable, as_of)
@@ -117,6 +117,7 @@ def decide_scaling(
     # Do this before placing the pods: a placed pod's anti-affinity would also repel the pod itself.
     unhelped = {up.pool.name: up.find_pods_still_unplaced(pending) for up in scale_ups}
     unplaced, overdue, pods_expected = _place_pending(pending, layout, scale_ups, nodes, now)
+    # More machines cannot help a pod that no Node could run, or one that stays pending although it fits.
     unplaceable = [(pod, pod.unplaceable) for pod in unscheduled if pod.unplaceable] + overdue
     any_placed = len(unplaced) < len(pending)
     decisions: dict[str, ScalingDecision] = {}
@@ -125,8 +126,9 @@ def decide_scaling(
         # A pool at its max scales down too: removing a machine that pending pods cannot use frees a slot.
         if decision is None:
             down = ScaleDown(up.pool, up.protect_stuck_node(nodes, unplaced), on_node, budgets, now)
-            # A pod that was placed may be waiting for a machine whose join is refused.
-            decision = (None if any_placed else down.remove_refused()) or down.decide(pods_expected)
+            # Keep the machines whose join is refused if a pending pod was placed: it may be waiting for one.
+            removal = None if any_placed else down.remove_refused()
+            decision = removal or down.decide(pods_expected)
         update: dict[str, object] = {
             "unhelped_pods": unhelped[up.pool.name],
             "required_zones": tuple(up.required_zones),
@@ -159,7 +161,8 @@ def _place_pending(
     overdue: list[tuple[PodState, str]] = []
     pods_expected = False
     for pod in pending:
-        target = layout.place(pod) or next(filter(None, (up.place_on_planned(pod) for up in scale_ups)), None)
+        on_planned_machines = (up.place_on_planned(pod) for up in scale_ups)  # Lazy: placing uses up room.
+        target = layout.place(pod) or next(filter(None, on_planned_machines), None)
         if target is None:
             unplaced.append(pod)
             continue
@@ -213,6 +216,7 @@ def _describe_pool(
 ) -> ScaledPool:
     """Build the autoscaler's view of a pool: its size, its usable zones, and the Nodes that must stay."""
     machines = classify_machines(plane, pool.name)
+    # An unhealthy machine counts as upcoming, unless its zone is disrupted or it is held for its local data.
     healing = [
         machine
         for machine in machines.unhealthy
@@ -318,8 +322,8 @@ def _load_state(memory: Memory, pool: NodePoolState) -> AutoscalingMemory:
 
 
 def _reasons_by_pool(scale_ups: Iterable[ScaleUp], pod: PodState) -> dict[str, str]:
-    """Return why each pool cannot help the pod; the text is empty for a pool that can or soon might."""
-    return {up.pool.name: "" if up.continues else up.why_not(pod) or up.limit_message for up in scale_ups}
+    """Return why each pool cannot help the pod; empty if it can, or if it may continue to grow next pass."""
+    return {up.pool.name: "" if up.continues else (up.why_not(pod) or up.limit_message) for up in scale_ups}
 
 
 def _with_unplaced(

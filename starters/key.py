@@ -341,7 +341,7 @@ def _list_workers(config: "WdripConfig") -> dict[str, bool]:
 
     async def list_workers() -> dict[str, bool]:
         queue, now = await describe_queue(await connect_service(config)), datetime.now(UTC)
-        # A worker may be listed once for each version that it ran. Sort so that its latest entry wins.
+        # `until` is when a worker stops counting as alive. It has an entry per version; the latest one wins.
         return {
             worker.identity: worker.until > now
             for worker in sorted(queue.workers, key=lambda seen: seen.until)

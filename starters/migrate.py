@@ -37,14 +37,14 @@ async def _migrate(name: str | None) -> int:
         lambda: session.list_records(session.open_bucket(provider))
     )
     # The state is read from the workflow's history, so the name of an unreadable entry is enough.
-    entries = {**dict.fromkeys(not_understood), **{record.name: record for record in records}}
-    chosen = [cluster for cluster in sorted(entries) if name in (None, cluster)]
+    by_name = {**dict.fromkeys(not_understood), **{record.name: record for record in records}}
+    chosen = [cluster for cluster in sorted(by_name) if name in (None, cluster)]
     if name is not None and not chosen:
         raise session.no_such_cluster(name)
     code = DONE
     for cluster in chosen:
         try:
-            record = entries[cluster]
+            record = by_name[cluster]
             expected = session.cluster_ref(provider, record) if record else session.context_ref(provider)
             with translate_rpc_errors():
                 message = await migrate_cluster(client, cluster, expected, record)

@@ -68,7 +68,6 @@ async def _show_one(config: "WdripConfig", name: str, output: str, seconds: floa
 
 
 async def _show_all(config: "WdripConfig", output: str) -> int:
-    """Print the status of all clusters, and return the exit code."""
     from starters.client.cluster_status import read_all_statuses
     from starters.client.session import NO_CLUSTERS
 

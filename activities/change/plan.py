@@ -87,7 +87,7 @@ def _plan_forward(
         require_size(config)
         _require_setups(clients, record, config.node_setup, has_upload=bool(request.setup_reference))
         if target := config.backup.copy_to:
-            second_bucket(provider, target.bucket, target.region)
+            second_bucket(provider, target.bucket, target.region)  # Raises if it is the primary bucket.
         image, notes = _resolve_image(
             clients.ecs(record.provider), record.config.iaas.image, config.iaas.image
         )

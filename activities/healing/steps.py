@@ -97,7 +97,7 @@ class MachineSteps:
                 return StepResult(attempts=(make_attempt(task, Outcome.FAILED, str(error)),))
         outcome = Outcome.DONE if result.outcome is DrainOutcome.EMPTY else Outcome.FAILED
         blocked_by = result.blocked[0].budget if result.blocked else ""
-        # Leave out the remedy for pools: healing continues even if pods are left.
+        # Omit the advice for pools that `result.message` has: healing continues even if pods are left.
         detail = result.refusal.describe("pods were left on the Node: ") if result.refusal else result.message
         return StepResult(attempts=(make_attempt(task, outcome, detail, blocked_by=blocked_by),))
 
@@ -133,6 +133,7 @@ class MachineSteps:
         machine, ecs = self._require_machine(task), self._ecs(task)
         output = run_operation(ecs, machine.instance_id, renew_certificates())
         if lacks_kubelet_certificate(output):
+            # The kubelet's certificate has expired. Replace it, and repeat the renewal.
             replace_kubelet_certificate(self._clients, _node_task(task, machine))
             run_operation(ecs, machine.instance_id, renew_certificates())
 

@@ -59,7 +59,10 @@ class ObjectSearches(ActivityGroup):
             raise InvalidInput("--backup", problem, f"to restore from that cluster, add -f {entry.name}")
 
     def _check_cluster(self, request: DiffRequest, namespace: str = "") -> bool:
-        """Check the API server, and delete expired lists. Return True if `namespace` is Terminating."""
+        """Raise unless the API server is healthy. Return True if `namespace` is Terminating.
+
+        Also deletes the expired object lists that earlier requests stored in the bucket.
+        """
         with open_cluster(self._clients, request) as cluster:
             try:
                 cluster.check_health()
@@ -89,18 +92,18 @@ class ObjectSearches(ActivityGroup):
         else:
             keys = store.sizes()
             entries = (index.of_cluster(uid) if uid else index).entries
-            held = [
+            before_overwrite = [
                 entry for entry in entries if names.backup_hold_key(source, entry.date, OVERWRITTEN) in keys
             ]
-            dates, skipped = choose_dates(source, entries, held)
+            dates, skipped = choose_dates(source, entries, before_overwrite)
         # Snapshots that are retained only as a base for deltas do not count towards the limit, or they
         # would displace the regular backups.
         bases = {entry.date for entry in index.entries if entry.base_only}
-        surplus = [date for date in dates if date not in bases][MAX_SEARCHED_BACKUPS:]
-        count = dates.index(surplus[0]) if surplus else len(dates)
-        older = dates[count:]
+        over_limit = [date for date in dates if date not in bases][MAX_SEARCHED_BACKUPS:]
+        cutoff = dates.index(over_limit[0]) if over_limit else len(dates)
+        older = dates[cutoff:]
         return BackupSearch(
-            dates=tuple(dates[:count]),
+            dates=tuple(dates[:cutoff]),
             passed_over=dict(islice(skipped.items(), MAX_SEARCHED_BACKUPS)),
             # Only the first and the last date, to show the range.
             unsearched=tuple(sorted({*older[:1], *older[-1:]})),

@@ -145,9 +145,10 @@ def _observe_api_and_etcd(
 
     The cloud limits the commands on machines, so remembered members are used if the API server confirms them.
     """
-    unread = certificates_to_read(memory, machines, clock.now())
-    must_query = [machine.instance_id for machine in machines] if memory.split else unread
-    query_etcd = partial(query_masters, ecs, machines, must_query, memory.joined)
+    certificates_due = certificates_to_read(memory, machines, clock.now())
+    # After a split brain, query every master, because each knows only its own side.
+    ids_to_query = [machine.instance_id for machine in machines] if memory.split else certificates_due
+    query_etcd = partial(query_masters, ecs, machines, ids_to_query, memory.joined)
     query_api = partial(_observe_api_with_time, clients, record, machines, memory)
     if must_query_masters(memory, clock.now()):
         # In parallel, because each may wait for a response that never comes.
@@ -218,6 +219,7 @@ def observe_api(
         tries += run_parallel([try_once] * (API_TRIES - 1), API_TRIES)
     all_unhealthy = all(result.health is Health.UNHEALTHY for result in tries)
     if all_unhealthy and any(result.etcd_fails for result in tries):
+        # etcd may only be overloaded, so try once more with a read that allows it more time.
         tries.append(try_once(slow=True))
     # One server may refuse what the others accept, e.g. because its clock is wrong.
     best_first = (Health.HEALTHY, Health.UNKNOWN, Health.UNHEALTHY)

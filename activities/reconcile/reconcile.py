@@ -135,13 +135,14 @@ def _check_preemption(access: Access, task: StepWatchTask) -> str:
     step = task.step
     plane = ControlPlane(context.observed.observation, context.memory, context.record.config, context.record)
     reason = why_preempted(plane, step)
-    is_drain = step.step is StepKind.SHRINK_POOL and not task.unwritten
-    if reason or not (is_drain or task.report):
-        # No decision is needed, but the autoscaler must notice when a Node stops being under-used.
+    # `task.unwritten`: the pools still have a restored backup's sizes, which must not decide anything.
+    may_preempt_drain = step.step is StepKind.SHRINK_POOL and not task.unwritten
+    if reason or not (may_preempt_drain or task.report):
+        # Skip the planners, but update the autoscaler's memory: a Node may have stopped being under-used.
         context.save_memory(plan_autoscaling(context.observed, context.previous, plane.config, plane.record))
         return reason
     plan = _decide(context)
-    if is_drain:
+    if may_preempt_drain:
         reason = why_drain_is_preempted(plane, step, plan.chosen)
     if task.report and not reason:
         _report(context, replace(plan, chosen=step), draining=step.target.instance_ids)
@@ -155,6 +156,7 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
     context.memory = count_repeat(context.memory, last.key, last.repeated, context.observed.observation.at)
     # The last step is not repeated until its backoff is over, because its effect may not be visible yet.
     released_key = last.key if is_backoff_over(context.memory, last.key, last.quiet) else ""
+    # `task.unwritten` says why MasterSet and NodePools still have a restored backup's sizes, if they do.
     plan = _decide(context, released_key, ignore_specs=bool(task.unwritten))
     if plan.pending is not None:
         context.memory = drop_finished_repeats(context.memory, plan.pending)
@@ -219,8 +221,8 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
     must_write = status.done or status.events or draining or failed_writes
     if status_digest == memory.reported and not must_write:
         return True
-    may_be_slow = any(not blocker.denied for blocker in failed_writes)
-    if isinstance(task, PassTask) and isinstance(plan.chosen, Act) and may_be_slow:
+    may_time_out = any(not blocker.denied for blocker in failed_writes)
+    if isinstance(task, PassTask) and isinstance(plan.chosen, Act) and may_time_out:
         # Do not delay the step with writes that are likely to time out again.
         return False
     errors: list[FailedWrite] = []

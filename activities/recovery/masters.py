@@ -78,7 +78,7 @@ class RecoveryMasters(ActivityGroup):
         with store.use(entry.date):
             bucket = find_backup_bucket(self._clients, provider, entry)
             result = check_object_size(bucket, entry)
-            if result is None:
+            if result is None:  # The snapshot has the right size.
                 snapshots = Snapshots(self._ecs(task), bucket, task.record)
                 result, _ = snapshots.verify(task.node.machine.instance_id, entry, keep=True)
             store.record_verification(entry.date, result)
@@ -88,7 +88,7 @@ class RecoveryMasters(ActivityGroup):
     def restore_backup(self, task: StageCall) -> RestoredEtcd:
         """Start a one-member etcd from the backup, and replay the plan's deltas.
 
-        Raises PermanentError if the backup's data does not match, and as `falling_back` does.
+        Raises PermanentError if the backup's data does not match. For a failed replay, see `falling_back`.
         """
         entry, machine, point = task.backup, task.node.machine, task.plan.point
         bucket = find_backup_bucket(self._clients, task.record.provider, entry)
@@ -107,6 +107,7 @@ class RecoveryMasters(ActivityGroup):
         with ExitStack() as published:
 
             def publish() -> ReplayFile:
+                """Upload the merged deltas as one file, which is deleted when `published` closes."""
                 with falling_back(bucket, task.plan, point):
                     return published.enter_context(publish_changes(bucket, task.backup, point.revision))
 
@@ -141,8 +142,9 @@ class RecoveryMasters(ActivityGroup):
         nodes = operations.parse_node_names(self._run(task, operations.list_nodes()))
         live = {machine.instance_id: machine.private_ip} | self._find_live_machines(task, nodes)
         retired = self._find_retired(task, nodes) if task.automatic else {}
-        not_held = {instance_id for instance_id, old in retired.items() if not old.hold}
-        stopped = [node for node in nodes if instance_of(node) in not_held]
+        stopped_ids = {instance_id for instance_id, old in retired.items() if not old.hold}
+        # The Nodes of these retired machines are deleted only if the cluster has no PersistentVolumes.
+        stopped = [node for node in nodes if instance_of(node) in stopped_ids]
         gone = sorted(node for node in nodes if is_orphaned(node, live) and instance_of(node) not in retired)
         # The cleanup runs at least once, even if no Node is gone.
         for start in range(0, max(len(gone), 1), _NODES_PER_COMMAND):
@@ -152,12 +154,12 @@ class RecoveryMasters(ActivityGroup):
     @stage_activity("check_restored_node")
     def check_restored_node(self, task: StageCall) -> None:
         """Wait until the new Node is Ready, then replace the private API server with the control plane."""
-        machine, own_network = task.node.machine, task.record.config.network.is_ours
-        if own_network:
+        machine, has_wdrip_network = task.node.machine, task.record.config.network.is_ours
+        if has_wdrip_network:
             Bootstrap(self._clients).configure_pod_network(task.node)
         endpoint = names.endpoint_name(task.record.name)
         start = recovery.start_restored(
-            machine.node_name, endpoint, machine.private_ip, own_network=own_network
+            machine.node_name, endpoint, machine.private_ip, own_network=has_wdrip_network
         )
         self._run(task, start)
 
@@ -206,7 +208,7 @@ class RecoveryMasters(ActivityGroup):
     def _find_retired(self, task: StageCall, nodes: Sequence[str]) -> dict[str, RetiredMachine]:
         """Return the retired machines by instance id, and tag the held ones whose Node is not in the backup.
 
-        Without that tag, the missing Node would count as deleted by a user.
+        Deleting a held machine's Node is consent to delete its local data. The tag records that no user did.
         """
         ecs = self._ecs(task)
         ids_with_node = sorted(set(map(instance_of, nodes)) - {""})
@@ -240,5 +242,6 @@ class RecoveryMasters(ActivityGroup):
 
 
 def _is_new_master(instance: Instance, attempt_id: str) -> bool:
+    """True if this recovery attempt launched the machine, and it is not in service yet."""
     tags = instance.tags
     return tags.get(names.TAG_RECOVERY) == attempt_id and tags.get(names.TAG_ROLE) == names.ROLE_COMING

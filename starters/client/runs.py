@@ -113,7 +113,7 @@ class Run(Generic[Result]):
         """
         job, began, picked_up = self.job, monotonic(), False
         while True:
-            # A long poll cannot tell a slow run from an unreachable server; the next call can.
+            # A timeout here may mean a slow run or an unreachable server. `describe` below tells them apart.
             with suppress(RPCError, TimeoutError):
                 seconds = _LONG_POLL_SECONDS if picked_up and not poll else _POLL_SECONDS
                 return await asyncio.wait_for(self.handle.result(), seconds)

@@ -52,7 +52,7 @@ def show_operations(config: WdripConfig, provider: Provider, name: str, since: s
 
 
 def _describe_why(operation: Operation) -> str:
-    # Name the user unless the reason already does. An empty `by` is in every string.
+    # Append the requesting user, unless there is none or the reason already names them.
     why = operation.why if operation.by in operation.why else f"{operation.why} (by {operation.by})"
     return f"{why}: {operation.detail}" if operation.detail else why
 

@@ -50,7 +50,7 @@ class _ApiUsage:
             self.minute, self.calls = minute, Counter()
 
     def is_used_up(self, cluster: str) -> bool:
-        """True if the cluster has used up its share."""
+        """True if the API was throttled recently, and the cluster has used its share of this minute."""
         recently_throttled = self.minute - self.throttled_minute <= _SHARED_MINUTES
         return recently_throttled and self.calls[cluster] >= self.share
 
@@ -70,6 +70,7 @@ class Throttling:
             raise ThrottledError(
                 f"{api} is throttled for all clusters of this account", _add_jitter(blocked_for)
             )
+        # Shares apply only in the first half of a minute. After that, calls are first come, first served.
         first_half_left = _MINUTE / 2 - now % _MINUTE
         if first_half_left > 0 and usage.is_used_up(cluster):
             message = f"{api} is throttled, and other clusters of this account are ahead in the queue"

@@ -142,6 +142,7 @@ def _name(suffix: str) -> dict[str, list[Any]]:
 
 
 def _tags(config: ClusterConfig) -> list[dict[str, Any]]:
+    """Return the cluster's tag. Its value is the cluster's name, unless the cloud reserves that name."""
     parameter = "ClusterTag" if _is_reserved(config.clusterid) else "ClusterName"
     return [{"Key": names.TAG_CLUSTER, "Value": _ref(parameter)}]
 

@@ -70,7 +70,6 @@ class Deployment:
     """Conflict token: a change fails if the deployment was modified since it was read."""
 
     def version(self, build_id: str) -> Version | None:
-        """Return the version with this build ID, or None if Temporal does not know it."""
         return next((known for known in self.versions if known.build_id == build_id), None)
 
 

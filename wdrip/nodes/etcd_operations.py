@@ -56,9 +56,9 @@ def start_joining_etcd(
     """On the new machine: start the member that `add_etcd_learner` added, and wait until it responds.
 
     member_id: hex.
-    endpoints: client URLs of healthy voters, which are only read. Data of an earlier membership is deleted.
-        Fails with NOT_IN_TIME, or with MEMBER_DATA_LOST if the member has run before and its data is gone: it
-        might vote twice, so it must be removed and added again.
+    endpoints: client URLs of healthy voters, which are only read.
+    Deletes the data of an earlier membership. Fails with NOT_IN_TIME, or with MEMBER_DATA_LOST if the member
+    has run before and its data is gone: it might vote twice, so it must be removed and added again.
     """
     return render(
         "start-joining-etcd",

@@ -101,16 +101,17 @@ def _decompress_lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def _parse_event(line: bytes, min_revision: int, max_revision: int) -> DeltaEvent:
+    """Parse a line of the form `MILLISECONDS JSON`. An event without a `create_revision` is a deletion."""
     time, _, text = line.partition(b" ")
     fields = dict(from_json(text))
     if not min_revision <= fields["mod_revision"] <= max_revision:
         raise ValueError("a revision is out of order")
-    created = int(fields.get("create_revision", 0))
+    create_revision = int(fields.get("create_revision", 0))
     return DeltaEvent(
         revision=int(fields["mod_revision"]),
         received_at=from_milliseconds(int(time)),
         key=base64.b64decode(fields["key"]),
-        value=base64.b64decode(fields.get("value", "")) if created else None,
-        create_revision=created,
+        value=base64.b64decode(fields.get("value", "")) if create_revision else None,
+        create_revision=create_revision,
         lease=int(fields.get("lease", 0)),
     )

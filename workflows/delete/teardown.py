@@ -26,10 +26,10 @@ class Removal:
 
 
 def _step(name: str, title: str, waiting_for: str = "the bucket to answer", minutes: int = 5) -> StepInfo:
-    then = (
+    on_timeout = (
         "the remaining resources are reported and the index entry is kept, so that the delete can be repeated"
     )
-    return StepInfo(name, title, waiting_for, timedelta(minutes=minutes), then)
+    return StepInfo(name, title, waiting_for, timedelta(minutes=minutes), on_timeout)
 
 
 MARK_DELETING = _step("mark-deleting", "Mark the cluster as being deleted")

@@ -60,10 +60,10 @@ def distribute_images(
 
 def configure_machines(clients: Clients, record: ClusterRecord) -> list[str]:
     """Write the registry settings on every machine."""
-    former = [
+    old_registries = [
         registry for state in list_former_records(record) for registry in state.config.runtime.registries
     ]
-    operation = configure_registries(record.config.runtime.registries, former)
+    operation = configure_registries(record.config.runtime.registries, old_registries)
     outdated_ids: list[str] = []
 
     def configure(task: NodeTask) -> None:

@@ -108,6 +108,6 @@ def find_weak_signature(client: Json) -> str:
         digests = [certificate.signature_hash_algorithm for certificate in certificates]
     except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
         return ""
-    # A bundle of many CAs may well contain an old one that is not in use.
+    # Report it only if all are weak: a bundle of many CAs may contain an old one that is not in use.
     weak = all(isinstance(digest, hashes.SHA1 | hashes.MD5) for digest in digests)
     return "has a signature with SHA-1 or MD5" if weak else ""

@@ -136,7 +136,6 @@ class FileWarning:
 
 
 def format_warnings(warnings: Sequence[FileWarning]) -> list[str]:
-    """Format up to `_MAX_PROBLEMS` warnings, one line each."""
     return [str(warning) for warning in warnings[:_MAX_PROBLEMS]]
 
 
@@ -174,12 +173,14 @@ def read_with_warnings(
         document = reader.read(root, shape_of(model))
     except NodeError as error:
         raise error.in_file(Lines.of(source, is_public)) from None
-    result, problems = _validate(model, document)
+    result, model_problems = _validate(model, document)
     warnings = {warning.location: warning for warning in reader.warnings}
     if result is not None and not reader.problems:
         return result, tuple(_to_warning(warning, source) for warning in warnings.values())
-    causes = _find_reader_causes(reader.problems[:_MAX_PROBLEMS], problems, warnings)
-    others = [_add_cause(problem, root, model) for problem in problems if problem.location not in causes]
+    causes = _find_reader_causes(reader.problems[:_MAX_PROBLEMS], model_problems, warnings)
+    others = [
+        _add_cause(problem, root, model) for problem in model_problems if problem.location not in causes
+    ]
     lines = Lines.of(source, is_public)
     located = [_locate(problem, root, lines) for problem in (*causes.values(), *others)]
     raise _to_invalid_input([_hide_stray_text(problem, root, source) for problem in located]) from None
@@ -196,10 +197,10 @@ def _find_reader_causes(
     """
     causes = {problem.location: problem for problem in reader_problems}
     for problem in (*causes.values(), *model_problems):
-        # Only a duplicate key has a line at this point.
+        # Skip problems of keys: unknown keys, and duplicate ones (the only problems with a line so far).
         is_about_value = problem.line is None and problem.problem != "is unknown"
         if is_about_value and (warning := warnings.get(problem.location)):
-            # Quotes would silence the warning, but the value would still be rejected.
+            # Drop the advice to add quotes: that would silence the warning, but not make the value valid.
             causes[problem.location] = replace(warning, remedy=warning.remedy.removesuffix(OR_QUOTE))
     return causes
 
@@ -262,6 +263,7 @@ def _describe_errors(errors: Sequence[ErrorDetails], model: type[BaseModel]) -> 
 
 
 def _find_similar_key(written: str, known: Sequence[str]) -> str:
+    """Return the known key closest to `written`, ignoring case and any text after a colon; else empty."""
     by_lower_case = {key.lower(): key for key in known}
     similar = get_close_matches(re.split("[:：]", written[:100].strip())[0].lower(), by_lower_case, n=1)
     return by_lower_case[similar[0]] if similar else ""
@@ -295,17 +297,17 @@ def _add_cause(problem: FieldProblem, root: Node, model: type[BaseModel]) -> Fie
     node, _ = find_node(root, problem.location)
     if node is None:
         return problem
-    is_key = problem.problem == "is unknown"
-    text = str(problem.location[-1]) if is_key else node.text
+    is_unknown_key = problem.problem == "is unknown"
+    text = str(problem.location[-1]) if is_unknown_key else node.text
     shape = _shape_at(model, problem.location)
-    lacks_keys = node.kind is SCALAR and problem.problem == _KEYS[0]
+    expects_mapping = node.kind is SCALAR and problem.problem == _KEYS[0]
     # Do not blame the punctuation in a Chinese name: the name would still be invalid without it.
-    is_name = is_other_script(text) and not is_key and not lacks_keys
-    cause = (None if is_name else find_lookalike(text)) or find_variable(text)
+    is_foreign_name = is_other_script(text) and not is_unknown_key and not expects_mapping
+    cause = (None if is_foreign_name else find_lookalike(text)) or find_variable(text)
     # YAML reads `key:value` as one string, which is then an unknown key or stands in place of a section.
     if cause is None and (entry := re.match(r"([\w-]+):(?!//)\S", text)):
-        is_expected_key = lacks_keys and (not shape.keys or entry[1] in shape.keys)
-        if is_key or is_expected_key:
+        is_expected_key = expects_mapping and (not shape.keys or entry[1] in shape.keys)
+        if is_unknown_key or is_expected_key:
             cause = "lacks the space after a colon", "write `key: value`"
     if cause is None and shape.is_list and node.plain and re.match(r"-\S", text or _first_key(node)):
         cause = DASH_WITHOUT_SPACE
@@ -313,7 +315,7 @@ def _add_cause(problem: FieldProblem, root: Node, model: type[BaseModel]) -> Fie
         return problem
     cause = hide_secret(cause) if shape.allows(SecretStr) else cause
     return FieldProblem(
-        problem.location, f"{problem.problem}: it {cause[0]}", cause[1], None if is_key else node.line
+        problem.location, f"{problem.problem}: it {cause[0]}", cause[1], None if is_unknown_key else node.line
     )
 
 

@@ -42,7 +42,6 @@ def wrap_certificates(text: str) -> str:
 
 
 def validate_bucket(value: object) -> object:
-    """Reject text that is not the name of a bucket."""
     if not isinstance(value, str) or re.fullmatch(patterns.BUCKET, value):
         return value
     remedy = "use 3 to 63 lower-case letters, digits and hyphens, no hyphen at an end"

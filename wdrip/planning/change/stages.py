@@ -40,6 +40,7 @@ def list_stages(
     """Return the stages that lead to `desired`, and those that are pending from a stopped change.
 
     record: already includes the differences that need no stage. For an upgrade, it must name its package.
+    chain: the packages to upgrade the masters to, in order; empty if their version stays.
     upgrades_workers: upgrade the worker nodes to the masters' package, even if `chain` is empty.
     """
     effects = {difference.effect for difference in differences}
@@ -55,7 +56,7 @@ def list_stages(
             config = with_differences(config, desired, differences, effect)
             stages.append(ChangeStage(kind=kind, title=title, template=Template(config=config)))
     config = with_differences(config, desired, differences, Effect.MASTERS, Effect.MACHINES, Effect.POOLS)
-    phases = plan_phases(record, config, upgrades=bool(chain))
+    master_rollouts = plan_phases(record, config, upgrades=bool(chain))
     if chain:
         config = with_fields(config, desired, *VERSIONS)
         upgrade = [FINISH_CONTROL_PLANE] if StageKind.FINISH_CONTROL_PLANE in pending else []
@@ -63,7 +64,7 @@ def list_stages(
         stages = _append_upgrade(stages, upgrade)
     elif effects & {Effect.MASTERS, Effect.MACHINES} or has_outdated_masters:
         stages.append(_BACK_UP)
-        for purpose, phase, transition in phases or [("", config, None)]:
+        for purpose, phase, transition in master_rollouts or [("", config, None)]:
             stages += _roll_masters(purpose, phase, transition)
     elif Effect.POOLS in effects:
         title, template = "Switch to the new set-ups", Template(config=config)
@@ -86,7 +87,10 @@ def list_stages(
 
 
 def list_pending_stages(record: ClusterRecord) -> list[ChangeStage]:
-    """Return the last change's unfinished stages that are needed with any version."""
+    """Return the pool rollout and the rewrite of Secrets, if the last change left them unfinished.
+
+    They do not depend on a version. A stage with a template, such as a pool upgrade, does not count.
+    """
     remaining = record.change.remaining if record.change else []
     remaining_kinds = {stage.kind for stage in remaining if stage.template is None}
     encrypts = record.config.kubernetes.encrypt_secrets
@@ -96,6 +100,7 @@ def list_pending_stages(record: ClusterRecord) -> list[ChangeStage]:
 
 def has_pending_worker_upgrade(record: ClusterRecord) -> bool:
     """True if the worker nodes run an older package because an upgrade stopped, not because of a rollback."""
+    # `record.worker_software` is set only while the worker nodes' package differs from the masters'.
     remaining = record.change.remaining if record.change and record.worker_software else []
     return any(
         stage.template.worker_software != record.worker_software
@@ -109,15 +114,16 @@ def _find_pending_kinds(record: ClusterRecord) -> set[StageKind]:
     change = record.change
     remaining = change.remaining if change and change.phase is ChangePhase.STOPPED else []
     # These two stages are pending only if the change stopped at them, after it replaced the masters.
-    pending = takewhile(
+    stopped_at = takewhile(
         lambda stage: stage.kind in (FINISH_CONTROL_PLANE.kind, UPDATE_ADDONS.kind), remaining
     )
-    return {stage.kind for stage in (*pending, *list_pending_stages(record)) if stage.template is None}
+    return {stage.kind for stage in (*stopped_at, *list_pending_stages(record)) if stage.template is None}
 
 
 def _append_upgrade(stages: list[ChangeStage], upgrade: list[ChangeStage]) -> list[ChangeStage]:
     """Join the lists, with the first rehearsal at the front, so that nothing changes before it has passed."""
-    # A pending FinishControlPlane may precede it. A later rehearsal needs the data of the steps before it.
+    # The first version's rehearsal is at index 0, or 1 after a pending FinishControlPlane. Rehearsals of
+    # later versions stay in place, because they need the data that the earlier upgrades produce.
     rehearsal = next((stage for stage in upgrade[:2] if stage.kind is StageKind.REHEARSE), None)
     if rehearsal is None:
         return [*stages, *upgrade]
@@ -149,6 +155,7 @@ def _list_upgrade(
 def _upgrade_masters(
     config: ClusterConfig, workers: PackageEntry, new: PackageEntry, rehearse: bool
 ) -> Iterator[ChangeStage]:
+    """Yield the stages that upgrade the masters to `new`, while the worker nodes stay on `workers`."""
     version = f"Kubernetes {new.versions.kubernetes}"
     software = f"{version} and etcd {new.versions.etcd}"
     if rehearse:

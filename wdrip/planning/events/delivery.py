@@ -32,12 +32,12 @@ class PlannedMessage:
 
     def succeeded(self, now: datetime) -> Delivery:
         """Return the receiver's state after `events`, if any, were sent."""
-        if self.held_until:
+        if self.held_until:  # The events were postponed, so nothing was sent.
             return self.before
-        recent = [time for time in self.before.recent if time > now - STORM_WINDOW]
+        send_times = [time for time in self.before.recent if time > now - STORM_WINDOW]
         if any(event.kind.is_operation for event in self.events):
-            recent.append(now)
-        return Delivery(sent=max(self.last, self.before.sent), recent=tuple(recent[-STORM_MESSAGES:]))
+            send_times.append(now)
+        return Delivery(sent=max(self.last, self.before.sent), recent=tuple(send_times[-STORM_MESSAGES:]))
 
     def failed(self, now: datetime) -> Delivery:
         """Return the receiver's state after a failed attempt, with the time of the next one."""

@@ -37,7 +37,7 @@ _FirstSeen = Mapping[str, datetime]
 def lease_symptoms(observation: ClusterObservation) -> Iterator[str]:
     """Yield a symptom for each lease that looks old."""
     renewals = [node.lease_renewed for node in observation.nodes or () if node.lease_renewed]
-    # One clock that is ahead must not make all other leases look old.
+    # Compare with the newest lease, capped at now so that one fast clock does not make all others look old.
     newest = min(max(renewals, default=observation.at), observation.at)
     for node in observation.nodes or ():
         if node.is_ready and node.lease_renewed and newest - node.lease_renewed >= LEASE_FRESH:
@@ -49,7 +49,7 @@ def lease_symptoms(observation: ClusterObservation) -> Iterator[str]:
 
 
 def unchanged_since(first_seen: _FirstSeen) -> datetime | None:
-    """Return since when no Node's lease has changed. This is tracked only during problems; else None."""
+    """Return when wdrip last saw any Node renew its lease. None if all is well: it is then not tracked."""
     return next((at for key, at in first_seen.items() if key.startswith(f"{API_AS_OF}/")), None)
 
 
@@ -81,7 +81,8 @@ def stalls_at(name: str, observation: ClusterObservation, memory: Memory) -> dat
     if renewal_seen_at is None or name in memory.unelected:
         return None
     due = renewal_seen_at + STALLED_AFTER
-    # A lease that is renewed but still looks old has a leader whose clock is behind: do not keep waiting.
+    # If the lease was renewed after it first looked old, its leader is alive and only has a slow clock.
+    # Report no deadline then, unless this renewal has also stayed unchanged for too long.
     clock_is_behind = renewal_seen_at > memory.first_seen.get(f"{LEADER_OLD}/{name}", renewal_seen_at)
     return None if clock_is_behind and observation.at < due else due
 

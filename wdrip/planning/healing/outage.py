@@ -139,14 +139,14 @@ class _Outage:
                 wait = wait or Wait(message=message, until=self._at + timedelta(seconds=30))
             if master.machine.status != "Stopped" or self._cannot_start(master):
                 continue
-            stopped = self._plane.since(symptoms.STOPPED, master.id) or self._at
-            until = self._plane.pause_until(master.id, StepKind.START_MACHINE)
-            if self._at - stopped < CONFIRM_AFTER:
-                wait = wait or Wait(message=f"{master.id} is stopped", until=stopped + CONFIRM_AFTER)
-            elif until is not None:
+            stopped_since = self._plane.since(symptoms.STOPPED, master.id) or self._at
+            retry_at = self._plane.pause_until(master.id, StepKind.START_MACHINE)
+            if self._at - stopped_since < CONFIRM_AFTER:
+                wait = wait or Wait(message=f"{master.id} is stopped", until=stopped_since + CONFIRM_AFTER)
+            elif retry_at is not None:
                 why = self._plane.last_error(master.id, StepKind.START_MACHINE)
                 message = f"{master.id} could not be started and will be retried: {why}"
-                wait = wait or Wait(message=message, until=until)
+                wait = wait or Wait(message=message, until=retry_at)
             else:
                 return master.act(
                     StepKind.START_MACHINE, f"{master.id} is stopped and {self._describe_outage()}"
@@ -165,17 +165,17 @@ class _Outage:
         """Return QuorumLost if too few voters can return, or a wait until that is confirmed."""
         if self._quorum_holds:
             return None
-        votes = voters(self._plane.members)
-        survivors = [member for member in votes if not self._why_lost(member)]
+        all_voters = voters(self._plane.members)
+        survivors = [member for member in all_voters if not self._why_lost(member)]
         # If no voter is known, any existing master may still have the data.
-        can_regain_quorum = len(survivors) >= quorum(len(votes)) if votes else bool(self._masters)
+        can_regain_quorum = len(survivors) >= quorum(len(all_voters)) if all_voters else bool(self._masters)
         if can_regain_quorum:
             return None
-        since = max([self._down_since, *filter(None, map(self._gone_since, votes))])
+        since = max([self._down_since, *filter(None, map(self._gone_since, all_voters))])
         if self._at - since < LOST_AFTER:
-            message = f"etcd has no quorum: {self._describe_survivors(len(survivors), len(votes))}"
+            message = f"etcd has no quorum: {self._describe_survivors(len(survivors), len(all_voters))}"
             return Wait(message=message, until=since + LOST_AFTER, reason_code=Reason.QUORUM_AT_RISK)
-        return self._quorum_lost(self._describe_survivors(len(survivors), len(votes)))
+        return self._quorum_lost(self._describe_survivors(len(survivors), len(all_voters)))
 
     def correct_backends(self) -> Act | None:
         """Update the load balancer if no backend can serve, or if a backend's etcd member is unhealthy.
@@ -373,16 +373,16 @@ class _Outage:
         """
         if self._quorum_holds:
             return True
-        votes = voters(self._plane.members)
+        all_voters = voters(self._plane.members)
         # While no voter is known, a machine that could not be looked up may be another master.
-        may_have_unknown_masters = not votes and self._plane.observation.lookup_failure
+        may_have_unknown_masters = not all_voters and self._plane.observation.lookup_failure
         has_one_voter = len(self._possible_voters()) == 1 and self._voter_count == 1
         is_only_master = has_one_voter and not may_have_unknown_masters
         if self._plane.observation.api is Health.UNHEALTHY and is_only_master and not self._command_error:
             return False
         unhealthy = [master for master in self._possible_voters() if self._is_confirmed_unhealthy(master)]
-        gone = sum(bool(self._why_lost(member)) for member in votes)
-        return self._voter_count - gone - len(unhealthy) >= quorum(self._voter_count)
+        lost_count = sum(bool(self._why_lost(member)) for member in all_voters)
+        return self._voter_count - lost_count - len(unhealthy) >= quorum(self._voter_count)
 
     @property
     def _command_error(self) -> str:
@@ -463,15 +463,15 @@ class _Outage:
 
     def _describe_survivors(self, survivors: int, total: int) -> str:
         """Say how many voters can come back; for a single one, say what happened to it."""
-        votes = voters(self._plane.members)
-        if len(votes) == 1 and (why := self._why_lost(votes[0])):
+        all_voters = voters(self._plane.members)
+        if len(all_voters) == 1 and (why := self._why_lost(all_voters[0])):
             return f"its only member cannot come back ({why})"
         return f"{survivors} of {total} voting members can come back, {quorum(total)} needed"
 
     def _describe_member(self, member: EtcdMember) -> str:
         name = member.name or member.id
-        if gone := self._why_lost(member):
-            return f"{name}: {gone}"
+        if why_lost := self._why_lost(member):
+            return f"{name}: {why_lost}"
         master = next(master for master in self._masters if runs_on(member, master.machine))
         return f"{name}: {self._describe_health(master)}"
 

@@ -114,6 +114,7 @@ def controller_of(item: Json) -> Json:
 
 
 def conditions_of(item: Json) -> list[Json]:
+    """Return `status.conditions`, with an empty map in place of any entry that is not a map."""
     conditions = nested(item, "status").get("conditions")
     return list(map(nested, conditions)) if isinstance(conditions, list) else []
 

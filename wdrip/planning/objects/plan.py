@@ -44,7 +44,7 @@ class LiveObject:
     @classmethod
     def of(cls, resource: str, item: Json) -> Self:
         owners = tuple((owner["kind"], owner["name"]) for owner in kinds.owners_of(item))
-        # An object without any field has no field manager.
+        # An object with only a name has no field manager. Assume that a restore wrote it.
         managers = kinds.managers_of(item) or {FIELD_MANAGER}
         return cls(
             digest=digest(resource, clean(resource, item)),
@@ -162,6 +162,7 @@ class Planner:
         if live.terminating:
             return _omit(resource, key, Action.REFUSE, TERMINATING)
         volume = item["spec"].get("volumeName") if resource.name == kinds.CLAIMS else None
+        # For a claim, record whether its namespace (`key[0]`) still has a volume with the original data.
         if volume and volume == live.spec.get("volumeName"):
             self._context.has_data[key[0]] = True
         elif volume and live.restored_owners is not None:
@@ -220,7 +221,7 @@ class Planner:
         """Let the kind's rule adjust the draft. Skip a risky object unless the user named its kind."""
         rule = rule_for(draft.resource)
         risk = "" if live else rule.describe_rerun_risk(draft.item, self._scan.backup)
-        if self._context.is_copy and draft.key[0]:
+        if self._context.is_copy and draft.key[0]:  # Only for an object with a namespace.
             risk = risk or rule.describe_copy_conflict(draft.item)
         if risk and draft.resource not in self._selection.resources:
             draft.omission = Action.SKIP, f"{risk}; to restore it, name it as KIND/NAME"
@@ -246,17 +247,18 @@ class Planner:
         namespace, name = kinds.key_of(item)
         if Ref(resource.name, namespace, name) in self._scan.needs:
             return rule_for(resource.name).can_be_added(item, self._context)
-        needed: Mapping[str, Collection[str]] = {
+        needed_names: Mapping[str, Collection[str]] = {
             kinds.NAMESPACES: self._scan.needed_namespaces,
             # A CRD is named after its resource.
             kinds.CRDS: self._scan.needed_resources,
             kinds.VOLUMES: self._context.claims_by_volume,
         }
         is_existing_volume = resource.name == kinds.VOLUMES and name in self._cluster.volumes
-        return not is_existing_volume and name in needed.get(resource.name, ())
+        return not is_existing_volume and name in needed_names.get(resource.name, ())
 
     def _is_unfinished(self, draft: Draft, live: LiveObject) -> bool:
         """True if an interrupted restore left the object with a temporary spec, such as zero replicas."""
+        # A restore must have written the object (`restored_owners`), and its spec must be unedited since.
         if live.terminating or live.restored_owners is None or live.generation != 1:
             return False
         specs = rule_for(draft.resource).list_unfinished_specs(draft, self._context)
@@ -271,6 +273,7 @@ class Planner:
         )
 
     def _list_owners(self, item: Json, key: Key) -> tuple[Owner, ...]:
+        """Return the object's owners with their API paths. The path is empty if the backup lacks the kind."""
         owners = []
         for reference in kinds.owners_of(item):
             group = reference["apiVersion"].rpartition("/")[0]
@@ -329,7 +332,7 @@ def _list_managers(draft: Draft, *, overwrites: bool) -> tuple[Json, ...]:
 
     Restoring them costs a request, so a new object gets them only if a manager has used server-side apply.
     """
-    subresources = ("", "status") if "status" in draft.step else ("",)
-    recorded = draft.item["metadata"].get("managedFields") or ()
-    entries = tuple(entry for entry in recorded if entry.get("subresource", "") in subresources)
+    restored_subresources = ("", "status") if "status" in draft.step else ("",)
+    in_backup = draft.item["metadata"].get("managedFields") or ()
+    entries = tuple(entry for entry in in_backup if entry.get("subresource", "") in restored_subresources)
     return entries if overwrites or any(entry.get("operation") == "Apply" for entry in entries) else ()

@@ -154,7 +154,7 @@ class Selection:
             return False
         home_namespace = name if resource.name == kinds.NAMESPACES else namespace
         if home_namespace in _SYSTEM_NAMESPACES:
-            return home_namespace != self.namespace
+            return home_namespace != self.namespace  # Naming the namespace is enough.
         is_selected_by_kind = resource.name in self.whole and resource.name != kinds.CRDS
         return _must_be_named(resource.name, name) and not is_selected_by_kind
 
@@ -249,8 +249,8 @@ def resolve_selection(request: FindRequest, served: Sequence[ApiResource]) -> Se
 
 def resolve_kind(written: str, served: Sequence[ApiResource]) -> str:
     """Return the name of the resource that a user's word means. Raises like `resolve_selection`."""
-    # Like kubectl, prefer Kubernetes' own resource to a custom one of the same name.
     current = (api for api in served if api.name != kinds.OLD_INGRESSES)
+    # Like kubectl, prefer the core group, then groups without a dot (such as `apps`), then all others.
     ranked = sorted(current, key=lambda api: (bool(api.group), "." in api.group, api.group))
     # Later entries overwrite earlier ones, so the preferred resource goes last.
     spellings = {spelling: api.name for api in reversed(ranked) for spelling in _list_spellings(api)}

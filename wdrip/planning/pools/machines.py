@@ -53,6 +53,7 @@ def classify_machines(plane: ControlPlane, pool: str) -> PoolMachines:
     """Group the machines by state. Requires an observation whose Nodes could be read."""
     by_state: dict[str, list[MachineState]] = {}
     machines = {machine.instance_id: machine for machine in plane.machines_by_pool.get(pool, ())}
+    # Only MAX_HELD of the machines that wdrip must not delete get a replacement. Others count as usual.
     held = [instance_id for instance_id in plane.memory.held if instance_id in machines][:MAX_HELD]
     for instance_id, machine in machines.items():
         by_state.setdefault("held" if instance_id in held else _classify(plane, machine), []).append(machine)
@@ -94,6 +95,7 @@ def has_failed_rollout(plane: ControlPlane, machine: MachineState) -> bool:
     last = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
     if last is None or not last.rollout or last.outcome is Outcome.DONE:
         return False
+    # A failed machine is deleted, so spare one that lacks its tags, is paused, or was rejected by a policy.
     return machine.is_confirmed and not plane.is_paused(machine.instance_id) and not last.refusal
 
 
@@ -106,7 +108,6 @@ def find_failed_setup(plane: ControlPlane, machine: MachineState) -> Attempt | N
 
 
 def join_deadline(plane: ControlPlane, machine: MachineState) -> datetime:
-    """Return when the machine must have joined."""
     return machine.created + JOIN_DEADLINE + plane.config.node_setup.extra_time
 
 
@@ -128,14 +129,15 @@ def _may_lack_setup(plane: ControlPlane, machine: MachineState) -> bool:
     """True if the machine's join was interrupted, perhaps before its `postKubeadmCommands`."""
     if not plane.config.node_setup.extra_time or plane.at >= join_deadline(plane, machine):
         return False
-    # The memory of a large pool has no attempt for each machine, but any later step has resumed its join.
-    has_ended = any(
+    # An interrupted join records no attempt. A large pool does not keep an attempt for each machine either,
+    # so any later GrowPools step of the pool counts too: it has resumed this join.
+    join_has_ended = any(
         attempt.subject == machine.instance_id
         or (attempt.group == pool_group(machine.node_pool) and attempt.started > machine.created)
         for attempt in reversed(plane.memory.attempts)
         if attempt.step is StepKind.GROW_POOLS
     )
-    return not has_ended and machine.is_confirmed and not plane.is_paused(machine.instance_id)
+    return not join_has_ended and machine.is_confirmed and not plane.is_paused(machine.instance_id)
 
 
 def _classify_ready(plane: ControlPlane, machine: MachineState) -> str:

@@ -47,11 +47,11 @@ def spread_types(choices: Sequence[TypeChoice], used: Iterable[str], position: i
     """Return the choices with the least used of the equivalent types first.
 
     used: the type of each existing machine. position: how many launches of the same step precede this one.
-    They run in parallel, so their types are predicted.
+    Those run in parallel, so each is assumed to pick the type that is then the least used.
     """
     equivalent = [choice for choice in choices if choice.grade == choices[0].grade][:MAX_SPREAD_TYPES]
-    count = Counter(used)
+    usage = Counter(used)
     for _ in range(position):
-        count[min((choice.type_id for choice in equivalent), key=count.__getitem__)] += 1
+        usage[min((choice.type_id for choice in equivalent), key=usage.__getitem__)] += 1
     others = [choice for choice in choices if choice not in equivalent]
-    return [*sorted(equivalent, key=lambda choice: count[choice.type_id]), *others]
+    return [*sorted(equivalent, key=lambda choice: usage[choice.type_id]), *others]

@@ -143,7 +143,7 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
         failures = len(failed[machine.instance_id])
         return ready, not cordoned, unsafe, failures, machine.created, machine.instance_id
 
-    # While volumes cannot be read, the rollout waits and keeps its surge machines.
+    # A machine with unreadable volumes is not skipped, so the rollout waits and keeps its surge machines.
     may_be_held = filter(plane.has_cause_for_hold, due)
     held = tuple(machine for machine in may_be_held if plane.why_held(machine, planned=True))
     skipped = {*plane.memory.paused_machines, *(machine.instance_id for machine in held)}
@@ -245,6 +245,8 @@ def _why_launches_fail(attempts: Sequence[Attempt]) -> str:
         for launch in launches
         if (last_success is None or launch.started > last_success) and launch.refusal is None
     ]
+    # A launch that created a machine has its instance id as the subject, and a lower limit applies. The
+    # limits count batches: the launches of one batch share their start time.
     with_machine = [launch for launch in failures if launch.subject.startswith("i-")]
     for failed, limit in ((with_machine, MAX_FAILED_BATCHES), (failures, MAX_EMPTY_BATCHES)):
         if len({launch.started for launch in failed}) >= limit:
@@ -253,7 +255,10 @@ def _why_launches_fail(attempts: Sequence[Attempt]) -> str:
 
 
 def _why_machines_fail(attempts: Sequence[Attempt]) -> str:
-    """Return why the rollout must stop if new machines fail after their check, e.g. only under load."""
+    """Return why the rollout must stop if healing had to replace too many of its new machines; else empty.
+
+    Such machines passed the check at their launch and failed later, e.g. only under load.
+    """
     passed = {attempt.subject for attempt in attempts if attempt.rollout and attempt.outcome is Outcome.DONE}
     replaced = sorted(
         passed.intersection(attempt.subject for attempt in attempts if attempt.step.traits.replaces)
@@ -274,19 +279,20 @@ def _why_removals_fail(final_failures: Sequence[Attempt], replaceable: Sequence[
     first = final_failures[0]
     detail = f": {first.detail}" if first.detail else ""
     if first.blocked_by:
-        # After the rollout's prefixes, the drain's own message would lose the budget's name.
+        # Name the budget first: in the drain's own, longer message, truncation would cut the name off.
         remedy = "change the budget, or see drain.ignoreBudgets and drain.onTimeout"
         detail = f": PodDisruptionBudget {first.blocked_by} allows no eviction; {remedy}"
     return f"{first.subject} could not be removed in {MAX_FAILED_REMOVALS} tries{detail}"
 
 
 def _is_failed_removal(attempt: Attempt) -> bool:
-    """True if a drain or deletion failed. A rejected cordon does not count, because it evicts nothing."""
-    refused = attempt.not_deletable and attempt.refusal is not None
+    """True if a drain or deletion failed, except for a rejected cordon or newly found local volumes."""
+    # A rejected cordon evicts nothing.
+    cordon_rejected = attempt.not_deletable and attempt.refusal is not None
     return (
         attempt.step is StepKind.SHRINK_POOL
         and attempt.outcome is Outcome.FAILED
-        and not refused
+        and not cordon_rejected
         and not attempt.known_cause.held
     )
 

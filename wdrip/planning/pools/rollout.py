@@ -63,11 +63,12 @@ def check_new_machines(context: PoolContext) -> Act | None:
     """Return the step that tests Service connectivity on new machines that were not tested at launch."""
 
     def was_checked(machine: MachineState) -> bool:
+        """True if a rollout launched the machine successfully, which includes the connectivity test."""
         launch = context.plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
         return launch is not None and launch.rollout and launch.outcome is Outcome.DONE
 
-    _, unavailable = context.limits
-    newest = _list_newest(context, context.surplus + unavailable)
+    _, max_unavailable = context.limits
+    newest = _list_newest(context, context.surplus + max_unavailable)
     unchecked = [machine for machine in newest if not was_checked(machine)]
     if not unchecked:
         return None
@@ -81,8 +82,8 @@ def replace_next(context: PoolContext) -> Decision:
     if not rollout.replaceable:
         return Settled()
     held = context.plane.memory.held
-    healing = (machine for machine in context.machines.unhealthy if machine.instance_id not in held)
-    if unhealthy := select_staying(context, healing):
+    being_healed = (machine for machine in context.machines.unhealthy if machine.instance_id not in held)
+    if unhealthy := select_staying(context, being_healed):
         message = f"the rollout of pool {name} waits until {describe_machines(unhealthy)} is Ready"
         return Wait(message=message, reason_code=Reason.NOT_READY)
     if context.pool.spec.autoscaling is not None and context.scaling is None:
@@ -95,20 +96,20 @@ def replace_next(context: PoolContext) -> Decision:
 def _plan_batch(context: PoolContext, reason: str) -> Decision:
     """Launch surge machines or, once they exist, remove the ones they replace plus `maxUnavailable`."""
     plane, facts = context.plane, context.facts
-    surge, unavailable = context.limits
-    if surge and not context.surplus:
+    max_surge, max_unavailable = context.limits
+    if max_surge and not context.surplus:
         wait = wait_for_workloads(plane, context.pool, facts)
-        return wait or grow.launch_replacements(context, context.rollout.replaceable[:surge], reason)
+        return wait or grow.launch_replacements(context, context.rollout.replaceable[:max_surge], reason)
     pairs = pair_replacements(context)
     new_nodes = {old.instance_id: new.node_name for old, new in pairs}
     unpaired = [machine for machine in context.rollout.replaceable if machine.instance_id not in new_nodes]
-    # A machine whose drain will be retried keeps its surge machine reserved.
-    # An undeletable machine is counted here, because `remove_some` subtracts it.
-    usable = sum(
+    # Each surge machine allows one removal, unless it is reserved for an old machine whose drain is in
+    # backoff. An undeletable machine is counted anyway, because `remove_some` subtracts it again.
+    usable_surge = sum(
         not removal_backoff(plane, old, facts) or is_undeletable(plane, old, facts) for old, _ in pairs
     )
     decision = shrink.remove_some(
-        context, [*(old for old, _ in pairs), *unpaired], usable + unavailable, reason
+        context, [*(old for old, _ in pairs), *unpaired], usable_surge + max_unavailable, reason
     )
     if not isinstance(decision, Act):
         return decision
@@ -124,6 +125,7 @@ def _plan_batch(context: PoolContext, reason: str) -> Decision:
 def _wait_for_volumes(context: PoolContext) -> Wait | None:
     """Return a wait if it is unknown whether the next machine has local volumes."""
     machine = context.rollout.replaceable[0]
+    # A replaceable machine can only be held because its volumes cannot be read.
     if not context.plane.why_held(machine, planned=True):
         return None
     prefix = f"the rollout of pool {context.pool.name} waits until volumes can be read: "
@@ -134,7 +136,7 @@ def _wait_for_volumes(context: PoolContext) -> Wait | None:
 def _why_stopped(plane: ControlPlane, pool: NodePoolState, rollout: Rollout, facts: PoolObservation) -> str:
     """Return why the rollout has stopped; empty if it has not.
 
-    After the last machine is replaced, a stall is still reported until the evicted pods are Ready.
+    `rollout.failure` is empty once the last machine is replaced, so also check for overdue evicted pods.
     """
     return rollout.failure or (why_stalled(plane, pool) if facts.workload_wait else "")
 

@@ -24,7 +24,10 @@ CONTESTED_FOR = timedelta(hours=6)
 
 
 def effective_size(plane: ControlPlane, pool: NodePoolState, removing: Collection[str] = ()) -> int:
-    """Return how many machines the pool should have. removing: instance ids that a running step removes."""
+    """Return how many machines the pool should have. removing: instance ids that a running step removes.
+
+    An autoscaled pool keeps its machines above `desiredCapacity`, up to `max`, except for temporary ones.
+    """
     bounds = pool.spec.autoscaling
     if bounds is None:
         return pool.desired
@@ -44,7 +47,7 @@ def effective_size(plane: ControlPlane, pool: NodePoolState, removing: Collectio
     if staying == pool.desired + 1 and find_near(plane.memory, instance_ids, plane.at):
         # The machine above the size replaces one that is due for the cloud's maintenance.
         return pool.desired
-    # A surge machine becomes part of the size only if it could not be drained, and so is in use.
+    # Subtract surge machines, except those that wdrip tried and failed to remove: they are in use.
     surge = sum(
         plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL) is None
         for machine in find_replacements(plane, classified).values()
@@ -59,14 +62,14 @@ def with_effective_size(plane: ControlPlane, pool: NodePoolState) -> NodePoolSta
 def is_being_removed(plane: ControlPlane, machine: MachineState) -> bool:
     """True if the machine's removal has begun and has not been abandoned."""
     node = plane.nodes.get(machine.node_name)
-    last = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
+    last_removal = plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL)
     if node is None or node.deleted is not None:
         # ECS still lists a deleted machine for a moment.
-        return last is not None and last.outcome is Outcome.DONE
+        return last_removal is not None and last_removal.outcome is Outcome.DONE
     if not (node.is_ready and node.cordoned_by_wdrip) or plane.is_left_cordoned(machine.instance_id):
         return False
-    # A cordon from before the last attempt ended is a leftover: the uncordon was refused.
-    return last is None or (node.cordoned is not None and node.cordoned > last.finished)
+    # A cordon that is older than the end of the last attempt only means that its uncordon was refused.
+    return last_removal is None or (node.cordoned is not None and node.cordoned > last_removal.finished)
 
 
 def contested_until(plane: ControlPlane, pool: NodePoolState) -> datetime | None:
@@ -74,7 +77,7 @@ def contested_until(plane: ControlPlane, pool: NodePoolState) -> datetime | None
     if pool.spec.autoscaling is None:
         return None
     current, group = pool.spec.infra.desired_capacity, pool_group(pool.name)
-    # Find when wdrip last overwrote the value that the field has again now.
+    # Find when wdrip last changed the field away from its current value; -1 means no write so far.
     last_written, overwritten_at = -1, None
     for attempt in plane.memory.attempts:
         if attempt.group == group and attempt.resize is not None:
@@ -90,7 +93,10 @@ def contested_until(plane: ControlPlane, pool: NodePoolState) -> datetime | None
 def effective_bounds(
     plane: ControlPlane, pool: NodePoolState, bounds: AutoscalingBounds
 ) -> AutoscalingBounds:
-    """Raise `min` to the size that another writer keeps restoring, so that no machine is removed in vain."""
+    """Return the bounds, with `min` raised to `desiredCapacity` if e.g. a GitOps tool keeps resetting that.
+
+    A machine that the autoscaler removed below that size would only be launched again.
+    """
     if contested_until(plane, pool) is None:
         return bounds
     return bounds.model_copy(update={"min": max(bounds.min, min(pool.spec.requested, bounds.max))})

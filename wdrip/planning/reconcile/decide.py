@@ -59,7 +59,7 @@ class Plan:
 
     @property
     def masters_settled(self) -> bool:
-        """True if the masters need no step, though a former master's machine may be held."""
+        """True if the masters need no step. A wait that only informs the user counts as settled."""
         return isinstance(_settle_notice(self.masters), Settled)
 
 
@@ -78,7 +78,7 @@ def decide(
 
     memory: the memory, already updated with this observation.
     stored: the bucket's copy of the MasterSet and NodePools, also updated.
-    released: see `Pacer.released`.
+    released: the key of a step whose backoff counts as over, regardless of the time.
     previous: the memory before the update, from which the autoscaler continues.
     ignore_specs: the MasterSet and NodePools still have a backup's values, so no step may depend on them.
     record: provides the running change and the spec of new machines.
@@ -108,7 +108,7 @@ def _choose(
     admit = _make_gate(pacer)
 
     def gate(decision: Decision) -> Decision:
-        # A planner returns one decision for all its subjects, so their waits are collected here.
+        """Apply the gates and record the result, since a planner returns only one of its machines' waits."""
         admitted = admit(decision)
         gated.append(admitted)
         return admitted
@@ -214,8 +214,8 @@ With a half-written configuration, healing would launch machines that cannot joi
 def why_preempted(plane: ControlPlane, step: Act) -> str:
     """Return why the running step must be preempted; empty if it continues.
 
-    plane: observed while the step runs. The step handles problems of its own machines, unless the quorum is
-    lost.
+    plane: observed while the step runs. An urgent step for the same machines is no reason, because the
+    running step handles their problems itself. A lost quorum is a reason whichever machines caused it.
     """
     if step.step is StepKind.RUN_STAGE and plane.record and plane.record.stage_kind in _ATOMIC_STAGES:
         return ""

@@ -64,24 +64,26 @@ def merge_settings(
     encrypted: whether the backup's cluster encrypted its Secrets at rest.
     packages: names of the add-on packages in the bucket.
     """
-    old, new = source.config.kubernetes, target.config.kubernetes
+    backup, current = source.config.kubernetes, target.config.kubernetes
     # No data depends on OIDC or auditing being off, so the target's settings apply if the backup has none.
-    has_oidc = old.oidc is not None or any(name.startswith("oidc-") for name in old.api_server.extra_args)
-    has_audit = old.audit_policy is not None
+    has_oidc = backup.oidc is not None or any(
+        name.startswith("oidc-") for name in backup.api_server.extra_args
+    )
+    has_audit = backup.audit_policy is not None
     api_patterns = [pattern for pattern, used in (("oidc-*", has_oidc), ("audit-*", has_audit)) if used]
     from_backup = {**_FROM_BACKUP, "api_server": (*_FROM_BACKUP["api_server"], *api_patterns)}
     components = {
-        field: _merge_arguments(getattr(old, field), getattr(new, field), patterns)
+        field: _merge_arguments(getattr(backup, field), getattr(current, field), patterns)
         for field, patterns in from_backup.items()
     }
-    kubernetes = new.model_copy(
+    kubernetes = current.model_copy(
         update={
             **components,
-            "oidc": old.oidc if has_oidc else new.oidc,
-            "audit_policy": old.audit_policy if has_audit else new.audit_policy,
+            "oidc": backup.oidc if has_oidc else current.oidc,
+            "audit_policy": backup.audit_policy if has_audit else current.audit_policy,
             # Every node that joins reads the restored ConfigMap kubelet-config.
-            "kubelet": old.kubelet,
-            "encrypt_secrets": encrypted or new.encrypt_secrets,
+            "kubelet": backup.kubelet,
+            "encrypt_secrets": encrypted or current.encrypt_secrets,
         }
     )
     # Add-on images come only from packages. A package that is gone must not fail the recovery.
@@ -98,18 +100,18 @@ def list_differences(
     target: ClusterRecord, source: ClusterRecord, settings: RecoveredSettings, *, encrypted: bool
 ) -> tuple[Difference, ...]:
     """List the settings in which the backup and the target differ, and whose value applies."""
-    old = dict(_list_settings(source)) | {ENCRYPT_SECRETS: _format_value(encrypted)}
-    new = dict(_list_settings(target))
-    result = dict(_list_settings(settings.applied_to(target).with_network(source.config.network)))
+    at_backup = dict(_list_settings(source)) | {ENCRYPT_SECRETS: _format_value(encrypted)}
+    current = dict(_list_settings(target))
+    after_recovery = dict(_list_settings(settings.applied_to(target).with_network(source.config.network)))
     return tuple(
         Difference(
             setting=name,
-            at_backup=old.get(name, _NOT_SET),
-            now=new.get(name, _NOT_SET),
-            from_backup=result.get(name) == old.get(name),
+            at_backup=at_backup.get(name, _NOT_SET),
+            now=current.get(name, _NOT_SET),
+            from_backup=after_recovery.get(name) == at_backup.get(name),
         )
-        for name in sorted({*old, *new})
-        if old.get(name) != new.get(name)
+        for name in sorted({*at_backup, *current})
+        if at_backup.get(name) != current.get(name)
     )
 
 
@@ -118,11 +120,13 @@ def _merge_setups(target: ClusterRecord, source: ClusterRecord) -> NodeSetup | N
 
     Returns None if that changes nothing, or if both are the same cluster.
     """
-    old, new = source.config.node_setup, target.config.node_setup
-    merged = new.model_copy(update={"all": new.all or old.all, "named": old.named | new.named})
-    if source.uid == target.uid or merged == new:
+    backup, current = source.config.node_setup, target.config.node_setup
+    merged = current.model_copy(
+        update={"all": current.all or backup.all, "named": backup.named | current.named}
+    )
+    if source.uid == target.uid or merged == current:
         return None
-    return merged.model_copy(update={"timeout_seconds": max(old.timeout_seconds, new.timeout_seconds)})
+    return merged.model_copy(update={"timeout_seconds": max(backup.timeout_seconds, current.timeout_seconds)})
 
 
 def _merge_arguments(backup: Component, target: Component, patterns: Collection[str]) -> Component:

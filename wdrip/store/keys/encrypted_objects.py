@@ -47,7 +47,7 @@ class EncryptedObject:
 
     @property
     def purpose(self) -> str:
-        """The object key that the ciphertext is bound to. For a copy, this is the original's object key."""
+        """The object key that decryption requires. A backup's secrets use that of the cluster's secrets."""
         return self.key if self.key.endswith((".staged.sealed", ".log")) else names.secrets_key(self.cluster)
 
 
@@ -160,6 +160,7 @@ def _try_decrypt(
     try:
         decrypt_object(content, keys, encrypted.purpose)
     except PermanentError as error:
+        # For a copy, the error names the original's object key (`purpose`). Name the copy instead.
         result.damaged.append(str(error).replace(encrypted.purpose, encrypted.url, 1))
         return False
     return True

@@ -265,8 +265,8 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
         failed_step = self.tracker.find_failed_step()
         why = "cancelled" if cancelled else describe_failure(error)
         await self._abandon(f"{failed_step}: {why}" if failed_step else why)
-        cluster, by = self.cluster, self._request.requested_by
-        cluster.log_request(self.name, by, cluster.record.created, self.state.progress.failure)
+        cluster, requested_by = self.cluster, self._request.requested_by
+        cluster.log_request(self.name, requested_by, cluster.record.created, self.state.progress.failure)
         if self.state.delete:
             return
         outcome = await self._roll_back()

@@ -112,19 +112,21 @@ class Offers:
     async def offer_next_backup(self, failed: Offer) -> str:
         """Offer the next good backup after a failed restore, and return a message for the user.
 
-        An older backup loses more data, so the approval carries over only if the user had named no backup.
+        An older backup loses more data, so the user's consent (--yes) approves the new offer only if the user
+        had named no backup.
         """
         user_named_backup = failed.request.date is not None
         # A user who named a backup wants data that is at least that old.
         date = next(iter(failed.plan.fallbacks), failed.request.date) if user_named_backup else None
-        approved = failed.request.consented and not user_named_backup
-        request = failed.request.model_copy(update={"date": date, "consented": approved})
+        consented = failed.request.consented and not user_named_backup
+        request = failed.request.model_copy(update={"date": date, "consented": consented})
         try:
             offer = await self._plan(request, only_while_lost=failed.plan.only_while_lost)
         except FailureError as error:
             return describe_failure(error)
-        # This backup may refer to load balancers or volumes that the other did not.
-        if offer.plan.check_sharing(allowed=request.allow_shared_resources):
+        # Ask again if this backup would share load balancers or volumes with its running source cluster.
+        sharing_error = offer.plan.check_sharing(allowed=request.allow_shared_resources)
+        if sharing_error:
             offer = offer.model_copy(update={"request": request.model_copy(update={"consented": False})})
         self._publish(offer)
         if self.is_approved and failed.plan.point:
@@ -162,16 +164,18 @@ class Offers:
 
     async def _refresh(self, shown: Offer) -> Offer:
         """Plan a stale offer again. An approval covers only what was shown, so a changed plan is rejected."""
-        lost = shown.plan.only_while_lost
+        only_while_lost = shown.plan.only_while_lost
         try:
-            fresh = (await self.make_offer(shown.request, only_while_lost=lost, replaces=shown)).offer
+            response = await self.make_offer(shown.request, only_while_lost=only_while_lost, replaces=shown)
+            fresh = response.offer
         except ActivityError as error:
             if failure_type(error) in (PERMANENT, INVALID_INPUT):
                 raise unwrap(error) from error
-            # If the change has moved on, the shown plan may name the wrong package.
+            # If an upgrade or other change has progressed since the offer, the recovery may need another
+            # Kubernetes package than the shown plan names.
             if shown.change != self._change_position:
                 raise unwrap(error) from error
-            # A slow bucket must not block a recovery. Each stage checks what it needs.
+            # Use the shown plan: a slow bucket must not block a recovery. Each stage checks what it needs.
             self._require_still_offered(shown)
             return shown
         if fresh is None or not fresh.plan.is_equivalent_to(shown.plan):
@@ -191,8 +195,8 @@ class Offers:
             )
 
     def _is_quorum_lost(self) -> bool:
-        observed = self._state.reconcile.looked
-        return self._state.lost_since is not None or (observed is not None and not observed.quorum)
+        last_seen = self._state.reconcile.looked
+        return self._state.lost_since is not None or (last_seen is not None and not last_seen.quorum)
 
     async def _back_up_current_state(self) -> tuple[str, ...]:
         """Try to back up a surviving etcd member. Return a note for the user if that fails."""

@@ -110,12 +110,14 @@ def _find_wdrip_cordon(node: Json) -> Json:
 
 
 def lease_renewal(lease: Json) -> datetime | None:
-    """Return when the lease was last renewed."""
     return parse_time(lease.get("spec", {}).get("renewTime"))
 
 
 def is_crashing(starts: Iterable[datetime], lease_renewed: datetime | None) -> bool:
-    """True if a kubelet or its machine is in a restart loop. Lease and Events use the same clock."""
+    """True if a kubelet restarted often in a row, and has not yet run for longer than between those restarts.
+
+    `lease_renewed` stands for the current time, because it comes from the same clock as `starts`.
+    """
     last_starts = sorted(starts)[-CRASH_LOOP_STARTS:]
     if lease_renewed is None or len(last_starts) < CRASH_LOOP_STARTS:
         return False

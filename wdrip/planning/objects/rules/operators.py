@@ -44,6 +44,7 @@ class CustomResource(Rule):
         return ""
 
     def describe_copy_conflict(self, item: Json) -> str:
+        """Return a warning if the object has a finalizer and a key such as `external-name`; else empty."""
         fields = (*kinds.annotations_of(item), *nested(item, "spec"))
         if item["metadata"].get("finalizers") and any(map(_EXTERNAL_NAME.fullmatch, fields)):
             return "deleting the copy could delete the original's external resource"

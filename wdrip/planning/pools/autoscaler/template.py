@@ -108,14 +108,15 @@ def with_expected_gpus(
     """
 
     def adjust(node: NodeCapacity) -> NodeCapacity:
-        expected = gpus.get(node.name, 0)
-        if not expected or not node.ready or node.allocatable.get(GPU):
+        expected_gpus = gpus.get(node.name, 0)
+        if not expected_gpus or not node.ready or node.allocatable.get(GPU):
             return node
-        if not _may_still_report(node, now - (setup_times or {}).get(node.pool, timedelta())):
+        extra_time = (setup_times or {}).get(node.pool, timedelta())
+        if not _may_still_report(node, now - extra_time):
             return node
-        # Treat the Node as newly Ready, so that the autoscaler does not conclude that it helps no pod.
+        # Reset `ready_since`, or the autoscaler would conclude that the pending pods do not fit this Node.
         return node.model_copy(
-            update={"allocatable": {**node.allocatable, GPU: expected}, "ready_since": now}
+            update={"allocatable": {**node.allocatable, GPU: expected_gpus}, "ready_since": now}
         )
 
     return [adjust(node) for node in nodes]

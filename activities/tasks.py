@@ -224,7 +224,7 @@ class RecoverTask(_Task):
 
     @property
     def sizes(self) -> SizesTask:
-        """The task that writes the target cluster's sizes."""
+        """The task that writes the desired sizes to the target cluster's MasterSet and NodePools."""
         return SizesTask(cluster=self.cluster, in_place=self.plan.in_place, masters=self.plan.wanted_masters)
 
 

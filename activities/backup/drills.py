@@ -58,6 +58,7 @@ class Drills(ActivityGroup):
                 damage += f" (not understood, and left unchanged: {', '.join(index.not_understood)})"
         entry = _choose_backup(index, task)
         if activity.info().attempt == 1:
+            # This counts the drill as failed until `end_drill`, in case the worker dies.
             store.begin_drill(record.uid, clock.now())
         base = find_previous(index, entry) if record.config.backup.continuous else None
         with store.use(entry.date):
@@ -75,7 +76,7 @@ class Drills(ActivityGroup):
     def _add_delta_proof(
         self, record: ClusterRecord, base: BackupEntry, entry: BackupEntry, log: str
     ) -> BackupEntry:
-        """Check the deltas between the two snapshots, and store the result in the later one's entry."""
+        """Check that replaying the deltas on `base` gives the data of `entry`, and store the result there."""
         store = self._store(record)
         timeline = TimelineStore(self._clients.bucket(record.provider), entry.name, entry.cluster_uid)
         replay = partial(self._run_drill, record, base, hash_keys=True)
@@ -85,7 +86,7 @@ class Drills(ActivityGroup):
                 # Keep an earlier result that casts doubt on the deltas: only a match may replace it.
                 proof = entry.delta_proof
             update = {"delta_proof": proof}
-            # The entry may have got its second copy meanwhile.
+            # Read the entry again, because a copy to the second bucket may have updated it meanwhile.
             if current := store.entry(entry.date):
                 store.write_entry(current.model_copy(update=update))
         return entry.model_copy(update=update)

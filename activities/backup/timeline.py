@@ -26,13 +26,13 @@ _CHECK_SECONDS = 5
 
 
 def record_new_deltas(clients: Clients, record: ClusterRecord) -> None:
-    """Record the hashes of the deltas since the last backup, also after recording was turned off."""
+    """Store the hashes of the deltas since the last backup, even if continuous backup is now off."""
     _try_recording(_open(clients, record), _BACKUP_SECONDS)
 
 
 def has_mixed_deltas(clients: Clients, record: ClusterRecord) -> bool:
     """True if continuous backup is on and etcd is split, so that the deltas of both sides may be mixed."""
-    # A memory that this version cannot read must not make the backup fail.
+    # The backup must not fail just because this version cannot read the stored observations.
     with suppress(PermanentError):
         return bool(record.config.backup.continuous) and read_memory(clients, record.key).memory.split
     return False
@@ -41,11 +41,12 @@ def has_mixed_deltas(clients: Clients, record: ClusterRecord) -> bool:
 def read_timeline(clients: Clients, record: ClusterRecord, index: BackupIndex) -> Timeline:
     """Return the timeline for a health check; it is empty without continuous backup."""
     if not record.config.backup.continuous:
-        # The recorders stop only some seconds after the backup that turns them off.
+        # Hash any last deltas: the recorders upload for some seconds after they are turned off.
         _try_recording(_open(clients, record, index), _CHECK_SECONDS)
         return Timeline()
     store = _open(clients, record, index)
-    # With hours between backups, every check and `wdrip status` would otherwise list thousands of deltas.
+    # Collect the new deltas in a manifest now. If that waited hours for the next backup, every check and
+    # `wdrip status` would list thousands of them.
     if sum(len(found.deltas) for found in store.list_unrecorded()) >= MANIFEST_DELTAS:
         _try_recording(store, _CHECK_SECONDS)
     return store.load()
@@ -64,7 +65,7 @@ def digest_settings(bucket: Bucket, source: ClusterRecord, entry: BackupEntry) -
 
 
 def mark_bases(store: BackupStore, entries: Collection[BackupEntry], bases: Collection[str]) -> None:
-    """Set `base_only` on the entries whose date is in `bases`, and clear it on the others."""
+    """Mark the backups whose date is in `bases` as kept only for point-in-time recovery; unmark the rest."""
     for known in entries:
         is_outdated = known.base_only != (known.date in bases)
         # The entry is read again, because a drill or a copy may have changed it.
@@ -92,7 +93,7 @@ def _open(clients: Clients, record: ClusterRecord, index: BackupIndex | None = N
 
 def _try_recording(store: TimelineStore, seconds: float) -> None:
     """Record the hashes of new deltas. A failure is only logged, so that the caller can continue."""
-    # Only the snapshots of a continuous backup have a history.
+    # There are no deltas unless a snapshot was taken with continuous backup, which sets its `history`.
     if not any(entry.history for entry in store.index.entries):
         return
     try:

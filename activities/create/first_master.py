@@ -50,7 +50,7 @@ class Bootstrap(ActivityGroup):
     def init_control_plane(self, task: InitTask) -> str | None:
         """Run `kubeadm init` and wait for the API server. Returns None; 0.3.0 returned a string."""
         endpoint = names.endpoint_name(task.record.name)
-        # A master uses its own API server: a layer-4 backend may not reach its own balancer.
+        # A master uses its own API server, because a TCP load balancer may be unreachable from its backends.
         self._run(task, operations.set_endpoint_address(endpoint, task.machine.private_ip))
         self._run(task, operations.init_control_plane(kubeadm_yaml(task), task.machine.node_name))
         MachineSetup(self._clients, task).run_after_join()

@@ -106,6 +106,7 @@ def query_masters(
     several_leaders: list[bool] = []
 
     def query(machine: MachineState) -> tuple[EtcdMember, ...] | None:
+        """Return the members that this master reports, and collect the other facts of its answer."""
         result = query_machine(ecs, machine.instance_id, list_etcd_members(urls), QUERY_SECONDS)
         if result.answered:
             responding.append(machine.instance_id)
@@ -166,7 +167,8 @@ def compare_members(ecs: EcsClient, etcd: Membership) -> tuple[str, ...] | None:
     healthy = etcd.healthy_voters()
     operation = compare_etcd_data([member.client_url for _, member in healthy])
     for _ in range(2):
-        output = query_machine(ecs, healthy[0][0].instance_id, operation, QUERY_SECONDS).output
+        machine = healthy[0][0]
+        output = query_machine(ecs, machine.instance_id, operation, QUERY_SECONDS).output
         hashes = None if output is None else read_hashes(output)
         if hashes is None:
             return None
@@ -192,7 +194,6 @@ def _mark_lost_data(
 
 
 def read_membership(ecs: EcsClient, machines: Sequence[MachineState]) -> Membership:
-    """Read the members. Raises PermanentError if no master lists them."""
     members = read_members(ecs, machines)
     if members is None:
         raise PermanentError("etcd's member list cannot be read from any master; its quorum may be lost")
@@ -202,7 +203,6 @@ def read_membership(ecs: EcsClient, machines: Sequence[MachineState]) -> Members
 def run_on_voter(
     ecs: EcsClient, etcd: Membership, operation: NodeOperation, besides: Iterable[str] = ()
 ) -> str:
-    """Run the operation on a healthy voter. Raises PermanentError if there is none."""
     healthy = etcd.healthy_voters(besides)
     if not healthy:
         raise PermanentError("etcd has no healthy voter to run the command on")

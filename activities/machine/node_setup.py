@@ -76,7 +76,8 @@ class MachineSetup:
     @property
     def _limits(self) -> tuple[int, int]:
         """The timeouts in seconds for one command and for a whole phase."""
-        phase = RECOVERY_SECONDS if self.staged_secrets_key else MAX_PHASE_SECONDS
+        is_recovery = bool(self.staged_secrets_key)
+        phase = RECOVERY_SECONDS if is_recovery else MAX_PHASE_SECONDS
         return self.node.record.config.node_setup.timeout_seconds, phase
 
     @cached_property

@@ -45,7 +45,7 @@ class Recorders:
         """The credential that `run_with_credential` has delivered, if any."""
 
     def run_with_credential(self, run: Callable[[NodeOperation], str], snapshot: NodeOperation) -> str:
-        """Run the operation that takes a snapshot, with a new credential if possible. Return its output."""
+        """Take a snapshot and return the output. If possible, also deliver a new credential for uploads."""
         credential, facts = "", None
         if self._enabled:
             with self._logging_failure():
@@ -68,7 +68,7 @@ class Recorders:
             if self._delivered:
                 state.credential = self._delivered
             elif instance_id not in state.installed:
-                # After a recovery, all masters are new, and the credential is that of the previous history.
+                # Force a renewal: a new master may come from a recovery, which restores an old credential.
                 state.credential = None
             masters = self._masters | {instance_id}
             state.installed = {
@@ -81,7 +81,8 @@ class Recorders:
     def install(self, instance_id: str) -> None:
         """Install the service on a new master, so that it can take over before the next snapshot."""
         with self._logging_failure(), self._updating_state() as state:
-            # A master keeps its id when its system disk is replaced, and recording may be turned on later.
+            # A new system disk removes the service, but the master keeps its id. Forget the installation even
+            # while recording is off, because it may be turned on later.
             state.installed.pop(instance_id, None)
             if self._enabled:
                 self._install(state, [instance_id])

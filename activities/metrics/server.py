@@ -72,7 +72,8 @@ class ClusterCache:
         except RPCError as error:
             _log.warning("the clusters cannot be listed for the metrics: %s", error.message)
             return
-        # One list can miss a workflow that continues as new. A gap in its series would reset its alerts.
+        # Include the clusters of the previous list, because a list can miss a workflow that is continuing as
+        # new. A gap in the cluster's metrics would reset its alerts.
         self._clusters = [cluster for cluster in {**self._latest, **listed}.values() if cluster is not None]
         self._latest, self.listed_at = listed, self._clock()
 

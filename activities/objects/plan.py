@@ -113,7 +113,7 @@ class _PlanBuilder:
         volumes = {volume.name: volume for volume in backed_up}
         live = cluster.try_read(partial(self._observe, scan))
         if isinstance(live, str):
-            # A workload that is restored without its claims would start on empty volumes.
+            # The read failed. Stop, because a workload restored without its claims would get empty volumes.
             raise PermanentError(f"{live}; nothing was changed")
         if request.target_namespace in live.terminating_namespaces:
             raise terminating_error(request)
@@ -188,7 +188,7 @@ class _PlanBuilder:
                     yield ref, item_or_error
 
     def _list_autoscaled(self) -> set[tuple[str, Key]]:
-        """Return the workloads that HorizontalPodAutoscalers target; empty unless the restore overwrites."""
+        """Return the kind and key of each HorizontalPodAutoscaler's target; empty unless overwriting."""
         items = self._list(_AUTOSCALERS, self._request.target_namespace) if self._request.overwrite else ()
         targets = ((kinds.key_of(item)[0], item["spec"]["scaleTargetRef"]) for item in items)
         return {(target["kind"], (namespace, target["name"])) for namespace, target in targets}

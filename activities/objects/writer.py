@@ -32,7 +32,7 @@ CONTROLLER_SECONDS = 60.0
 """How long a write waits for a controller that must act first. This is longer than a leader election."""
 
 _PAUSE_SECONDS = 0.3
-_MIN_TRIES = 3
+_TRANSIENT_TRIES = 3
 
 Result = TypeVar("Result")
 
@@ -84,7 +84,7 @@ class ObjectWriter:
         return result.model_copy(update={"message": "; ".join(filter(None, (result.message, *notes)))})
 
     def _create(self, step: RestoreStep) -> Json:
-        """Create the object and return it. An object from an earlier attempt counts as restored."""
+        """Create the object and return it. If an earlier attempt has created it, return the live object."""
         if step.binding and self._api.read(step.path) is None:
             self._reserve_volume(step, step.binding)
         if step.account:
@@ -99,7 +99,7 @@ class ObjectWriter:
                 raise
         if kinds.is_terminating(live):
             raise _NotRestoredError(Outcome.REFUSED, TERMINATING)
-        # Kubernetes creates this ServiceAccount in every new namespace, so it is not a user's object.
+        # Kubernetes creates the ServiceAccount `default` in every new namespace, so it is safe to overwrite.
         if is_plain_default_account(step.resource, live):
             return self._api.replace(step.path, build_replacement(step.resource, step.content, live))
         if not _is_restored(step, live):
@@ -117,9 +117,9 @@ class ObjectWriter:
             raise _NotRestoredError(Outcome.SKIPPED, f"its ServiceAccount {step.account} does not exist")
 
     def _complete_spec(self, step: RestoreStep) -> None:
-        """Replace the temporary `first_spec` with the real spec once the controller has observed it.
+        """Write a StatefulSet's real spec, once its controller has observed the temporary `first_spec`.
 
-        Nothing is written if an earlier attempt has already replaced the spec.
+        That spec has zero replicas. If the live object has more, an earlier attempt has already replaced it.
         """
         live = self._await(step.path, lambda item: item["spec"]["replicas"] or kinds.is_observed(item))
         if live is None:
@@ -144,15 +144,16 @@ class ObjectWriter:
 
     def _restore_status(self, step: RestoreStep, created: Json) -> list[str]:
         """Write the status subresource. Return notes for the user if it was written late or not at all."""
-        writers = _list_status_writers(created)
-        if not step.status or FIELD_MANAGER in writers:
+        status_writers = _list_status_writers(created)
+        if not step.status or FIELD_MANAGER in status_writers:
             return []
         if (managers := kinds.managers_of(created)) and FIELD_MANAGER not in managers:
             return ["its status was not restored, because it was created after the plan was made"]
         write = partial(self._api.merge, f"{step.path}/status")
         patch = {"status": step.status}
-        if not writers:
-            # The resourceVersion makes this write fail if an operator has already changed the object.
+        if not status_writers:
+            # Try to write before the object's operator acts. If it has, the resourceVersion makes this fail,
+            # and the status is written below, with a warning.
             with suppress(RejectedError):
                 write(patch | {"metadata": kinds.pick(created["metadata"], "resourceVersion")})
                 return []
@@ -210,8 +211,9 @@ class ObjectWriter:
         volume = Volume.of(manifest)
         if problem := describe_unavailable(volume, binding.storage, binding.old_claim, claim):
             raise _NotRestoredError(Outcome.REFUSED, f"{problem}; this changed after the plan was made")
-        # If the claim exists by now, the volume may already be bound to it.
-        if (volume.was_bound or volume.claim != claim) and self._api.read(step.path) is None:
+        is_reserved = not volume.was_bound and volume.claim == claim
+        # Check again that the claim is missing: if it exists by now, the volume may already be bound to it.
+        if not is_reserved and self._api.read(step.path) is None:
             self._api.merge(binding.path, reserve(manifest, claim))
 
     def _link(self, step: RestoreStep) -> list[str]:
@@ -226,7 +228,7 @@ class ObjectWriter:
         return notes
 
     def _await_established(self, step: RestoreStep) -> None:
-        """Wait for a CRD to be Established. After a timeout, the server rejects its custom resources."""
+        """Wait for a CRD to be Established. A timeout is ignored, but its objects may then be rejected."""
         while time.monotonic() < self._settle_deadline:
             crd = self._cluster.try_read(partial(self._api.read, step.path))
             conditions = (crd.get("status") or {}).get("conditions") if isinstance(crd, dict) else ()
@@ -247,7 +249,7 @@ class ObjectWriter:
                 # Treat any other error like an internal server error.
                 rejected = error if isinstance(error, RejectedError) else RejectedError(500, "", str(error))
                 is_transient = rejected.status >= 500 or rejected.status in (409, 429)
-                may_retry = is_transient and tries < _MIN_TRIES and not find_refusal(rejected.message)
+                may_retry = is_transient and tries < _TRANSIENT_TRIES and not find_refusal(rejected.message)
                 awaits_dependency = (
                     _is_dependency_pending(rejected) and time.monotonic() < self._settle_deadline
                 )

@@ -50,7 +50,8 @@ class RecoveryIdentity(ActivityGroup):
         bundle = with_current_setups(self._clients, record, bundle)
         if not task.plan.in_place:
             bundle = replace(bundle, kubeadm_token=new_token())
-        # The target cluster still runs its own package, so it needs its own trusted package hashes.
+        # The target cluster still runs its own package, so it needs its own trusted package hashes. If they
+        # are lost (None), trust the backup's hashes only if the backup is of this cluster.
         pinned = read_pinned_hashes(self._clients, record)
         if pinned is not None or not task.plan.in_place:
             bundle = replace(bundle, packages=pinned or ())
@@ -75,9 +76,9 @@ class RecoveryIdentity(ActivityGroup):
             previous = bucket.get(active_path)
             if previous is not None:
                 bucket.create(names.previous_secrets_key(name, attempt_id), previous)
-            bucket.put(
-                active_path, encrypt_object(decrypt_object(encrypted, key, staged_path), key, active_path)
-            )
+            # The ciphertext is bound to its path, so it cannot simply be copied.
+            plaintext = decrypt_object(encrypted, key, staged_path)
+            bucket.put(active_path, encrypt_object(plaintext, key, active_path))
 
     @activity.defn(name="forget_former", no_thread_cancel_exception=True)
     def delete_previous_secrets(self, task: RetireTask) -> None:

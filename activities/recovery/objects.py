@@ -64,9 +64,10 @@ class RecoveryAddons(ActivityGroup):
             package = next((entry for entry in packages if entry.name == source.package), None)
         if package is None:
             return [{PROXY: (source.actual or source.asked).kubernetes}]
+        all_versions = [entry.versions for entry in (package, source.worker_software) if entry]
         return [
             {PROXY: versions.kubernetes} | ({DNS: versions.coredns} if versions.coredns else {})
-            for versions in (entry.versions for entry in (package, source.worker_software) if entry)
+            for versions in all_versions
         ]
 
 
@@ -79,6 +80,7 @@ class RecoverySizes(ActivityGroup):
         machines = self._count_workers(record)
         with fail_on_refusal(), cluster_api(self._clients, record) as api:
             # If a CRD was terminating at the backup, wait until it is gone, or it would delete new objects.
+            # To unblock that, `await_crds` removes wdrip's finalizer from the NodePools in `releasable`.
             releasable = stored.with_terminating(_list_backup_only_pools(api, stored)) if stored else None
             await_crds(api, releasable)
             _update_crds(api)
@@ -101,7 +103,8 @@ class RecoverySizes(ActivityGroup):
 def _update_crds(api: ClusterApi) -> None:
     """Update the CRDs, but tolerate a rejection by admission if the restored CRDs work.
 
-    No machine is added until the sizes are written, and the rejecting webhook may be waiting for one.
+    Failing could deadlock: the rejecting webhook may need a new machine, and none is added until
+    `write_sizes` has succeeded.
     """
     try:
         install_crds(api)

@@ -49,14 +49,14 @@ class OldMachines(ActivityGroup):
         Raises QuorumBackError if a lost quorum was the only reason and it has returned before the first
         machine is retired, TakenOverError if another workflow now manages the cluster.
         """
-        # The next stages need the bucket, so stop nothing while it is unreachable.
+        # This read fails if the bucket is unreachable. The next stages need it, so nothing may stop then.
         read_record(self._clients, task.record.key.any_copy, fresh=True)
         ecs, record = self._clients.ecs(task.record.provider), task.record
         others = _list_other_machines(ecs, task)
         old = [machine for machine in others if not task.plan.in_place or _is_replaced(machine)]
         old = [machine for machine in old if not (task.automatic and _is_held(machine))]
         ids = [machine.instance_id for machine in old]
-        # The previous stage checked this too, but the Temporal worker may have been down since.
+        # Check the quorum again: the Temporal worker may have been down since the previous stage did.
         if task.plan.only_while_lost and not any(_is_retired_by(machine, task.attempt_id) for machine in old):
             _require_quorum_lost(self._clients, record)
         if not ids:
@@ -109,13 +109,13 @@ class OldMachines(ActivityGroup):
             return
         with cluster_api(self._clients, record) as api:
             old = [
-                # A missing Node counts as deleted by a user, unless the backup never had it.
+                # Assume that a user deleted a missing Node, unless the machine joined after the backup.
                 hold_if_needed(ecs, api, machine, user_requested=not _is_newer_than_backup(api, machine))
                 for machine in find_retired(ecs, record, task.instance_ids)
             ]
             deletable = [machine for machine in old if not why_still_held(machine)]
             delete_retired(ecs, record, tuple(machine.instance_id for machine in deletable))
-            # Leftover Nodes would look like lost masters. If this fails, healing deletes them.
+            # Delete their Nodes, which would look like lost masters. If this fails, healing deletes them.
             with suppress(WdripError):
                 for machine in deletable:
                     api.delete_node(machine.node_name)
@@ -132,7 +132,7 @@ def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
 
 
 def _tag_former_roles(ecs: EcsClient, old: list[Instance], attempt_id: str) -> None:
-    """Save each machine's role in a tag, from which a rollback restores it."""
+    """Save each machine's role in a tag for a rollback, unless a recovery has given it that role."""
     taggable = [machine for machine in old if not _lacks_tag_room(machine)]
     roles = {machine.instance_id: machine.tags.get(names.TAG_ROLE, "") for machine in taggable}
     for role in sorted(set(roles.values()) - {names.ROLE_COMING, names.ROLE_RETIRED}):
@@ -141,8 +141,6 @@ def _tag_former_roles(ecs: EcsClient, old: list[Instance], attempt_id: str) -> N
 
 
 def _stop_machines(ecs: EcsClient, record: ClusterRecord, ids: list[str]) -> None:
-    """Stop the machines, and wait until all are stopped."""
-
     def stop_remaining() -> bool | Pending:
         instances = ecs.instances(ids=ids, tags=cluster_tags(record))
         remaining = [machine for machine in instances if machine.status != "Stopped"]

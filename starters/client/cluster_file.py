@@ -95,7 +95,6 @@ def _read_standard_input() -> Source:
 
 
 def _read_referenced_file(field: str, name: str, folder: Path, limits: Limits) -> Source:
-    """Read the file that a configuration field names, relative to `folder`."""
     path = folder / name
     if not exists(path):
         # A path that was typed on Windows has backslashes.

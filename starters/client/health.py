@@ -220,7 +220,6 @@ def _describe_scaling(facts: Facts) -> list[str]:
 
 
 def _describe_operation(progress: Progress | None) -> str:
-    """Return the titles of the running steps."""
     running = [step.title for step in progress.steps if step.status is StepStatus.RUNNING] if progress else []
     return ", ".join(running)
 
@@ -240,7 +239,6 @@ def _desired_masters(facts: Facts) -> int | None:
 
 
 def _build_masters(facts: Facts, seen: LastSeen) -> list[MasterStatus]:
-    """Return the status of each master, with its etcd member."""
     record = facts.record
     members = {member.name: member for member in facts.memory.last_members if member.name}
     specs, masters = DesiredSpecs.of(record), []

@@ -90,7 +90,7 @@ class ObjectsRun(Generic[Result]):
 
     def result(self) -> Result:
         """Return the workflow's result. Until it ends, log what it is waiting for."""
-        return self._wait(self.started.wait(lambda: self._poll(lambda _: None)))
+        return self._wait(self.started.wait(lambda: self._poll(find=lambda _: None)))
 
     def await_plan(self: "ObjectsRun[RestoreResult]") -> RestorePlan:
         """Wait for the restore plan. A rejected plan is returned too, so that the user can see it."""
@@ -102,6 +102,7 @@ class ObjectsRun(Generic[Result]):
             if error.field == "worker":
                 # A worker that is too old for the workflow cannot answer its query either.
                 raise
+            # The workflow has failed. If it rejected its own plan, a query still returns that plan.
             plan = self._wait(self._query()).plan
             if plan is None:
                 raise

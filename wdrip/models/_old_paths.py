@@ -166,7 +166,7 @@ class _Finder:
         """Let Python create an ordinary empty module."""
 
     def exec_module(self, module: ModuleType) -> None:
-        """Fill the module with today's names and the old ones."""
+        """Fill a module at an old import path with the moved module's names, and aliases of renamed ones."""
         moved, namespace = _MODULES[module.__name__.rpartition(".")[2]], vars(module)
         current = _import(moved.module)
         public = getattr(current, "__all__", [name for name in vars(current) if not name.startswith("_")])
@@ -174,6 +174,7 @@ class _Finder:
         for old, new in moved.names.items():
             path, _, name = new.rpartition(".")
             namespace[old] = getattr(_import(path) if path else current, name)
+        # These string constants have become members of the enum `Reason`.
         for name in moved.reasons:
             namespace["Reason"] = _import("wdrip.models.api.conditions").Reason
             namespace[name] = namespace["Reason"][name].value

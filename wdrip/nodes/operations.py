@@ -89,7 +89,7 @@ def until_binaries_installed(install: NodeOperation) -> NodeOperation:
 
 
 def install_addon(url: str, sha256: str, image: str) -> NodeOperation:
-    """Import an optional add-on's `image` from its package. Needs `install_package`, and fails as it does."""
+    """Import an optional add-on's `image`. Runs after `install_package`, and fails with the same errors."""
     name = image.rpartition("/")[2].partition(":")[0]
     parameters = {"SHA256": sha256, "IMAGE": image}
     # One operation name per add-on, so that each success is cached separately.
@@ -237,7 +237,7 @@ def restart_services() -> NodeOperation:
 def renew_certificates() -> NodeOperation:
     """On a master: renew kubeadm's certificates, restart the components, and wait for the API server.
 
-    Restarts nothing if `lacks_kubelet_certificate`. Fails with NOT_IN_TIME.
+    Restarts nothing if the kubelet's certificate has expired. Fails with NOT_IN_TIME.
     """
     parts = ("containers", "kubelet-certificate")
     return render("renew-certificates", {}, parts=parts, caches_success=False)
@@ -259,6 +259,7 @@ def leave_cluster() -> NodeOperation:
 def _join(
     name: str, kubeadm_yaml: str, node_name: str, endpoint_name: str, endpoint_address: str, ip: str
 ) -> NodeOperation:
+    """Render `kubeadm join`. `ip` is a joining master's own address, and empty for a worker node."""
     return render(
         name,
         {

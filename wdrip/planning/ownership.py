@@ -21,7 +21,7 @@ def choose_epoch(
         return epoch + 1
     if owner.run == run:
         return owner.epoch
-    # After the loss of its database, Temporal has a new namespace at the old address.
+    # The same Temporal address counts as the same installation: a lost database changes the namespace id.
     if not take_over and not has_address(owner, installation):
         require_installation(name, owner, installation)
     return max(epoch, owner.epoch) + 1

@@ -22,7 +22,8 @@ def signed_kubeconfig(
     cluster: str, server: str, bundle: SecretsBundle, user_info: KubeconfigUser
 ) -> dict[str, Any]:
     """Return a kubeconfig with a new certificate. `server` is a URL such as `https://47.96.27.46:6443`."""
-    user = f"{cluster}-admin" if user_info.user == KubeconfigUser.user else f"{cluster}-{user_info.user}"
+    is_default_user = user_info.user == KubeconfigUser.user
+    user = f"{cluster}-admin" if is_default_user else f"{cluster}-{user_info.user}"
     pair = pki.issue_client(bundle.cluster_ca, user_info.user, user_info.groups, user_info.lifetime)
     return {
         "apiVersion": "v1",
@@ -121,7 +122,7 @@ def _merge_into(existing: Source, kubeconfig: dict[str, Any]) -> bytes:
     merged = merge_kubeconfig(existing.text, kubeconfig)
     with suppress(NotEditableError):
         return rewrite(existing, merged, read_as_kubectl)
-    # An entry that is replaced has an anchor. Like kubectl, rewrite the whole file.
+    # Editing the text would change other values, e.g. through a YAML anchor. Like kubectl, drop the comments.
     return to_yaml(merged).encode()
 
 

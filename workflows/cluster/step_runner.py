@@ -80,7 +80,10 @@ class StepRunner:
         """How often in a row each step has stalled, by `Act.key`."""
 
     async def run(self, step: Act, decided_by: Pass, sizes_failure: str) -> None:
-        """Run the step and watch the cluster in parallel. sizes_failure: see `PassTask.unwritten`."""
+        """Run the step and watch the cluster in parallel.
+
+        sizes_failure: why the MasterSet and NodePools still have the sizes from a backup, if they do.
+        """
         self._cluster.state.begin(RECONCILE)
         if step.step in (StepKind.FINISH_STAGE, StepKind.STOP_CHANGE):
             # These steps only change the record, so they have no activity.
@@ -91,6 +94,7 @@ class StepRunner:
         info = steps.describe_step(step, decided_by.step_seconds, workflow.uuid4().hex[:12])
         attempts = tuple(self._state.attempts)
         if decided_by.memory_version is not None:
+            # The pass has saved all attempts in the bucket, so the watch needs only the latest ones.
             attempts = latest_attempts(attempts, _MAX_WATCH_ATTEMPTS)
         jobs = [
             self._watch(step, info, task, attempts, sizes_failure),
@@ -112,11 +116,13 @@ class StepRunner:
             attempts = await self._attempt(step, info, task)
         except Preempted as error:
             # No attempt is recorded, so a later pass can decide on the step again.
-            state.last_step, state.repeated, state.quiet = "", 0, 0
+            state.last_step, state.repeated = "", 0
+            state.quiet = 0  # Reset the backoff between passes.
             failure, notify = f"{PREEMPTED}{error}", False
         else:
             state.remember_attempts(attempts, workflow.now())
-            state.last_step, state.repeated, state.quiet = step.key, state.repeated + 1, 0
+            state.last_step, state.repeated = step.key, state.repeated + 1
+            state.quiet = 0
             failure = _describe_step_failure(step, attempts)
             if step.step is StepKind.BACK_UP:
                 on_new_backup(self._cluster)
@@ -129,13 +135,15 @@ class StepRunner:
 
     async def _run_step(self, step: Act, info: steps.DecidedStep) -> StepResult:
         if step.step is StepKind.RUN_STAGE:
+            # If the stage has a new allow-list for the API server, a child workflow applies that first.
             await changes.change_allow_list(self._cluster)
         return await steps.run_step(self._cluster.record, step, info)
 
     async def _attempt(self, step: Act, info: steps.DecidedStep, task: _StepTask) -> tuple[Attempt, ...]:
         """Run the step and return its attempts. A failure of the activity becomes failed attempts."""
         started = workflow.now()
-        # Count consecutive stalls: the count is removed here, and put back only if this try stalls too.
+        # A step stalls if failed tries delay it until its decision is too old. Only stalls in a row count, so
+        # the count is removed here, and put back if the step stalls again.
         stalls = self._stalls.pop(step.key, 0) + 1
         try:
             async with self._cluster.tracker.step(info) as shown:

@@ -108,7 +108,7 @@ class Cluster:
         record, settings = self._cluster.record, request.settings
         self._state.record = record.model_copy(update={"config": settings.apply_to(record.config)})
         self._state.record_unsaved = True
-        # Make the check of the backups due, which applies a new policy to their schedule.
+        # Force another check of the backups, because that check applies a new policy to their schedule.
         self._state.reconcile.backups_seen = None
         why = describe_requester(request.requested_by)
         self._cluster.log_operation(
@@ -232,7 +232,7 @@ class Cluster:
 
     @workflow.query(description="The latest operations on the cluster, oldest first")
     def operations(self) -> Operations:
-        """Return the operations without `by`, because the command of 0.3.0 rejects unknown fields."""
+        """Return the operations without `by`, because the CLI of wdrip 0.3.0 rejects unknown fields."""
         operations = [done.model_copy(update={"by": ""}) for done in self._state.reconcile.operations]
         return Operations(operations=operations, **dict(self._cluster.ref))
 
@@ -242,7 +242,7 @@ class Cluster:
 
     @workflow.query(description="The steps of the current operation, and what it is waiting for")
     def progress(self) -> Progress:
-        """Return the progress without `pause` and `change`, which the command of 0.3.0 would reject."""
+        """Return the progress without `pause` and `change`, which the CLI of wdrip 0.3.0 would reject."""
         progress = self._state.progress.model_copy(update=dict(self._cluster.ref))
         if self._delete.is_waiting or (self._recover.is_queued and not self._delete.is_queued):
             # The queued operation has not begun. Of the earlier steps, show only those that it waits for.
@@ -303,7 +303,7 @@ class Cluster:
                 return await ownership.release(self._cluster)
             if not self._cluster.is_running:
                 await workflow.wait_condition(self._has_work)
-            # Operations come before a new run: another version may not understand what was accepted.
+            # Run queued operations before continuing as new: the next run's version may not understand them.
             if queued := self._queued():
                 work = queued[0].run()
                 result = await (self._run_interruptible(work) if queued[0].interruptible else work)
@@ -324,7 +324,7 @@ class Cluster:
         return bool(self._queued()) or _is_new_run_due(self._cluster)
 
     async def _run_interruptible(self, work: Coroutine[Any, Any, str | None]) -> str | None:
-        """Run `work` as the task that a delete cancels."""
+        """Return the result of `work`, or None if a request to delete the cluster cancels it."""
         task = self._cluster.run.interruptible_task = asyncio.create_task(work)
         result = None
         try:

@@ -64,6 +64,5 @@ def invalid_request(field: str, problem: str, remedy: str) -> ApplicationError:
 
 
 def reject_if(error: InvalidInput | None) -> None:
-    """Reject the request if a check returned an error."""
     if error is not None:
         raise invalid_request(error.field, error.problem, error.remedy)

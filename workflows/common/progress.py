@@ -75,7 +75,6 @@ class ProgressTracker:
         return self.running_step or next((info for info in matches if info.name in running), None)
 
     def set_steps(self, steps: Sequence[StepInfo]) -> None:
-        """Replace the list of steps with these, all pending."""
         self._planned = steps
         self.progress.steps = [info.as_pending() for info in steps]
         self.show()
@@ -109,7 +108,6 @@ class ProgressTracker:
             return await run_activity(method, argument, summary or info.title, info.deadline)
 
     def skip_pending(self) -> None:
-        """Mark the steps that have not started as skipped."""
         for step in self.progress.steps:
             if step.status is StepStatus.PENDING:
                 step.status = StepStatus.SKIPPED
@@ -117,13 +115,12 @@ class ProgressTracker:
         self.show()
 
     def trim_steps(self, count: int) -> None:
-        """Drop all but the last `count` steps."""
         self.progress.steps = self.progress.steps[-count:]
         self.show()
 
     def show_wait(self, waiting_for: str, until: datetime | None, then: str) -> None:
         """Show a wait between steps. Without `until`, it lasts until something changes."""
-        # A wait for the same thing keeps its start time.
+        # `_wait` begins with (waiting_for, since). A wait for the same thing keeps its start time.
         since = self._wait[1] if self._wait and self._wait[0] == waiting_for else workflow.now()
         self._wait = (waiting_for, since, until, then)
         self.show()
@@ -172,7 +169,7 @@ class ProgressTracker:
 
 
 def show_text(message: str) -> None:
-    """Set the current details to one message."""
+    """Show the message as the workflow's current details in Temporal's UI."""
     workflow.set_current_details(_escape(message))
 
 

@@ -157,7 +157,7 @@ def _cluster_exists(report: Report) -> bool:
 
 
 def _check_references(report: Report, candidate: Candidate) -> Finding:
-    """Check the keys and groups. An existing cluster can use groups of the VPC that wdrip created for it."""
+    """Check the configured cloud keys and groups. An existing cluster's security groups are in its VPC."""
     needs_vpc = candidate.config.iaas.security_group_ids and _cluster_exists(report)
     record = find_record(candidate.bucket, candidate.config.clusterid) if needs_vpc else None
     return check_references(candidate, record.vpc_id if record else "")

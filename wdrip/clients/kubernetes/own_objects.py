@@ -38,7 +38,6 @@ class OwnObjectsApi(ObjectsApi):
         self._call("POST", path, f"create {describe_object(manifest)}", manifest, seconds=WEBHOOK_SECONDS)
 
     def delete(self, manifest: Json) -> None:
-        """Delete the object if it exists."""
         with suppress(NotFoundError):
             self._send(
                 "DELETE", _path(manifest), f"delete {describe_object(manifest)}", seconds=WEBHOOK_SECONDS

@@ -118,13 +118,14 @@ def find_refusal(text: str) -> Refusal | None:
     # Remove the remedy that `Refusal.describe` may have appended.
     message = found["message"].partition(f"; {_REMEDIES[kind].format(name=name)}")[0]
     if unreachable:
+        # Shorten `failed to call webhook: Post "https://HOST/…": ` to `HOST: `.
         message = _CALL.sub(lambda call: f"{call['host']}: " if call["host"] else "", message, count=1)
     return Refusal(kind, name, message, unreachable)
 
 
 def describe_failure(prefix: str, text: str) -> str:
     """Join `prefix` and `text`. Shorten a denial's message, so that its rule and remedy fit into a `Text`."""
-    refusal, log = find_refusal(text), REFERENCE.search(text)
+    refusal, log_reference = find_refusal(text), REFERENCE.search(text)
     if refusal is None:
         return f"{prefix}{text}"
-    return refusal.describe(prefix) + (log[0] if log else "")
+    return refusal.describe(prefix) + (log_reference[0] if log_reference else "")

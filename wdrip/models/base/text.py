@@ -24,7 +24,7 @@ _TAIL_LENGTH = 190
 def truncate(text: str) -> str:
     """Replace the middle of a text that is too long with a note of its original length.
 
-    The first reference to a log and the script's reason before it are never cut, whatever surrounds them.
+    If the text refers to a stored log, that reference and the script output quoted before it are kept.
     """
     if len(text) <= MAX_TEXT_LENGTH:
         return text
@@ -35,12 +35,13 @@ def truncate(text: str) -> str:
 
 
 def _truncate_around(text: str, start: int, end: int) -> str:
-    """Shorten the text to MAX_FAILURE_BYTES, keeping `text[start:end]` and the quote just before it."""
+    """Shorten the text to MAX_FAILURE_BYTES, keeping `text[start:end]` and the QUOTE_BYTES before it."""
     if _size(text) <= MAX_FAILURE_BYTES:
         return text
     quote = _encode(text[:start])[-QUOTE_BYTES:].decode(errors="ignore")
     before, preserved, after = text[: start - len(quote)], quote + text[start:end], text[end:]
     room = MAX_FAILURE_BYTES - _size(preserved)
+    # Each side gets half of the room, plus whatever the other side does not need.
     before = truncate_bytes(before, max(room // 2, room - _size(after)))
     return before + preserved + truncate_bytes(after, room - _size(before))
 

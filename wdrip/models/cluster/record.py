@@ -79,7 +79,6 @@ class Versions(Stored):
 
     @classmethod
     def of_config(cls, config: ClusterConfig) -> "Versions":
-        """Return the versions as written in the configuration."""
         runtime = f"{config.runtime.name} {config.runtime.version}"
         return cls(kubernetes=config.kubernetes.version, etcd=config.etcd.version, runtime=runtime)
 
@@ -178,7 +177,7 @@ class ClusterRecord(Stored):
         )
 
     def with_template(self, template: Template | None) -> "ClusterRecord":
-        """Return the record with the template applied and the derived fields updated. Settings are kept."""
+        """Return the record with the template applied, except the config fields in SETTING_FIELDS."""
         if template is None:
             return self
         update: dict[str, object] = {"asked": self._requested_versions(template)}

@@ -28,7 +28,6 @@ class Settings(BaseModel):
     """Replaces all windows; an empty list removes them."""
 
     def apply_to(self, config: ClusterConfig) -> ClusterConfig:
-        """Return the configuration with these settings."""
         changes = {name: value for name, value in self if value is not None}
         if policy := self.backup:
             continuous = config.backup.continuous if policy.continuous is None else policy.continuous

@@ -96,7 +96,6 @@ class MaintenanceWindow(StoredDocument):
 
     @property
     def length(self) -> timedelta:
-        """`duration`, parsed; zero if it is malformed."""
         try:
             return parse_duration(self.duration)
         except ValueError:
@@ -114,7 +113,7 @@ def _check_schedule(schedule: str) -> str:
     """Return the schedule's problem, or an empty string. Cached, because every reconcile pass checks it."""
     try:
         cron = Cron(schedule)
-        # From the last second of a year, the next occurrence must fall into the year that follows.
+        # Check that it matches in each of these non-leap years, searching from New Year's Eve before it.
         eves = [datetime(year - 1, 12, 31, 23, 59, 59, tzinfo=UTC) for year in _COMMON_YEARS]
         yearly = all(cron.first_after(eve).year == eve.year + 1 for eve in eves)
     except ValueError as error:

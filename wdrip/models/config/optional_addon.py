@@ -27,7 +27,7 @@ class OptionalAddon:
 
     @property
     def image(self) -> str:
-        """Complete name of its image. No registry has it, so it is the same on every cluster."""
+        """The full name of its image, which comes from a package and not from the cluster's registry."""
         return f"{names.NEUTRAL_REPOSITORY}/{self.name}:v{self.version}"
 
 

@@ -26,7 +26,6 @@ class Addon(_Model):
 
     @property
     def title(self) -> str:
-        """For example `DaemonSet kube-proxy`."""
         return f"{self.kind} {self.name}"
 
 

@@ -221,6 +221,7 @@ def join_removal_notes(notes: Iterable[str]) -> str:
     if len(joined) <= MAX_TEXT_LENGTH:
         return joined
     before, heading, volumes = joined.partition(DELETED_VOLUMES)
+    # Keep only the first heading, and shorten each `VOLUME (claim NAME)` to `claim NAME`.
     return before + heading + re.sub(r"\S+ \((claim \S+)\)", r"\1", volumes.replace(DELETED_VOLUMES, ""))
 
 

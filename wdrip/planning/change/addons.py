@@ -104,7 +104,7 @@ def plan_rollout_without(
     """Plan a DaemonSet's rollout without the `held` Nodes: return (updated pods, progress, pod to evict).
 
     The pod on a held Node never becomes Ready and uses up `maxUnavailable`, which stalls the controller. So
-    wdrip evicts the other pods one at a time. generation: see TEMPLATE_GENERATION.
+    wdrip evicts the other pods one at a time. `generation` is that of the DaemonSet's current pod template.
     """
     (daemon_set,), pods = exclude_nodes([daemon_set], pods, held)
     live_pods = [pod for pod in pods if selects(daemon_set.selector, pod.labels) and not pod.deleting]
@@ -128,9 +128,10 @@ def list_other_image_sources(record: ClusterRecord) -> list[PackageEntry]:
     """Return the packages, other than the masters', whose add-on images a new machine also needs."""
     packages = list_trailing_packages(record)
     if not packages and record.change is not None and record.change.is_active:
-        # The other machines already have the next version's images, although no master runs it yet.
+        # If the change has begun to load the next version's images onto the machines, a new one needs them.
         begun = record.change.stages[: record.change.index + 1]
         loaded = [stage.package for stage in begun if stage.kind is StageKind.LOAD_IMAGES and stage.package]
         packages = loaded[-1:]
     master_tags = addon_tags(record.software) if record.software else None
-    return list({package.key: package for package in packages if addon_tags(package) != master_tags}.values())
+    distinct = {package.key: package for package in packages if addon_tags(package) != master_tags}
+    return list(distinct.values())

@@ -167,7 +167,8 @@ def _update_first_seen(
         *_find_symptoms(marked, frozenset(joined)),
         *_gone_symptoms(memory, observation, machines, joined),
     ]
-    # The digest changes with every renewal, so record it only while stale data could mislead a planner.
+    # A digest of the leases that stops changing shows that the API server's data is stale. Normally it
+    # changes with every renewal, so record it only while a planner may have something to act on.
     if current or _has_machine_without_node(observation):
         current += digest
     return with_times(current)
@@ -195,7 +196,7 @@ def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
     masters = list_masters(observation)
     if len(masters) <= desired:
         return desired
-    # Without a stored value, estimate it: a planned replacement explains at most one extra serving master.
+    # If no value is stored, count the serving masters, less one that may be a planned replacement.
     serving = sum(bool(master.is_backend and master.node and master.node.is_ready) for master in masters)
     return max(memory.masters_scaled_from or serving - 1, desired)
 
@@ -205,8 +206,10 @@ def _update_masters_reached(memory: Memory, observation: ClusterObservation) -> 
     if observation.master_set is None:
         return memory.masters_reached
     desired = observation.master_set.replicas
-    # A recovery resets the memory, and all the masters that it brings back replace lost ones.
-    return min(desired, max(memory.masters_reached or desired, len(observation.backends or ())))
+    # A recovery resets the count to 0. The masters that are then missing were lost, so they count as reached.
+    reached_before = memory.masters_reached or desired
+    serving_now = len(observation.backends or ())
+    return min(desired, max(reached_before, serving_now))
 
 
 def _update_failed_rejoins(memory: Memory, machines: Mapping[str, KnownMachine]) -> tuple[str, ...]:
@@ -230,7 +233,7 @@ def _update_lost_nodes(memory: Memory, observation: ClusterObservation) -> tuple
 def _members_read(memory: Memory, observation: ClusterObservation) -> datetime | None:
     """Return when etcd's members were last read from the masters; None forces another read."""
     if observation.split:
-        # The API servers of both etcd clusters are ready, and would confirm the last known members.
+        # Between reads, ready API servers count as proof of a healthy etcd, which would hide the split.
         return None
     return observation.at if observation.members and observation.members_read else memory.members_read
 
@@ -266,12 +269,12 @@ def retain_workers(memory: Memory) -> Memory:
     Worker nodes keep running while etcd is restored, so they still count as joined even if the backup lacks
     their Nodes.
     """
-    newest = max((known.seen for known in memory.machines.values()), default=None)
+    last_observed = max((known.seen for known in memory.machines.values()), default=None)
     workers = {
         instance: known
         for instance, known in memory.machines.items()
         if known.role == names.ROLE_WORKER
-        and known.seen == newest
+        and known.seen == last_observed
         and not was_removed_by_wdrip(memory, instance)
     }
     joined = tuple(id_ for id_ in memory.joined if id_ in workers)

@@ -44,8 +44,8 @@ def plan_crds(plane: ControlPlane, stored: StoredObjects | None) -> Act | Wait |
 def describe_crd_problem(plane: ControlPlane, pool: NodePoolState | None = None) -> str:
     """Describe a CRD problem that makes the NodePools unreliable; empty if there is none.
 
-    If `pool` is being deleted, that counts as a user's request only if the CRD is established and was created
-    before the deletion.
+    Deleting the CRD also deletes every NodePool. So if `pool` is terminating, it is also a problem if the CRD
+    cannot be read, or was created after the pool's deletion: the user may not have deleted the pool itself.
     """
     observation = plane.observation
     deleting = pool is not None and pool.deleting

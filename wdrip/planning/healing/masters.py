@@ -104,7 +104,8 @@ def _remediate(plane: ControlPlane) -> Act | Wait | None:
         if until is not None and master not in plane.healthy_masters:
             message = f"{master.id} needs time to recover {plane.describe_remediations(master.id)}"
             return Wait(message=message, until=until)
-    # An unhealthy member comes first, since the next failure could lose the quorum. Then the oldest master.
+    # Prefer a master whose etcd member is unhealthy, since the next failure could lose the quorum; then one
+    # that the circuit breaker does not block; then the oldest, which is first in the list.
     master = min(unhealthy, key=lambda master: (master.etcd_healthy, _is_blocked(plane, master)))
     return _plan_remediation(plane, master, plane.next_remediation(master))
 
@@ -146,7 +147,7 @@ def _plan_remediation(plane: ControlPlane, master: Master, remediation: Remediat
     step: Act | Wait | None = None
     match remediation.step:
         case StepKind.DELETE_MACHINE:
-            # If it could be replaced now, `to_replace` would have named it.
+            # `plan_masters` replaces masters. One gets here only if the hourly limit postpones that.
             return _throttled_wait(plane, master, why)
         case StepKind.REBOOT:
             step = _prepare_reboot(plane, master, why)
@@ -187,7 +188,8 @@ def _take_out_of_service(plane: ControlPlane) -> Act | Wait | None:
         return _remove_backends(plane, unhealthy)
     for master in backends:
         since = plane.since(symptoms.API_UNLISTED, master.id)
-        # Wait only briefly: a webhook may keep a healthy master out of the Endpoints.
+        # A master that has just left the Endpoints may be failing, so check again soon. Stop after a while,
+        # because a webhook may keep a healthy master out of them.
         if since is not None and plane.at - since < LEASE_OVERDUE:
             return Wait(
                 message=f"the API server of {master.id} is not an endpoint of the Service kubernetes",
@@ -213,13 +215,14 @@ def _is_probably_down(plane: ControlPlane, master: Master) -> bool:
         return True
     if not master.etcd_healthy:
         return plane.has_symptom_for(symptoms.MEMBER_UNHEALTHY, master.id, CONFIRM_AFTER)
-    # If many are NotReady together, suspect the kubelets: their API servers may be needed.
+    # The circuit breaker trips if many are NotReady at once. Then probably only their kubelets have failed.
     return plane.has_symptom_for(symptoms.UNREADY, master.id, CONFIRM_AFTER) and not plane.is_tripped(master)
 
 
 def _remove_backends(plane: ControlPlane, unhealthy: Sequence[Master]) -> Act | None:
+    """Plan to take these masters out of the load balancer; None during the backoff after a failed attempt."""
     if plane.pause_until("", StepKind.SET_BACKENDS) is not None:
-        # A stack that rejects updates must not delay remediation.
+        # Return no Wait, because a ROS stack that rejects updates must not delay remediation.
         return None
     remaining = tuple(master.id for master in plane.masters if master.is_backend and master not in unhealthy)
     reason = f"etcd or the kubelet on {describe_masters(unhealthy)} is down, and probably the API server too"
@@ -239,11 +242,11 @@ def _restart_controllers(plane: ControlPlane) -> Act | Wait | None:
                 return Wait(message=f"the leader lease of {name} is overdue", until=until)
         return None
     since = min(plane.since(leases.LEADER_OLD, name) or plane.at for name in stalled)
-    _, until = _next_round(plane, StepKind.RESTART_CONTROLLERS, since, RESTART_PAUSES)
+    _, retry_at = _next_round(plane, StepKind.RESTART_CONTROLLERS, since, RESTART_PAUSES)
     masters = [master.id for master in plane.masters if master.running and master.is_voter and master.node]
-    if until is not None or not masters:
+    if retry_at is not None or not masters:
         message = blockers.describe_controllers(observation, memory)
-        return Wait(message=message, until=until, reason_code=Reason.CONTROLLERS_STALLED)
+        return Wait(message=message, until=retry_at, reason_code=Reason.CONTROLLERS_STALLED)
     return Act(
         step=StepKind.RESTART_CONTROLLERS,
         target=Target(instance_ids=tuple(masters)),

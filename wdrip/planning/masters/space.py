@@ -56,9 +56,10 @@ def _remove_learner(plane: ControlPlane, why: str) -> Act | Wait | None:
     for master in plane.masters:
         is_learner = master.member is not None and master.member.learner and master.machine.is_confirmed
         if is_learner and plane.pause_until(master.id, StepKind.REMOVE_MEMBER) is None:
-            return backup_first(plane, "", f"removing learner {master.id}", dead=True) or master.act(
-                StepKind.REMOVE_MEMBER, f"{why}, and a learner cannot be defragmented"
-            )
+            # Removing a learner risks as little as removing a dead member, so a backup is only tried briefly.
+            backup = backup_first(plane, "", f"removing learner {master.id}", dead=True)
+            reason = f"{why}, and a learner cannot be defragmented"
+            return backup or master.act(StepKind.REMOVE_MEMBER, reason)
     return None
 
 
@@ -76,7 +77,7 @@ def plan_defragmentation(plane: ControlPlane, *, urgent: bool = False) -> Act | 
             master.member is not None
             and _is_worthwhile(master.member, only_nearly_full=urgent or len(plane.masters) == 1)
             and plane.pause_until(master.id, StepKind.DEFRAGMENT) is None
-            and _may_pause(plane, master)
+            and _may_interrupt_member(plane, master)
         ):
             why = f"its database has free space: {describe_database_size([master.member])}"
             return move_leader(plane, master, why) or master.act(StepKind.DEFRAGMENT, why)
@@ -90,7 +91,7 @@ def _healthy_voters_leader_last(plane: ControlPlane) -> list[Master]:
     return sorted(healthy, key=lambda master: (master.is_leader, master.id))
 
 
-def _may_pause(plane: ControlPlane, master: Master) -> bool:
+def _may_interrupt_member(plane: ControlPlane, master: Master) -> bool:
     """True if the quorum holds without the master's etcd member, or that is the only member."""
     member = master.member.id if master.member is not None else ""
     return len(voters(plane.members)) == 1 or plane.project_change(ChangeKind.INTERRUPT, member).safe

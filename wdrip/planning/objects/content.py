@@ -110,7 +110,8 @@ def build_replacement(resource: str, content: Json, live: Json) -> Json:
     metadata = {name: value for name, value in content["metadata"].items() if name != "finalizers"}
     metadata |= pick(current, "uid", "resourceVersion", "finalizers", "ownerReferences")
     metadata["annotations"] = {**kinds.annotations_of(content), **generated}
-    return rule_for(resource).keep(content | pick(live, "status") | {"metadata": metadata}, live)
+    replacement = content | pick(live, "status") | {"metadata": metadata}
+    return rule_for(resource).keep(replacement, live)
 
 
 def plan_owner_patch(
@@ -137,7 +138,7 @@ def plan_owner_patch(
 
 
 def _list_later_managers(step: RestoreStep, live: Json) -> list[Json]:
-    """Return the managedFields entries of the controllers that write the object's status or scale."""
+    """Return the live managedFields entries for status or scale, except wdrip's and those in the backup."""
     restored = (entry.get("manager") for entry in step.managed_fields if entry.get("subresource"))
     known = {FIELD_MANAGER, *restored}
     entries = live["metadata"].get("managedFields") or ()

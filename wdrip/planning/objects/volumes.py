@@ -43,13 +43,11 @@ class Volume:
     @classmethod
     def of(cls, item: Json) -> Self:
         spec = item["spec"]
-        claim, driver = spec.get("claimRef") or {}, spec.get("csi")
+        claim, csi = spec.get("claimRef") or {}, spec.get("csi")
         storage = {field: value for field, value in spec.items() if field not in _NOT_STORAGE}
         return cls(
             name=item["metadata"]["name"],
-            storage=json.dumps(
-                [driver["driver"], driver["volumeHandle"]] if driver else storage, sort_keys=True
-            ),
+            storage=json.dumps([csi["driver"], csi["volumeHandle"]] if csi else storage, sort_keys=True),
             is_local="local" in spec or "hostPath" in spec,
             policy=spec.get(_POLICY, _RETAIN),
             phase=(item.get("status") or {}).get("phase", ""),

@@ -90,7 +90,6 @@ class Source:
         return cls(name, _normalize(text, name), limits)
 
     def encode(self, text: str) -> bytes:
-        """Encode `text` with this file's encoding and line ends."""
         return self.bom + text.replace("\n", self.newline).encode(self.encoding)
 
 
@@ -110,7 +109,8 @@ def _decode(content: bytes, encoding: str, name: str) -> tuple[str, str]:
     declared = bool(encoding)
     if not declared:
         # Like YAML itself, expect a first character that is ASCII. In UTF-16, one of its bytes is zero.
-        encoding = {0: "utf-16-be", 1: "utf-16-le"}.get(content.find(b"\0", 0, 2), "utf-8")
+        zero_position = content.find(b"\0", 0, 2)
+        encoding = {0: "utf-16-be", 1: "utf-16-le"}.get(zero_position, "utf-8")
     try:
         return content.decode(encoding), encoding
     except UnicodeDecodeError as error:
@@ -127,7 +127,7 @@ def _decode(content: bytes, encoding: str, name: str) -> tuple[str, str]:
 
 
 def _looks_like_gbk(sample: bytes) -> bool:
-    """True if the bytes decode to common GBK characters. Other encodings tend to decode to rare ones."""
+    """True if, read as GBK, two thirds of the non-ASCII characters are common. Other encodings give fewer."""
     as_utf8 = sample.decode(errors="replace")
     # More Chinese characters than errors: this is UTF-8 with a few damaged bytes.
     if len(re.findall("[\u4e00-\u9fff]", as_utf8)) > as_utf8.count("\ufffd"):
@@ -157,6 +157,7 @@ def _json_as_yaml(text: str) -> str:
     depth = 0
 
     def rewrite(token: re.Match[str]) -> str:
+        """Rewrite a JSON string or a brace. `depth` counts the open braces."""
         nonlocal depth
         if token[0] not in "{}":
             return _JSON_ESCAPE.sub(_join_surrogates, token[0])

@@ -118,6 +118,7 @@ class TypedReader:
             return _empty_value(shape)
         overridden = shape.marker(OverriddenBy)
         if overridden is not None and any(name in self.variables for name in overridden.variables):
+            # An environment variable replaces this value, so it may be a placeholder and is not checked.
             return node.text
         if not verbatim and (found := re.search("[\0\ud800-\udfff]", node.text)):
             self.problems.append(FieldProblem(at, *characters.describe_character(found[0])))
@@ -145,8 +146,9 @@ class TypedReader:
     def _read_mapping(self, node: Node, shape: Shape, at: Location, verbatim: bool) -> dict[str, Any]:
         result = {}
         for name, (key, value) in self._find_entries(node, at).items():
-            is_free_key = not verbatim and not shape.keys
-            if is_free_key and key.plain and (cause := characters.find_typing_error(name)):
+            # Look for typos only where users choose the keys, i.e. where the model defines none.
+            check_typos = not verbatim and not shape.keys
+            if check_typos and key.plain and (cause := characters.find_typing_error(name)):
                 self.warnings.append(FieldProblem((*at, name), *cause, key.line))
             result[name] = self.read(value, shape.below(name), (*at, name), verbatim=verbatim)
         return result
@@ -221,18 +223,18 @@ def _is_placeholder(node: Node, shape: Shape) -> bool:
 def _check_text(node: Node, shape: Shape, verbatim: bool) -> tuple[characters.Cause | None, bool]:
     """Return the most likely mistake in a value, and whether it makes the value unusable."""
     text, check = node.text, shape.marker(Suspicious)
-    is_ascii = shape.marker(Ascii) is not None
+    must_be_ascii = shape.marker(Ascii) is not None
     field_mistake = check.find(text) if check else None
     if not verbatim:
         # A quoted `${VAR}` is literal, unless it is the whole value, as in an unrendered template.
         if (node.plain or characters.is_variable(text)) and (cause := characters.find_variable(text)):
-            return cause, is_ascii
-        if is_ascii and (cause := characters.find_non_ascii(text)):
+            return cause, must_be_ascii
+        if must_be_ascii and (cause := characters.find_non_ascii(text)):
             # For a word in Chinese, `is not a region id` helps more than the code of its first character.
             if field_mistake and characters.is_other_script(text):
                 return field_mistake, True
             return cause, True
-        if (node.plain or is_ascii) and (
+        if (node.plain or must_be_ascii) and (
             cause := characters.find_variable(text)
             or characters.find_shell_variable(text)
             or characters.find_typing_error(text)
@@ -284,8 +286,9 @@ def _read_unquoted(text: str, shape: Shape) -> str | bool | int | float:
 
 
 def _read_time(text: str) -> datetime | str:
-    """Parse a time that has a time zone. Distant Unix times are returned as text, for pydantic to parse."""
+    """Parse a time that has a time zone. Raises PydanticCustomError."""
     if _DISTANT_UNIX_TIME.fullmatch(text):
+        # `parse_time` rejects these Unix times, but earlier versions accepted them. Let pydantic parse them.
         return text
     try:
         if (time := parse_time(text)).tzinfo is not None:
@@ -312,7 +315,8 @@ def apply_assignment(model: type[BaseModel], document: dict[str, Any], assignmen
     if not equals or not isinstance(section, dict):
         problem, remedy = f"`{assignment}` is not KEY=VALUE", "write e.g. `--set keep=8`"
         if cause := find_lookalike(assignment):
-            problem, remedy = f"{problem}: it {cause[0]}", cause[1]
+            mistake, remedy = cause
+            problem = f"{problem}: it {mistake}"
         raise InvalidInput("--set", problem, remedy)
     if not text:
         # Probably an unset variable of the shell.
@@ -336,7 +340,7 @@ def _read_assigned_value(key: str, text: str, shape: Shape) -> tuple[Any, list[s
     except InvalidInput:
         node = None
     # If the value is not valid YAML, such as `*/5 * * * *`, read it as a string.
-    node = node or Node(SCALAR, text, (), False, None, 0, 0, len(text))
+    node = node or Node(SCALAR, text, children=(), plain=False, tag=None, line=0, start=0, end=len(text))
     try:
         value = reader.read(node, shape)
     except NodeError as error:

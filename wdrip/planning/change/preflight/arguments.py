@@ -85,23 +85,23 @@ def check_flags(
 
 def check_gates(arguments: Iterable[Argument], version: str) -> Iterator[Finding]:
     """Find feature gates and API versions with which a component of that version would not start."""
-    target = minor(version)[1]
+    minor_number = minor(version)[1]
     for argument in arguments:
         for key, value in argument.split():
-            if reason := _why_rejected(argument.name, key, value, target):
+            if reason := _why_rejected(argument.name, key, value, minor_number):
                 text = f"{reason}, so {argument.component} would not start"
                 yield Finding(text, f"remove it from {argument.source}")
 
 
 def check_new_kubelet_gates(scope: Scope) -> Iterator[Finding]:
-    """Find new feature gates that older kubelets may not know. All kubelets share one ConfigMap."""
+    """Find new feature gates that older kubelets may not know, but would get from the shared ConfigMap."""
     record = scope.record
-    known_good, oldest = record.config, record.worker_software or record.software
+    old_config, old_package = record.config, record.worker_software or record.software
     if scope.is_rollback and record.way_back:
-        known_good, oldest = record.way_back.old.config, record.way_back.old.software
-    version = oldest.versions.kubernetes if oldest else record.kubernetes_version.removeprefix("v")
+        old_config, old_package = record.way_back.old.config, record.way_back.old.software
+    version = old_package.versions.kubernetes if old_package else record.kubernetes_version.removeprefix("v")
     # Removed gates are not new, and `check_gates` reports them.
-    added = sorted(_list_kubelet_gates(scope.target) - _list_kubelet_gates(known_good) - REMOVED_GATES.keys())
+    added = sorted(_list_kubelet_gates(scope.target) - _list_kubelet_gates(old_config) - REMOVED_GATES.keys())
     if added and minor(version) < minor(scope.version):
         yield Finding(
             f"new machines with Kubernetes {version} would get the feature gate {abbreviate_list(added)}, "
@@ -178,7 +178,7 @@ def check_static_pods(
 
 
 def _list_edited_flags(pod: StaticPod, settings: Collection[tuple[str, str, str]]) -> Iterator[str]:
-    """Yield the pod's flags that come neither from kubeadm nor from a configured `Argument.setting`."""
+    """Yield the flags that are neither kubeadm's defaults nor in `settings` (component, name, value)."""
     defaults = _KUBEADM_ARGUMENTS[pod.name].split()
     for word in pod.command:
         name, _, value = word.removeprefix("--").partition("=")

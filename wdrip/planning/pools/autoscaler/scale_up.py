@@ -33,7 +33,8 @@ class ScaleUp:
         now: datetime,
     ) -> None:
         ready = [node for node in nodes if node.pool == pool.name and node.ready]
-        # A pool that cannot launch machines gets no more than it has.
+        # Expect a Node for each desired machine, or only for the existing ones if no more can be launched.
+        # Lost machines are in a disrupted zone, and may never come back.
         expected = (pool.machines if pool.unavailable else pool.desired) - pool.lost
         self.pool, self._layout = pool, layout
         self._zones = dict(pool.zones)
@@ -96,7 +97,8 @@ class ScaleUp:
         launch another machine.
         """
         stuck = self.pool.stuck
-        if stuck is None or not any(self._find_zones(pod)[0] and stuck.why_not(pod) for pod in unplaced):
+        fitting_pods = (pod for pod in unplaced if self._find_zones(pod)[0])
+        if stuck is None or not any(stuck.why_not(pod) for pod in fitting_pods):
             return nodes
         protected = {"scale_down_disabled": True}
         return [node.model_copy(update=protected) if node.name == stuck.name else node for node in nodes]
@@ -135,7 +137,7 @@ class ScaleUp:
         if size >= bounds.max:
             self.limit_message = f"the pool is at its max of {bounds.max}"
         elif size:
-            self.limit_message = pool.limited_to_one
+            self.limit_message = pool.limited_to_one  # Why it may not get a second machine, or empty.
         self.continues = len(added) == MAX_MACHINES_PER_DECISION and not self.limit_message
         if added:
             reason = f"no Node has room for {describe_pods(placed)}: scaling up by {len(added)}"
@@ -147,8 +149,8 @@ class ScaleUp:
     def _cancel_failed_launches(self) -> ScalingDecision | None:
         """Lower the size by the machines that cannot be launched; None if the size stays."""
         pool = self.pool
-        missing = pool.desired - pool.machines if pool.unavailable else self._planned
-        attainable = max(pool.bounds.min, pool.desired - missing)
+        not_launched = (pool.desired - pool.machines) if pool.unavailable else self._planned
+        attainable = max(pool.bounds.min, pool.desired - not_launched)
         failure = pool.unavailable or pool.zonal_failure
         if failure and pool.desired > attainable:
             return ScalingDecision(desired=attainable, reason=f"skipped for scale-up: {failure}")
@@ -178,7 +180,7 @@ class ScaleUp:
 
     def _add_node(self, pod: PodState) -> SimulatedNode:
         """Place the pod on a new Node, and record the zone if the pod does not fit in every zone."""
-        zones, mismatch = self._find_zones(pod)
+        zones, why_not_elsewhere = self._find_zones(pod)
         zone = next(zone for zone in zones if zone not in self.pool.unavailable_zones)
         node = self._candidates[zone]
         self._layout.nodes.append(node)
@@ -186,7 +188,7 @@ class ScaleUp:
         self._zones[zone] += 1
         self._not_ready += 1
         self._candidates = self._simulate_candidates()
-        if zone and mismatch:
+        if zone and why_not_elsewhere:
             self.required_zones.append(zone)
         return node
 

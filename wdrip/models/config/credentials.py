@@ -101,7 +101,9 @@ class Credentials(Document):
         "the metadata service.",
     )
     assume_role: AssumeRole | None = Field(
-        default=None, alias="assumeRole", description="Assume this role with the access key or that source."
+        default=None,
+        alias="assumeRole",
+        description="A RAM role to assume with the provider's other credentials.",
     )
 
     @model_validator(mode="after")

@@ -59,7 +59,7 @@ EFFECTS: Mapping[str, Effect] = MappingProxyType(
 """The effect of changing each field, by its path in the file. A path includes all fields below it."""
 
 VERSIONS = ("kubernetes.version", "etcd.version", "runtime.name", "runtime.version")
-"""The fields that select a package. `chain.py` compares the packages instead of these values."""
+"""The fields that select a package. `upgrade_versions.py` compares the packages instead."""
 
 _ONE_VALUE = "only one value is supported"
 

@@ -1,6 +1,7 @@
 """Takes a cluster's backups, adds them to the index, and deletes those that the policy no longer needs."""
 
 from contextlib import suppress
+from dataclasses import dataclass
 
 from temporalio import activity
 
@@ -16,8 +17,9 @@ from activities.support.clients import ActivityGroup, Clients
 from activities.tasks import BackupTask
 from wdrip import names
 from wdrip.clients.errors import ImmutableError
+from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.models.backup.index import BackupEntry, SecondCopy, Verification, VerificationKind
+from wdrip.models.backup.index import BackupEntry, BackupIndex, SecondCopy, Verification, VerificationKind
 from wdrip.models.backup.requests import (
     BackupClaim,
     BackupRequest,
@@ -32,7 +34,7 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.backup.continuous import plan_delta_retention
 from wdrip.planning.backup.health import uncopied_since
-from wdrip.planning.backup.retention import plan_retention
+from wdrip.planning.backup.retention import RetentionPlan, plan_retention
 from wdrip.planning.backup.versions import list_held_backups, record_of_master
 from wdrip.planning.ownership import require_installation
 from wdrip.security.encryption import read_key_id
@@ -129,26 +131,37 @@ class Backups(ActivityGroup):
             claim = claim.model_copy(update={"sent": uploaded})
             store.update_claim(date, claim)
         snapshots.complete_upload(date, claim.upload_id, uploaded.etags, uploaded.stored.size)
-        source = record_of_master(record, uploaded.spec)
-        entry = self._build_entry(source, date, uploaded, self._save_config(source, date))
-        # The marker is empty if etcd accepted no write just before the snapshot. Listing objects would
-        # then only time out and delay a recovery.
-        shared = list_shared_resources(self._clients, record) if uploaded.facts.marker else None
+        entry = self._write_entry(record, bucket, store, date, uploaded)
+        if not local_file_deleted:
+            snapshots.discard(claim.instance_id, date)
+        # Start the recorders of the continuous backup, except in a recovery, which must not wait for the
+        # masters that it is about to replace.
+        if min_revision is None:
+            recorders.start(claim.instance_id)
+        return entry
+
+    def _write_entry(
+        self, record: ClusterRecord, bucket: Bucket, store: BackupStore, date: str, uploaded: UploadedSnapshot
+    ) -> BackupEntry:
+        """Save the cluster's configuration beside the uploaded snapshot, then write the backup's entry."""
+        # During a change, the master that took the snapshot may have another configuration than `record`.
+        master_record = record_of_master(record, uploaded.spec)
+        key_id = self._save_config(master_record, date)
+        entry = self._build_entry(master_record, date, uploaded, key_id)
+        # If etcd accepted no write just before the snapshot, listing objects would only time out.
+        etcd_was_writable = bool(uploaded.facts.marker)
+        shared = list_shared_resources(self._clients, record) if etcd_was_writable else None
         copy = self._plan_copy(record, store, entry)
         entry = entry.model_copy(update={"second_copy": copy, "shared_resources": shared})
         if record.config.backup.continuous:
-            digest = digest_settings(bucket, source, entry)
+            digest = digest_settings(bucket, master_record, entry)
             split = has_mixed_deltas(self._clients, record)
             entry = entry.model_copy(update={"settings_digest": digest, "during_split": split})
         else:
-            # Only deltas need `history`, and 0.4.0 ignores the second copy of an entry with an unknown field.
+            # Omit `history`, which only deltas need. wdrip 0.4.0 does not know this field, and would
+            # therefore ignore the backup's second copy.
             entry = entry.model_copy(update={"history": ""})
         store.write_entry(entry)
-        if not local_file_deleted:
-            snapshots.discard(claim.instance_id, date)
-        # A recovery must not wait for the masters that it is about to replace.
-        if min_revision is None:
-            recorders.start(claim.instance_id)
         return entry
 
     def _take_snapshot(
@@ -159,24 +172,26 @@ class Backups(ActivityGroup):
         claim: BackupClaim,
         min_revision: int | None,
     ) -> tuple[BackupClaim, MachineState, LocalSnapshot]:
-        """Take the snapshot. The returned claim names the machine that has it.
+        """Choose a master, record it in the claim (the backup's stored progress), and take a snapshot there.
 
         The cloud has a daily quota of commands on machines. So the first try uses the last known etcd
         members, and etcd is queried only if that fails.
         """
-        # The memory may be unreadable if a newer version wrote it. The backup must be taken anyway.
-        instance_id, memory = claim.instance_id, Memory()
-        with suppress(PermanentError):
+        try:
             memory = read_memory(self._clients, snapshots.record.key).memory
+        except PermanentError:
+            # A newer version may have written the memory. The backup must be taken anyway.
+            memory = Memory()
+        earlier_choice = claim.instance_id  # Empty unless this is a retry.
         is_for_recovery = min_revision is not None
-        if not instance_id and not is_for_recovery:
+        if not earlier_choice and not is_for_recovery:
             # If the guessed member cannot take the snapshot, etcd is queried below.
             with suppress(PermanentError):
                 if guessed_machine := snapshots.guess_source(memory):
                     claim = _assign_machine(claim, guessed_machine, date, snapshots, store)
                     snapshot = snapshots.take(guessed_machine, date, claim.upload_id, quorum=True)
                     return claim, guessed_machine, snapshot
-        machine, quorum = snapshots.choose_source(instance_id, min_revision, memory.different_members)
+        machine, quorum = snapshots.choose_source(earlier_choice, min_revision, memory.different_members)
         claim = _assign_machine(claim, machine, date, snapshots, store)
         return claim, machine, snapshots.take(machine, date, claim.upload_id, quorum=quorum)
 
@@ -224,51 +239,96 @@ class Backups(ActivityGroup):
         return read_key_id(secrets)
 
 
+@dataclass(frozen=True)
+class _Inventory:
+    """A cluster's backups at the start of retention. A backup is identified by its date."""
+
+    index: BackupIndex
+    object_sizes: dict[str, int]
+    """The size of every backup object in the bucket, by key."""
+    unreadable: tuple[str, ...]
+    """The backups whose entries this version cannot parse."""
+    in_use: set[str]
+    """The backups that are still being taken, or that an operation has recently put on hold."""
+    for_rollback: set[str]
+    """The backups that a rollback of the control plane may need."""
+
+
 def apply_retention(store: BackupStore, record: ClusterRecord) -> RetentionResult:
     """Delete the backups and deltas that the policy no longer needs, and the objects of unfinished backups.
 
     Entries that this version cannot read are preserved. So are objects under a retention policy of the
     bucket, until it expires. Raises TemporaryError if the bucket's listing is incomplete.
     """
-    # Read the entries themselves: a backup missing from the index would be treated as garbage.
+    policy = record.config.backup
+    inventory = _read_inventory(store, record)
+    policy_plan = _plan_deletions(record, inventory)
+    existing_backups = inventory.index.without([entry.date for entry in policy_plan.lost])
+    timeline = TimelineStore(store.bucket, record.name, record.uid, existing_backups)
+    may_have_deltas = policy.continuous is not None or timeline.index.is_continuous
+    if not may_have_deltas:
+        return _delete_backups(store, record.name, inventory, policy_plan)
+
+    # Deltas are replayed onto a base snapshot, so the bases must stay even if the policy would delete them.
+    delta_plan = plan_delta_retention(timeline.load(), policy, clock.now(), inventory.in_use)
+    plan_with_bases = _plan_deletions(record, inventory, also_retain=delta_plan.bases)
+    result = _delete_backups(store, record.name, inventory, plan_with_bases)
+    if store.indexed:
+        # Mark the backups that remain only because they are bases.
+        editable = plan_with_bases.index.of_cluster(record.uid).without(
+            [*inventory.in_use, *inventory.unreadable]
+        )
+        mark_bases(store, editable.entries, {entry.date for entry in policy_plan.removed})
+    # An unreadable backup may be the base of any delta, so then all deltas in the recovery window stay.
+    delete_expired_deltas(timeline, delta_plan, only_old=bool(inventory.unreadable))
+    return result
+
+
+def _read_inventory(store: BackupStore, record: ClusterRecord) -> _Inventory:
+    """List the cluster's backups. Raises TemporaryError if the bucket's listing is incomplete."""
+    # Read the entries themselves: a backup missing from the stored index would be treated as garbage.
     index = store.scan_entries()
     unreadable = store.unreadable_dates()
-    policy = record.config.backup
-    sizes, in_flight = store.sizes_and_busy_dates(clock.now())
-    store.require_complete(sizes, index, in_flight)
-    protected = in_flight | {entry.date for entry in list_held_backups(record, index, clock.now())}
-    plan = plan_retention(record.name, record.uid, index, sizes, policy, protected, unreadable)
-    dates_beyond_policy = {entry.date for entry in plan.removed}
-    lost_dates = [entry.date for entry in plan.lost]
-    timeline = TimelineStore(store.bucket, record.name, record.uid, index.without(lost_dates))
-    delta_plan = None
-    if policy.continuous is not None or timeline.index.is_continuous:
-        # Plan again, because the retained deltas also need the snapshots on which they are based.
-        delta_plan = plan_delta_retention(timeline.load(), policy, clock.now(), in_flight)
-        plan = plan_retention(
-            record.name, record.uid, index, sizes, policy, protected | delta_plan.bases, unreadable
-        )
+    object_sizes, in_use = store.sizes_and_busy_dates(clock.now())
+    store.require_complete(object_sizes, index, in_use)
+    for_rollback = {entry.date for entry in list_held_backups(record, index, clock.now())}
+    return _Inventory(index, object_sizes, unreadable, in_use, for_rollback)
+
+
+def _plan_deletions(
+    record: ClusterRecord, inventory: _Inventory, also_retain: frozenset[str] = frozenset()
+) -> RetentionPlan:
+    """Plan which backups the cluster's policy deletes, sparing those whose date is in `also_retain`."""
+    protected = inventory.in_use | inventory.for_rollback | also_retain
+    return plan_retention(
+        record.name,
+        record.uid,
+        inventory.index,
+        inventory.object_sizes,
+        record.config.backup,
+        protected,
+        inventory.unreadable,
+    )
+
+
+def _delete_backups(
+    store: BackupStore, cluster: str, inventory: _Inventory, plan: RetentionPlan
+) -> RetentionResult:
+    """Delete the entries and objects that the plan names, as far as an immutable bucket allows."""
     # Delete entries first, so that no entry is left without its snapshot.
-    deleted = _delete_entries(store, record.name, [*plan.removed, *plan.lost])
-    if store.indexed and (deleted or store.index() != index):
+    deleted_dates = _delete_entries(store, cluster, [*plan.removed, *plan.lost])
+    if store.indexed and (deleted_dates or store.index() != inventory.index):
         store.rewrite_index()
-    remaining_dates = {entry.date for entry in index.entries} - deleted
+    remaining_dates = {entry.date for entry in inventory.index.entries} - deleted_dates
     for key in plan.keys_to_delete:
         # A backup whose entry could not be deleted keeps its objects.
-        if names.backup_date(record.name, key) not in remaining_dates:
+        if names.backup_date(cluster, key) not in remaining_dates:
             with suppress(ImmutableError):
                 store.delete(key)
-    if delta_plan is not None:
-        if store.indexed:
-            kept = plan.index.of_cluster(record.uid).without([*in_flight, *unreadable])
-            # A backup that the policy alone would have deleted now serves only as a base for deltas.
-            mark_bases(store, kept.entries, dates_beyond_policy)
-        # A backup that cannot be read may be the base of any delta.
-        delete_expired_deltas(timeline, delta_plan, only_old=bool(unreadable))
     return RetentionResult(
-        removed=tuple(entry.date for entry in plan.removed if entry.date in deleted),
-        lost=tuple(entry.date for entry in plan.lost if entry.date in deleted),
-        not_understood=unreadable,
+        removed=tuple(entry.date for entry in plan.removed if entry.date in deleted_dates),
+        lost=tuple(entry.date for entry in plan.lost if entry.date in deleted_dates),
+        not_understood=inventory.unreadable,
     )
 
 

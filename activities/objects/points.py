@@ -15,6 +15,7 @@ from wdrip import names
 from wdrip.clients.kubernetes.any_objects import ObjectsApi
 from wdrip.errors import PermanentError
 from wdrip.models.backup.deltas import HEARTBEAT_SECONDS, UPLOAD_SECONDS, DeltaEvent
+from wdrip.models.backup.index import BackupIndex
 from wdrip.models.objects.requests import FindRequest
 from wdrip.models.objects.tasks import BackupSearch, PointTask
 from wdrip.models.sandbox.dump import ApiResource
@@ -68,10 +69,7 @@ class ObjectPoints(ActivityGroup):
         bucket, source = self._clients.bucket(task.request.provider), task.request.source_name
         index = BackupStore(bucket, source).index()
         record = bucket.get(names.cluster_key(source))
-        # Without a record, several deleted clusters may have had this name. Choose the one with the last
-        # backup before `at`, or else the one with the oldest backup. The entries are newest first.
-        earlier = [entry for entry in index.entries if entry.uploaded_at <= at] or index.entries[-1:]
-        uid = parse_uid(record) if record else next((entry.cluster_uid for entry in earlier), "")
+        uid = parse_uid(record) if record else _choose_deleted_cluster(index, at)
         store = TimelineStore(bucket, source, uid)
         if at <= clock.now() + UPLOAD_WAIT:
             _await_deltas(store, at, _IDLE_WAIT)
@@ -99,6 +97,17 @@ class ObjectPoints(ActivityGroup):
         chain, deletion = found
         point = store.resolve_revision(chain.history, deletion.first.revision - 1)
         return add_undo_point(task.search, chain, deletion, point)
+
+
+def _choose_deleted_cluster(index: BackupIndex, at: datetime) -> str:
+    """Return the uid of the cluster with the last backup before `at`, or else with the oldest backup.
+
+    The index may have backups of several deleted clusters with the same name. Returns "" if it has none.
+    """
+    for entry in index.entries:  # Newest first.
+        if entry.uploaded_at <= at:
+            return entry.cluster_uid
+    return index.entries[-1].cluster_uid if index.entries else ""
 
 
 def _list_deleted(api: ObjectsApi, request: FindRequest) -> Iterator[Pattern]:
@@ -147,23 +156,44 @@ def _search(
 ) -> tuple[Chain, Deletion] | None:
     """Find the targets' deletion in the deltas of the current etcd history.
 
-    windows: how far to look back from the end of a chain, tried in turn. None means the whole chain, and then
-    also the older chains, newest first. Raises PermanentError after SEARCH_SECONDS.
+    A chain is a series of deltas without a gap. Only the newest chain is searched, unless `windows` includes
+    None, which means no limit on how far to look back. Raises PermanentError after SEARCH_SECONDS.
     """
     timeline, deadline = store.load(), monotonic() + SEARCH_SECONDS
     for chain in reversed(timeline.chains):
         if chain.history != timeline.snapshots[0].history:
             continue
-        for window in windows:
-            # `since` is None if the window covers the whole chain. A longer one would find nothing more.
-            since = chain.end - window if window and chain.end - window > chain.spans[0].end else None
-            deletion = find_deletion(list_changes(_read_events(store, chain, since, deadline)), targets)
-            if deletion and (since is None or deletion.is_certain(since)):
-                return chain, deletion
-            if since is None:
-                break
+        if deletion := _search_chain(store, chain, targets, windows, deadline):
+            return chain, deletion
         if None not in windows:
-            break  # A limited search reads only the newest chain.
+            break
+    return None
+
+
+def _search_chain(
+    store: TimelineStore,
+    chain: Chain,
+    targets: Sequence[Pattern],
+    windows: Sequence[timedelta | None],
+    deadline: float,
+) -> Deletion | None:
+    """Find the targets' deletion in one chain of deltas, looking further back from its end with each window.
+
+    A window of None covers the whole chain.
+    """
+
+    def find_since(since: datetime | None) -> Deletion | None:
+        return find_deletion(list_changes(_read_events(store, chain, since, deadline)), targets)
+
+    for window in windows:
+        if not window or chain.end - window <= chain.spans[0].end:
+            # This window covers the whole chain, so a longer one would find nothing more.
+            return find_since(None)
+        window_start = chain.end - window
+        deletion = find_since(window_start)
+        # If the deletion may have begun before this window, try the next one.
+        if deletion and deletion.is_certain(window_start):
+            return deletion
     return None
 
 

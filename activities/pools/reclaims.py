@@ -75,16 +75,12 @@ class ReclaimSteps(ActivityGroup):
         launches: list[Launch] = []
         with cluster_api(self._clients, record) as api:
             for name in sorted({machine.node_pool for machine in reclaimed}):
-                raw = api.node_pool(name)
-                pool = None if raw is None else node_pool_state(raw)
-                if pool is None or _is_refused(plane, pool):
+                pool = _read_usable_pool(api, plane, name)
+                if pool is None:
                     continue
                 in_pool = [machine for machine in reclaimed if machine.node_pool == name]
                 planned = _plan_launches(api, record, pool, in_pool)
-                # Machines that an earlier try launched count towards the pool's size, but must still join.
-                launched = [launch for launch in planned if name_machine(step, launch) in existing_names]
-                not_launched = [launch for launch in planned if launch not in launched]
-                launches += launched + not_launched[: count_replacements(plane, pool)]
+                launches += _limit_launches(planned, step, existing_names, count_replacements(plane, pool))
         if not launches:
             return StepResult(attempts=())
         return PoolSteps(self._clients).add_machines(replace(step, act=_grow_step(launches)))
@@ -128,6 +124,27 @@ def _drain_node(api: ClusterApi, machine: MachineState) -> str:
     last_round = drain(api, node.name, policy.model_copy(update={"timeout_seconds": NOTICE_SECONDS}))
     lost_pods = "" if last_round.outcome is DrainOutcome.EMPTY else last_round.remaining or last_round.message
     return "; ".join(filter(None, (lost_volumes, lost_pods)))
+
+
+def _read_usable_pool(api: ClusterApi, plane: ControlPlane, name: str) -> NodePoolState | None:
+    """Read the NodePool. Return None if it does not exist, or if its spec must not be used for a launch."""
+    manifest = api.node_pool(name)
+    if manifest is None:
+        return None
+    pool = node_pool_state(manifest)
+    return None if _is_refused(plane, pool) else pool
+
+
+def _limit_launches(
+    planned: Sequence[Launch], step: StepCall, existing_names: set[str], max_new: int
+) -> list[Launch]:
+    """Return the planned launches whose machines already exist, and at most `max_new` of the others.
+
+    A machine that an earlier try created already counts towards the pool's size, but it must still join.
+    """
+    launched = [launch for launch in planned if name_machine(step, launch) in existing_names]
+    not_launched = [launch for launch in planned if launch not in launched]
+    return launched + not_launched[:max_new]
 
 
 def _is_refused(plane: ControlPlane, pool: NodePoolState) -> bool:

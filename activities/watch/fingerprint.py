@@ -77,7 +77,8 @@ class Fingerprint:
     def digest(self, now: datetime, failing: Collection[Kind | None] = ()) -> str:
         """Return a value that changes with every relevant change; empty until all kinds have been read.
 
-        failing: kinds that are not waited for, so that one failing list hides no change of the others.
+        failing: the kinds that cannot be listed now. Those that were never read are left out of the digest,
+            so that changes of the other kinds are still noticed.
         """
         required = {MASTER_SETS, NODE_POOLS, NODES}
         if self._autoscaled_pools:
@@ -88,7 +89,8 @@ class Fingerprint:
         parts = [
             (kind.path, *item) for kind in required - {UNASSIGNED_PODS} for item in self._known[kind].items()
         ]
-        # Pods add only the latest end of a grace period. It is rounded, so a burst triggers only one pass.
+        # A pending pod changes the digest when its grace period ends. Only the latest such time is included,
+        # rounded to PODS_SECONDS, so that many pods at once trigger only one reconcile pass.
         if newest := max((at for at in self._pod_due_times() if at <= now), default=None):
             parts.append(("pods", "", f"{newest.timestamp() // PODS_SECONDS:.0f}"))
         return sha256(repr(sorted(parts)).encode()).hexdigest()
@@ -111,6 +113,7 @@ def _relevant_part(kind: Kind, item: dict[str, Any]) -> str:
         pod = pod_state(item)
         if pod.unschedulable_since is None:
             return ""
+        # A pod matters only if it will trigger a scale-up at the end of its grace period. Return that time.
         grace_end = pod.unschedulable_since + PENDING_GRACE
         return grace_end.isoformat() if find_pending_pods([pod], grace_end) else ""
     # The generation rises with each change of the spec, and when the object is deleted.

@@ -182,7 +182,7 @@ def check_commands(provider: Provider, clients: Clients, new: ClusterConfig | No
         f"ECS reports {quota} Cloud Assistant commands a day; if enforced, this quota is enough for "
         f"{availability.count_clusters_in_quota(quota, per_cluster)} clusters that need {per_cluster} each"
     )
-    # Count all clusters as one that needs the sum of their commands.
+    # The clusters fit together if the quota is enough for one cluster that needs all their commands.
     all_fit = not needed or availability.count_clusters_in_quota(quota, needed) > 0
     if all_fit:
         return Finding.passed(message)

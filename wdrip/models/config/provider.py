@@ -455,21 +455,15 @@ class WdripConfig:
         A source (a profile, URI, OIDC or instance role) replaces the access key, which is then empty. The
         precedence is: the file's source, the environment's key, the file's key, the environment's source.
         """
-        key_id = self.environment.get(ENV_KEY_ID) or value.access_key_id
-        secret = self.environment.get(ENV_KEY_SECRET) or value.access_key_secret
-        token = value.security_token
-        if self.environment.get(ENV_KEY_ID):
-            # The file's token is valid only with the file's key.
-            token = SecretStr(self.environment.get(ENV_TOKEN, ""))
         credentials = value.credentials
         file_has_key = value.access_key_id or value.access_key_secret or value.security_token
         if credentials.source and file_has_key:
             problem = "is set beside an access key"
             raise InvalidInput(f"{where}.credentials.{credentials.source}", problem, "keep one of them")
+        key_id = self.environment.get(ENV_KEY_ID) or value.access_key_id
+        secret = self.environment.get(ENV_KEY_SECRET) or value.access_key_secret
         if not (credentials.source or key_id or secret):
             credentials = credentials.with_environment(self.environment)
-        if credentials.source:
-            key_id, secret, token = "", "", None
         for name, setting, variable in (
             ("accessKeyId", key_id, ENV_KEY_ID),
             ("accessKeySecret", secret, ENV_KEY_SECRET),
@@ -480,11 +474,21 @@ class WdripConfig:
                 )
             if cause := find_non_ascii(self.environment.get(variable, "")):
                 raise InvalidInput(variable, *hide_secret(cause))
-        # A token of the file has been checked already.
+        if credentials.source:
+            return "", SecretStr(""), None, credentials
+        key_secret = secret if isinstance(secret, SecretStr) else SecretStr(str(secret))
+        return str(key_id), key_secret, self._resolve_token(value), credentials
+
+    def _resolve_token(self, value: ProviderValue) -> SecretStr | None:
+        """Return the access key's security token, if any. Raises InvalidInput if it is not ASCII."""
+        token = value.security_token
+        if self.environment.get(ENV_KEY_ID):
+            # The file's token is valid only with the file's key.
+            token = SecretStr(self.environment.get(ENV_TOKEN, ""))
+        # The error names the variable, because the file's token was already checked with the file.
         if token and (cause := find_non_ascii(token.get_secret_value().strip(" "))):
             raise InvalidInput(ENV_TOKEN, *hide_secret(cause))
-        key_secret = secret if isinstance(secret, SecretStr) else SecretStr(str(secret))
-        return str(key_id), key_secret, token or None, credentials
+        return token or None
 
 
 def permission_warnings(path: Path, mode: int) -> list[str]:

@@ -90,7 +90,9 @@ def _find_last_progress(timeline: Timeline) -> datetime | None:
     )
     if not recorded:
         return None
-    return max([recorded[-1].uploaded_at, *(span.end for span in timeline.spans if span.history == history)])
+    recording_started = recorded[-1].uploaded_at  # The snapshots are newest first.
+    delta_times = [span.end for span in timeline.spans if span.history == history]
+    return max([recording_started, *delta_times])
 
 
 def _find_problem(timeline: Timeline, now: datetime) -> tuple[str, str]:
@@ -136,9 +138,11 @@ class DeltaRetention:
 def plan_delta_retention(
     timeline: Timeline, policy: BackupPolicy, now: datetime, in_use: Collection[str] = ()
 ) -> DeltaRetention:
-    """Plan which snapshots and deltas to retain. in_use: dates of snapshots whose deltas may be read now.
+    """Plan which snapshots and deltas to retain, so that any time in the recovery window can be restored.
 
-    If the limits are exceeded, the oldest bases and their deltas expire early, which shortens the range.
+    A base is a snapshot onto which deltas are replayed. If there are too many bases or deltas, the oldest
+    expire early, which shortens the recoverable range.
+    in_use: the dates of snapshots whose deltas may be being read, and must therefore not expire.
     """
     cutoff = now - policy.recovery_window
     wanted = _list_wanted_dates(timeline, cutoff, policy.recovery_window)
@@ -156,17 +160,25 @@ def plan_delta_retention(
 def _list_wanted_dates(timeline: Timeline, cutoff: datetime, window: timedelta) -> set[str]:
     """Return the dates of the snapshots that would be retained if there were no limits."""
     bases = list(_select_bases(timeline, cutoff, window))
-    wanted = {base.date for base in bases}
-    # A snapshot's `delta_doubt` warns that the deltas may be wrong. Retain each history's newest
-    # warning while a base is older than it.
-    doubts = {entry.history: entry.date for entry in reversed(timeline.snapshots) if entry.delta_doubt}
-    wanted |= {doubts[base.history] for base in bases if base.date < doubts.get(base.history, "")}
     recent = [entry for entry in timeline.snapshots if entry.uploaded_at > cutoff]
     # A snapshot that is already a base stays one, even if a listing of the bucket omits its deltas.
-    wanted |= {entry.date for entry in recent if entry.base_only}
-    # Retain the snapshot of each failed drill: its entry holds the warning about the deltas before it.
-    wanted |= {entry.date for entry in recent if entry.delta_proof and entry.delta_doubt}
-    return wanted
+    marked_bases = [entry for entry in recent if entry.base_only]
+    # A failed drill is recorded in its snapshot's entry, which warns of the deltas before it.
+    with_failed_drill = [entry for entry in recent if entry.delta_proof and entry.delta_doubt]
+    dates = {entry.date for entry in (*bases, *marked_bases, *with_failed_drill)}
+    return dates | _list_warning_dates(timeline, bases)
+
+
+def _list_warning_dates(timeline: Timeline, bases: Collection[BackupEntry]) -> set[str]:
+    """Return the dates of the snapshots whose entries warn that the deltas after a base may be wrong.
+
+    Only the newest warning of each etcd history counts.
+    """
+    oldest_first = reversed(timeline.snapshots)
+    newest_warning = {entry.history: entry.date for entry in oldest_first if entry.delta_doubt}
+    return {
+        newest_warning[base.history] for base in bases if base.date < newest_warning.get(base.history, "")
+    }
 
 
 def _take_bases_within_limits(timeline: Timeline, candidates: list[BackupEntry]) -> list[BackupEntry]:
@@ -185,14 +197,19 @@ def _take_bases_within_limits(timeline: Timeline, candidates: list[BackupEntry])
 def _find_expired_revisions(
     timeline: Timeline, candidates: list[BackupEntry], retained: list[BackupEntry]
 ) -> dict[str, int]:
-    """Return, for each history, the revision up to which no `retained` snapshot needs its deltas."""
-    # A candidate's history expires completely, unless the loop below finds a retained snapshot in it.
+    """Return, for each etcd history, the revision up to which its deltas can be deleted.
+
+    The deltas after a `retained` snapshot must stay. If a history has snapshots among the `candidates` for
+    retention but none was retained, all of its deltas can be deleted.
+    """
     histories = {entry.history for entry in candidates}
     expired = {chain.history: chain.last_revision for chain in timeline.chains if chain.history in histories}
     for history, revision in _find_oldest_revisions(retained).items():
-        # Stop before a span that is partly needed, or its manifest would still list the deleted deltas.
-        later = (span for span in timeline.spans if span.history == history and span.last_revision > revision)
-        expired[history] = min([revision, *(span.first_revision - 1 for span in later)])
+        # The deltas of a span share one manifest, so a span that is partly needed stays as a whole.
+        needed_spans = (
+            span for span in timeline.spans if span.history == history and span.last_revision > revision
+        )
+        expired[history] = min([revision, *(span.first_revision - 1 for span in needed_spans)])
     return expired
 
 

@@ -32,7 +32,11 @@ _BINDINGS = (
 
 
 def merge_fields(live: Document, desired: Document, former: Sequence[Document]) -> Document:
-    """Merge three ways: update `live` with each field in which `desired` differs from a `former` document."""
+    """Return `live` with the fields that wdrip changes, preserving the user's edits of all other fields.
+
+    A field changes if its value in `desired` differs from that in any of the `former` documents. It is
+    removed if `desired` lacks it. Nested mappings are merged in the same way.
+    """
     merged = dict(live)
     for key in dict.fromkeys(key for document in (desired, *former) for key in document):
         value = desired.get(key)

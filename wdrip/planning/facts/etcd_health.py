@@ -73,11 +73,13 @@ def confirmed_members(
         and any(runs_on(member, machine) for member in members)
         for machine in masters
     )
-    # Fewer masters than `replicas` need no query: a launch changes nothing in etcd, and may be retried for
-    # days while no zone has stock.
-    is_one_to_one = len(masters) == len(members)
-    no_surplus = is_one_to_one and master_set is not None and len(masters) <= master_set.replicas
-    return members if all_serve and no_surplus and not must_query_masters(memory, at) else None
+    if not all_serve or len(masters) != len(members):
+        return None
+    # A surplus master will be removed from etcd, which needs a query. A missing master needs none: its launch
+    # changes nothing in etcd, and may be retried for days while no zone has stock.
+    if master_set is None or len(masters) > master_set.replicas:
+        return None
+    return None if must_query_masters(memory, at) else members
 
 
 def _is_healthy(member: EtcdMember) -> bool:

@@ -114,16 +114,16 @@ class OutdatedMasters:
         """The up-to-date masters that join, or have joined, during the change."""
         if self._rollout_started is None:
             return ()
-        # After a long pause the memory may have dropped a join, so a master that the load balancer does not
-        # use yet counts as new too.
-        not_backends = {master.id for master in self.masters if not master.is_backend}
-        return tuple(
-            instance
-            for instance in self._specs.keys() - self.ids
-            if instance in not_backends
-            or instance not in self.memory.joined
-            or self._attempts(instance, StepKind.JOIN_CONTROL_PLANE)
-        )
+        outside_load_balancer = {master.id for master in self.masters if not master.is_backend}
+
+        def is_new(instance_id: str) -> bool:
+            has_not_joined = instance_id not in self.memory.joined
+            tried_during_change = bool(self._attempts(instance_id, StepKind.JOIN_CONTROL_PLANE))
+            # Old attempts are forgotten, so after a long pause only the load balancer shows that it is new.
+            return has_not_joined or tried_during_change or instance_id in outside_load_balancer
+
+        up_to_date = self._specs.keys() - self.ids
+        return tuple(filter(is_new, up_to_date))
 
     def _attempts(self, instance_id: str, *steps: StepKind) -> tuple[Attempt, ...]:
         return self.memory.tried(instance_id, steps, self._rollout_started)
@@ -142,11 +142,12 @@ class OutdatedMasters:
         """True if healing has begun to replace the new master. Steps before it joined etcd do not count."""
         joins = self._attempts(instance_id, StepKind.JOIN_ETCD)
         if not joins and instance_id in self.memory.joined:
-            # The memory has dropped its join, so it is unknown which steps came after it.
+            # It has joined, but that attempt is no longer recorded, so it is unknown which steps came later.
             return False
         since = joins[0].finished if joins else self._rollout_started
-        # Healing's attempts have the group MASTERS.
-        return any(attempt.group == MASTERS for attempt in self.memory.tried(instance_id, _REMOVALS, since))
+        removal_steps = self.memory.tried(instance_id, _REMOVALS, since)
+        # The group MASTERS shows that healing ran the step.
+        return any(attempt.group == MASTERS for attempt in removal_steps)
 
     def _why_failed(self, instance_id: str) -> str:
         """Return why a new master counts as failed: repeated errors, or healing replaced it. Else empty."""
@@ -165,7 +166,9 @@ class OutdatedMasters:
 
     def _why_not_drained(self) -> str:
         """Return the drain error of an outdated master that has failed MAX_TRIES drains; else empty."""
-        for master in self.voters if self._rollout_started else ():
+        if self._rollout_started is None:
+            return ""
+        for master in self.voters:
             # Ignore healing's drains (the attempts with a `group`): their failures block nothing.
             drains = list_failed_drains(self.memory, master.id, self._rollout_started)
             failed = [drain for drain in drains if not drain.group]
@@ -177,11 +180,10 @@ class OutdatedMasters:
         """Return the cloud's errors if the last launches in every zone have failed."""
         if self._rollout_started is None or self.record is None:
             return ""
-        launches = [
-            self._attempts(zone, StepKind.LAUNCH_MASTER) for zone in self.record.config.iaas.all_zones
-        ]
-        for attempts in launches:
-            if sum(attempt.outcome is Outcome.FAILED for attempt in attempts[-MAX_TRIES:]) < MAX_TRIES:
+        errors = []
+        for zone in self.record.config.iaas.all_zones:
+            last_launches = self._attempts(zone, StepKind.LAUNCH_MASTER)[-MAX_TRIES:]
+            if sum(launch.outcome is Outcome.FAILED for launch in last_launches) < MAX_TRIES:
                 return ""
-        errors = "; ".join(f"{attempts[-1].subject}: {attempts[-1].detail}" for attempts in launches)
-        return f"no zone could provide a new master: {errors}"
+            errors.append(f"{zone}: {last_launches[-1].detail}")
+        return f"no zone could provide a new master: {'; '.join(errors)}"

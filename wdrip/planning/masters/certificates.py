@@ -123,15 +123,19 @@ def _renew(plane: "ControlPlane", is_due: "Callable[[Master, CertificateEnd], bo
 def _may_be_renewed(plane: "ControlPlane", master: "Master", certificate: CertificateEnd) -> bool:
     """True if the master's API server may restart for a renewal.
 
-    It may if another master is serving, if it is the only master, or if its certificate has expired.
+    A restart must not interrupt the API, unless the certificate has expired or this is the only master.
     """
+    if not master.running or not master.machine.is_confirmed or plane.is_paused(master.id):
+        return False
+    has_expired = certificate.ends <= plane.at
     another_serves = any(other.id != master.id for other in plane.serving_masters)
-    # If the renewal is urgent, joining masters do not count as peers: they need this API server to join.
-    is_urgent = certificate.ends - URGENT <= plane.at
-    peers = [other for other in plane.masters if not is_urgent or other.id in plane.memory.joined]
-    is_only_master = all(peer.id == master.id for peer in peers)
-    may_restart = is_only_master or certificate.ends <= plane.at or another_serves
-    return master.running and master.machine.is_confirmed and may_restart and not plane.is_paused(master.id)
+    if has_expired or another_serves:
+        return True
+    other_masters = [other for other in plane.masters if other.id != master.id]
+    if certificate.ends - URGENT <= plane.at:
+        # Shortly before the expiry, do not wait for joining masters: they need this API server to join.
+        other_masters = [other for other in other_masters if other.id in plane.memory.joined]
+    return not other_masters
 
 
 def _was_renewed_since(memory: Memory, instance_id: str, since: datetime) -> bool:

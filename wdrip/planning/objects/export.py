@@ -19,26 +19,40 @@ def plan_export(
 ) -> Iterator[tuple[ApiResource, Draft]]:
     """Yield the selected objects in apply order. Those that are left out have `omission` set."""
     scan = scan_objects(selection, served, read)
+    context = _read_context(scan, read)
+    # Of the selection's dependencies, export only ReplicaSets. Applying others could overwrite live objects.
+    dependencies = {ref for ref in scan.needs if ref.resource == kinds.REPLICA_SETS}
+    resource_names = scan.resources | {ref.resource for ref in dependencies}
+    for same_rank in group_by_rank(resource_names, with_status=False):
+        for resource, item in read(same_rank):
+            if Ref(resource.name, *kinds.key_of(item)) in dependencies:
+                yield resource, _prepare_object(resource.name, item, scan, context)
+            elif selection.includes(resource, item):
+                if reason := _describe_omission(selection, scan, resource.name, item):
+                    yield resource, Draft(resource.name, item, {}, omission=(Action.SKIP, reason))
+                else:
+                    yield resource, _prepare_object(resource.name, item, scan, context)
+
+
+def _read_context(scan: BackupScan, read: ReadObjects) -> Context:
+    """Read what the export rules need: the backup's PersistentVolumes, and the selected volumes' claims."""
     volumes = {item["metadata"]["name"]: Volume.of(item) for _, item in read([kinds.VOLUMES])}
-    claims = {name: key for key, name in scan.claims.items() if Ref(kinds.VOLUMES, "", name) in scan.selected}
-    context = Context(scan.backup, volumes, claims_by_volume=claims)
-    # Of the objects that the selection needs, add only ReplicaSets: applying others could overwrite them.
-    needed = {ref for ref in scan.needs if ref.resource == kinds.REPLICA_SETS}
-    for resources in group_by_rank(scan.resources | {ref.resource for ref in needed}, with_status=False):
-        for resource, item in read(resources):
-            is_dependency = Ref(resource.name, *kinds.key_of(item)) in needed
-            if not (is_dependency or selection.includes(resource, item)):
-                continue
-            draft = Draft(resource.name, item, {})
-            if not is_dependency and (reason := _describe_omission(selection, scan, resource.name, item)):
-                draft.omission = Action.SKIP, reason
-            else:
-                draft.content = without_last_applied(clean(resource.name, item))
-                rule = rule_for(resource.name)
-                if risk := rule.describe_rerun_risk(item, scan.backup):
-                    draft.warnings.append(risk)
-                rule.export(draft, context)
-            yield resource, draft
+    claims = {
+        volume: claim
+        for claim, volume in scan.claims.items()
+        if Ref(kinds.VOLUMES, "", volume) in scan.selected
+    }
+    return Context(scan.backup, volumes, claims_by_volume=claims)
+
+
+def _prepare_object(resource: str, item: Json, scan: BackupScan, context: Context) -> Draft:
+    """Clean an object of the backup so that it can be applied, and run the export rule of its kind on it."""
+    draft = Draft(resource, item, without_last_applied(clean(resource, item)))
+    rule = rule_for(resource)
+    if risk := rule.describe_rerun_risk(item, scan.backup):
+        draft.warnings.append(risk)
+    rule.export(draft, context)
+    return draft
 
 
 def _describe_omission(selection: Selection, scan: BackupScan, resource: str, item: Json) -> str:

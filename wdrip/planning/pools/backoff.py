@@ -113,9 +113,10 @@ def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone
         and attempt.step is StepKind.GROW_POOLS
         and (since is None or attempt.finished > since)
     ]
-    # Ignore machines whose join was refused, because `join_backoff` applies to them instead. The subject of
-    # an attempt is an instance id (`i-…`) only if a machine was created.
-    refused_machines = {join.subject for join in attempts if join.subject.startswith("i-") and join.refusal}
+    # Ignore machines whose join was refused, because `join_backoff` applies to them instead.
+    refused_machines = {
+        attempt.subject for attempt in attempts if _created_machine(attempt) and attempt.refusal
+    }
     successes = [
         attempt.started
         for attempt in attempts
@@ -130,13 +131,19 @@ def find_launch_failures(pool: str, memory: Memory, since: datetime | None, zone
         and attempt.subject not in refused_machines
         and (last_success is None or attempt.started > last_success)
     ]
+    return _summarize_batches(failures)
+
+
+def _summarize_batches(failures: Sequence[Attempt]) -> LaunchFailures:
+    """Count the batches of these failed launches, and how many of the latest failed with the same error."""
     if not failures:
         return LaunchFailures()
     last = max(failures, key=lambda attempt: attempt.finished)
     # The launches of a batch share their start time. The one that failed last stands for the batch.
     batches = {attempt.started: attempt for attempt in sorted(failures, key=lambda attempt: attempt.finished)}
-    newest_first = [_fingerprint(attempt) for _, attempt in sorted(batches.items(), reverse=True)]
-    identical = len(list(takewhile(lambda error: error and error == newest_first[0], newest_first)))
+    errors = [_fingerprint(batches[started]) for started in sorted(batches, reverse=True)]
+    latest_error = errors[0]
+    identical = len(list(takewhile(lambda error: error == latest_error, errors))) if latest_error else 0
     return LaunchFailures(len(batches), last.finished, last.detail, identical, last.over_quota)
 
 
@@ -160,9 +167,12 @@ def _zone_of(memory: Memory, instance_id: str) -> str:
 
 def _fingerprint(attempt: Attempt) -> str:
     """Return the fingerprint of the attempt's error; empty if the attempt created no machine."""
-    if not attempt.subject.startswith("i-"):
-        return ""
-    return attempt.known_cause.fingerprint
+    return attempt.known_cause.fingerprint if _created_machine(attempt) else ""
+
+
+def _created_machine(launch: Attempt) -> bool:
+    """True if the launch created a machine. Only then is its subject an instance id."""
+    return launch.subject.startswith("i-")
 
 
 def removal_backoff(
@@ -177,20 +187,25 @@ def removal_backoff(
         return None
     if facts.spec_changed is not None and last.finished <= facts.spec_changed:
         return None
-    # By default, the backoff doubles with each rejected deletion, as each retry drains the machine again.
-    rejections = sum(item.not_deletable and item.subject == last.subject for item in plane.memory.attempts)
-    until = last.finished + _exponential(REMOVAL_BACKOFF, max(1, rejections), MAX_REMOVAL_BACKOFF)
-    if last.not_deletable and last.refusal is not None:
-        # The cordon was refused, so nothing was drained, and a shorter backoff is enough.
-        until = last.finished + _exponential(INITIAL_BACKOFF, rejections, MAX_WRITE_BACKOFF)
-    if last.known_cause.workloads or last.known_cause.held:
-        # The pods could not move, or local volumes were found. Nothing was drained, so retry early: a new
-        # Node may still be getting its devices or losing a startup taint. The wait grows fourfold each time.
-        failures = _count_consecutive_failures(
-            plane.memory.tried(last.subject, (last.step,), facts.spec_changed)
-        )
-        until = last.finished + _exponential(INITIAL_BACKOFF, 2 * failures, REMOVAL_BACKOFF)
+    until = last.finished + _removal_delay(plane.memory, last, facts.spec_changed)
     return (until, last) if plane.at < until else None
+
+
+def _removal_delay(memory: Memory, failed: Attempt, spec_changed: datetime | None) -> timedelta:
+    """Return how long to wait after a machine's failed removal. It is shorter if nothing was drained."""
+    if failed.known_cause.workloads or failed.known_cause.held:
+        # The drain did not begin, because the pods fit on no other Node or local volumes were found. This
+        # may change soon: a new Node may still be getting its devices or losing a startup taint.
+        failures = _count_consecutive_failures(memory.tried(failed.subject, (failed.step,), spec_changed))
+        return _exponential(INITIAL_BACKOFF, 2 * failures, REMOVAL_BACKOFF)  # Grows fourfold per failure.
+    rejections = sum(
+        attempt.not_deletable and attempt.subject == failed.subject for attempt in memory.attempts
+    )
+    cordon_was_refused = failed.not_deletable and failed.refusal is not None
+    if cordon_was_refused:
+        return _exponential(INITIAL_BACKOFF, rejections, MAX_WRITE_BACKOFF)
+    # Each retry drains the machine again, so wait long, and twice as long after each rejected deletion.
+    return _exponential(REMOVAL_BACKOFF, max(1, rejections), MAX_REMOVAL_BACKOFF)
 
 
 def find_failed_removals(memory: Memory) -> frozenset[str]:
@@ -229,12 +244,18 @@ def join_backoff(plane: ControlPlane, refused: Sequence[MachineState], facts: Po
 
     A change of the spec ends the wait, because its labels or taints may be what was refused.
     """
-    histories = [plane.memory.tried(machine.instance_id, (StepKind.GROW_POOLS,)) for machine in refused]
-    latest = max(histories, key=lambda attempts: attempts[-1].finished, default=None)
-    if latest is None or (facts.spec_changed is not None and latest[-1].finished <= facts.spec_changed):
+    if not refused:
         return None
-    failures = _count_consecutive_failures(latest)
-    until = latest[-1].finished + _exponential(INITIAL_JOIN_BACKOFF, failures, MAX_JOIN_BACKOFF)
+    joins_per_machine = [
+        plane.memory.tried(machine.instance_id, (StepKind.GROW_POOLS,)) for machine in refused
+    ]
+    # The machine that was tried most recently decides the backoff for all of them.
+    joins = max(joins_per_machine, key=lambda attempts: attempts[-1].finished)
+    last_tried = joins[-1].finished
+    if facts.spec_changed is not None and last_tried <= facts.spec_changed:
+        return None
+    failures = _count_consecutive_failures(joins)
+    until = last_tried + _exponential(INITIAL_JOIN_BACKOFF, failures, MAX_JOIN_BACKOFF)
     if plane.at >= until:
         return None
     prefix = f"pool {refused[0].node_pool} cannot grow; the join is retried at {until:%H:%M:%S} UTC: "

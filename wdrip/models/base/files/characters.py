@@ -82,16 +82,22 @@ def find_typing_error(text: str) -> Cause | None:
     """Find a lookalike character in unquoted text. Chinese punctuation in Chinese text is accepted."""
     if text.isascii():
         return None
-    match = _AROUND_TEXT.search(text)  # Invisible characters at either end, or curly quotes around it.
-    if match is None and (comment := _COMMENT_IN_VALUE.search(text)):
+    if match := _AROUND_TEXT.search(text):  # Invisible characters at either end, or curly quotes around it.
+        return _describe_unquoted(match[0])
+    if comment := _COMMENT_IN_VALUE.search(text):
         # YAML has not recognized a comment, and has made it part of the value.
-        problem = "has a `#` without a space before it" if comment[2] == "#" else describe_character("＃")[0]
+        is_ascii_hash = comment[2] == "#"  # Otherwise it is the full-width character.
+        problem = "has a `#` without a space before it" if is_ascii_hash else describe_character("＃")[0]
         return problem, f"begin a comment with a space and `#`{OR_QUOTE}"
-    if match is None and not is_other_script(text):
-        match = _LOOKALIKE.search(_APOSTROPHE.sub("", text))  # A curly apostrophe in a word is accepted.
-    if match is None:
+    if is_other_script(text):
         return None
-    problem, remedy = describe_character(match[0])
+    match = _LOOKALIKE.search(_APOSTROPHE.sub("", text))  # A curly apostrophe in a word is accepted.
+    return _describe_unquoted(match[0]) if match else None
+
+
+def _describe_unquoted(character: str) -> Cause:
+    """Describe an unexpected character, and offer quoting the text as a second remedy."""
+    problem, remedy = describe_character(character)
     return problem, remedy + OR_QUOTE
 
 

@@ -146,9 +146,12 @@ class _Editor:
         self._change_entries(node, [(key.start, value.end) for key, value in pairs], kept, added)
 
     def _update_list(self, node: Node, items: list[Any], wanted: list[Any]) -> None:
-        """Edit a list from `items` to `wanted`: keep or update matching items, and remove or add others."""
-        unmatched, kept, spans = list(wanted), [], []
-        previous_end = self._line_start(node.start)
+        """Edit a list from `items` to `wanted`.
+
+        An item stays if it equals the next wanted item, or has its name and can be edited to equal it. All
+        other items are removed, and the wanted items that remain are appended.
+        """
+        unmatched, kept = list(wanted), []
         for item, current in zip(node.children, items, strict=True):
             keep = bool(unmatched) and current == unmatched[0]
             if unmatched and not keep and _same_name(current, unmatched[0]):
@@ -156,11 +159,17 @@ class _Editor:
             kept.append(keep)
             if keep:
                 del unmatched[0]
-            # In block style, the entry includes its dash, which is not part of the node.
+        self._change_entries(node, self._item_spans(node), kept, unmatched)
+
+    def _item_spans(self, node: Node) -> list[tuple[int, int]]:
+        """Return the start and end offset of each item of a list, including its dash in block style."""
+        spans = []
+        previous_end = self._line_start(node.start)
+        for item in node.children:
             dash = _DASH.search(self.text, previous_end, item.start + 1) if node.plain else None
             spans.append((dash.end() - 1 if dash else item.start, item.end))
             previous_end = item.end
-        self._change_entries(node, spans, kept, unmatched)
+        return spans
 
     def _change_entries(self, node: Node, spans: list[tuple[int, int]], kept: list[bool], added: Any) -> None:
         """Remove the entries that `kept` marks false, and append `added`."""
@@ -185,28 +194,39 @@ class _Editor:
         if added:
             position = spans[last_kept][1]
             separator = ", " if last_kept >= 0 else ""
-            self.edits.append((position, position, separator + to_json(added)[1:-1]))
+            without_brackets = to_json(added)[1:-1]
+            self.edits.append((position, position, separator + without_brackets))
 
     def _replace_value(self, parent: Node, key: Node, value: Node, wanted: Any) -> None:
         """Replace the value of `key` with `wanted`, in the style (block or flow) of its parent mapping."""
-        becomes_block = bool(wanted) and isinstance(wanted, dict | list) and parent.plain
-        inline = _format_inline(wanted) if parent.plain else to_json(wanted)
+        if not _is_block(parent):
+            self._replace_with_inline(key, value, to_json(wanted))
+        elif wanted and isinstance(wanted, dict | list):
+            self._replace_with_block(key, value, wanted)
+        else:
+            self._replace_with_inline(key, value, _format_inline(wanted))
+
+    def _replace_with_inline(self, key: Node, value: Node, new_text: str) -> None:
+        """Replace the value of `key` with a text of one line."""
         after_colon = self.text.find(":", key.end) + 1
-        was_block = value.kind is not SCALAR and value.plain and not value.is_alias
-        if was_block:
+        if _is_block(value):
             self._remove_lines(value.start, value.end)
-            self.edits.append((after_colon, after_colon, "" if becomes_block else f" {inline}"))
-        elif becomes_block:
+            self.edits.append((after_colon, after_colon, f" {new_text}"))
+            return
+        space = " " if value.start == after_colon else ""
+        # The span of a `|` scalar includes its last line end, which must stay.
+        newline = "\n" if self.text.endswith("\n", 0, value.end) else ""
+        self._replace_span(value.start, value.end, space + new_text + newline)
+
+    def _replace_with_block(self, key: Node, value: Node, wanted: Any) -> None:
+        """Remove the value of `key`, and write the list or mapping `wanted` on the lines below the key."""
+        if _is_block(value):
+            self._remove_lines(value.start, value.end)
+        else:
             before_spaces = len(self.text[: value.start].rstrip(" "))
             self._replace_span(before_spaces, value.end, "")
-        else:
-            space = " " if value.start == after_colon else ""
-            # The span of a `|` scalar includes its last line end.
-            newline = "\n" if self.text.endswith("\n", 0, value.end) else ""
-            self._replace_span(value.start, value.end, space + inline + newline)
-        if becomes_block:
-            nesting = 2 if isinstance(wanted, dict) else 0
-            self._insert_lines(value.end, wanted, self._column(key.start) + nesting)
+        nesting = 2 if isinstance(wanted, dict) else 0  # A list's dashes line up with its key.
+        self._insert_lines(value.end, wanted, self._column(key.start) + nesting)
 
     def _replace_span(self, start: int, end: int, new: str) -> None:
         """Replace a part of the text, but keep the comment lines in it."""
@@ -235,6 +255,11 @@ class _Editor:
     def _next_line(self, end: int) -> int:
         """Return the offset of the first line that starts at or after the offset `end`."""
         return self.text.index("\n", end - 1) + 1
+
+
+def _is_block(node: Node) -> bool:
+    """True if the node is a list or mapping that is written out in block style, without brackets."""
+    return node.kind is not SCALAR and node.plain and not node.is_alias
 
 
 def _same_name(one: Any, other: Any) -> bool:

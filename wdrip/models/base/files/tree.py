@@ -161,15 +161,19 @@ def _parse_leniently(source: Source) -> list[Node]:
 
 
 def _compose(parser: Any, source: Source) -> Iterator[Node]:  # noqa: PLR0912 - one loop, for speed
-    """Yield the tree of each YAML document. Raises an error as soon as the source exceeds a limit."""
+    """Build and yield the tree of each YAML document from the parser's events.
+
+    Raises an error as soon as the number of values, the size of their text or their depth exceeds its limit.
+    An alias counts like a copy of its anchor, so that a small file cannot expand into a huge one.
+    """
     limits = source.limits
-    # The totals so far, with aliases expanded.
     values = size = 0
-    # The open collections, each with its anchor, and the totals and the deepest level before it.
-    stack: list[tuple[Node, str | None, int, int, int]] = []
-    # For each anchor its node, and the values, size and levels that an alias adds.
-    anchors: dict[str, tuple[Node, int, int, int]] = {}
+    # The deepest level that was reached inside the innermost open list or mapping.
     deepest = 0
+    # The open lists and mappings: (node, its anchor, and `values`, `size` and `deepest` when it began).
+    stack: list[tuple[Node, str | None, int, int, int]] = []
+    # By anchor: (node, and the values, size and levels that each alias of it adds).
+    anchors: dict[str, tuple[Node, int, int, int]] = {}
     for event in iter(parser.get_event, None):
         kind, mark = type(event), event.start_mark
         if kind is yaml.ScalarEvent:
@@ -211,6 +215,7 @@ def _compose(parser: Any, source: Source) -> Iterator[Node]:  # noqa: PLR0912 - 
             continue
         if values > limits.values or size > limits.size:
             raise _expansion_error(source, mark.line, too_many=values > limits.values)
+        # The node is complete. Add it to its parent, or yield it if it is the root of a document.
         if stack:
             stack[-1][0].children.append(node)
         else:

@@ -51,15 +51,12 @@ class Drills(ActivityGroup):
         """
         record = read_record(self._clients, task.cluster)
         store = self._store(record)
-        index, damage = store.inspect_index()
-        if damage:
-            index = store.rewrite_index()
-            if index.not_understood:
-                damage += f" (not understood, and left unchanged: {', '.join(index.not_understood)})"
+        index, damage = _read_or_rebuild_index(store)
         entry = _choose_backup(index, task)
         if activity.info().attempt == 1:
             # This counts the drill as failed until `end_drill`, in case the worker dies.
             store.begin_drill(record.uid, clock.now())
+        # With continuous backup, also check that the previous snapshot plus its deltas equals this snapshot.
         base = find_previous(index, entry) if record.config.backup.continuous else None
         with store.use(entry.date):
             result, log = self._run_drill(record, entry, hash_keys=base is not None)
@@ -76,7 +73,11 @@ class Drills(ActivityGroup):
     def _add_delta_proof(
         self, record: ClusterRecord, base: BackupEntry, entry: BackupEntry, log: str
     ) -> BackupEntry:
-        """Check that replaying the deltas on `base` gives the data of `entry`, and store the result there."""
+        """Check that replaying the deltas on snapshot `base` gives the same data as snapshot `entry`.
+
+        Store the result as the entry's `delta_proof`, and return the updated entry. `log` is the output of
+        the entry's own drill, which includes a hash of its data.
+        """
         store = self._store(record)
         timeline = TimelineStore(self._clients.bucket(record.provider), entry.name, entry.cluster_uid)
         replay = partial(self._run_drill, record, base, hash_keys=True)
@@ -112,6 +113,16 @@ def check_object_size(bucket: Bucket, entry: BackupEntry) -> Verification | None
     if reason := entry.describe_mismatch(None if snapshot is None else snapshot.size):
         return Verification(verified_at=clock.now(), kind=VerificationKind.DRILL, ok=False, reason=reason)
     return None
+
+
+def _read_or_rebuild_index(store: BackupStore) -> tuple[BackupIndex, str]:
+    """Return the index of backups, and why it had to be rebuilt (empty if it was intact)."""
+    index, damage = store.inspect_index()
+    if damage:
+        index = store.rewrite_index()
+        if index.not_understood:
+            damage += f" (not understood, and left unchanged: {', '.join(index.not_understood)})"
+    return index, damage
 
 
 def _choose_backup(index: BackupIndex, task: VerifyTask) -> BackupEntry:

@@ -75,6 +75,54 @@ class Membership:
         return sorted(voters, key=lambda item: (not item[1].leader, item[0].instance_id))
 
 
+class _MasterAnswers:
+    """Asks masters for etcd's members, and accumulates their answers."""
+
+    def __init__(self, ecs: EcsClient, masters: Sequence[MachineState]) -> None:
+        self._ecs, self._masters = ecs, masters
+        self._urls = [names.etcd_client_url(machine.private_ip) for machine in masters if machine.private_ip]
+        self._responding: list[str] = []
+        self._certificates: dict[str, CertificateEnd] = {}
+        self._refusals: list[str] = []
+        self.reports: dict[str, tuple[EtcdMember, ...] | None] = {}
+        """The members that each queried master listed, by instance id; None if it could not list them."""
+        self.several_leaders = False
+        """True if any master reported more than one leader."""
+
+    def collect(self, masters: Sequence[MachineState]) -> None:
+        """Query these masters in parallel."""
+        reports = run_parallel([partial(self._query, machine) for machine in masters], MAX_PARALLEL_QUERIES)
+        for machine, report in zip(masters, reports, strict=True):
+            self.reports[machine.instance_id] = report
+
+    def summarize(self) -> MasterReports:
+        """Combine the answers. The members come from the most reliable report, unless etcd is split."""
+        responded = tuple(sorted(self._responding))
+        refused = self._refusals[0] if self._refusals else ""
+        if split := describe_split(self.reports):
+            return MasterReports(None, responded, self._certificates, refused, split=split)
+        members = choose_report(list(self.reports.values()))
+        if members is not None:
+            members = _mark_lost_data(self._ecs, members, self._masters)
+        disagreement = describe_disagreement(self.reports)
+        return MasterReports(members, responded, self._certificates, refused, disagreement)
+
+    def _query(self, machine: MachineState) -> tuple[EtcdMember, ...] | None:
+        """Return the members that this master reports, and record the rest of its answer."""
+        result = query_machine(self._ecs, machine.instance_id, list_etcd_members(self._urls), QUERY_SECONDS)
+        if result.answered:
+            self._responding.append(machine.instance_id)
+        if result.refused:
+            self._refusals.append(result.refused)
+        if result.output is None:
+            return None
+        if certificate := parse_earliest_expiry(result.output, clock.now()):
+            self._certificates[machine.instance_id] = certificate
+        if has_several_leaders(result.output):
+            self.several_leaders = True
+        return read_report(result.output)
+
+
 def query_masters(
     ecs: EcsClient,
     machines: Sequence[MachineState],
@@ -99,44 +147,14 @@ def query_masters(
         machine for machine in machines if machine.role == names.ROLE_MASTER and machine.status == "Running"
     ]
     masters = sorted(running, key=lambda machine: (machine.created, machine.instance_id))
-    urls = [names.etcd_client_url(machine.private_ip) for machine in masters if machine.private_ip]
-    responding: list[str] = []
-    certificates: dict[str, CertificateEnd] = {}
-    refusals: list[str] = []
-    several_leaders: list[bool] = []
-
-    def query(machine: MachineState) -> tuple[EtcdMember, ...] | None:
-        """Return the members that this master reports, and collect the other facts of its answer."""
-        result = query_machine(ecs, machine.instance_id, list_etcd_members(urls), QUERY_SECONDS)
-        if result.answered:
-            responding.append(machine.instance_id)
-        if result.refused:
-            refusals.append(result.refused)
-        if result.output is None:
-            return None
-        if certificate := parse_earliest_expiry(result.output, clock.now()):
-            certificates[machine.instance_id] = certificate
-        several_leaders.append(has_several_leaders(result.output))
-        return read_report(result.output)
-
-    def query_all(chosen: Sequence[MachineState]) -> dict[str, tuple[EtcdMember, ...] | None]:
-        answers = run_parallel([partial(query, machine) for machine in chosen], MAX_PARALLEL_QUERIES)
-        return dict(zip((machine.instance_id for machine in chosen), answers, strict=True))
-
+    answers = _MasterAnswers(ecs, masters)
     first = masters if at_once else masters[:1]
-    reports = query_all([machine for machine in masters if machine in first or machine.instance_id in also])
+    answers.collect([machine for machine in masters if machine in first or machine.instance_id in also])
+    first_reports = [answers.reports[machine.instance_id] for machine in first]
     once_joined = [machine for machine in masters if machine.instance_id in joined]
-    is_conclusive = _is_conclusive([reports[machine.instance_id] for machine in first], once_joined)
-    if not is_conclusive or any(several_leaders):
-        reports |= query_all([machine for machine in masters if machine.instance_id not in reports])
-    responded = tuple(sorted(responding))
-    refused = refusals[0] if refusals else ""
-    if split := describe_split(reports):
-        return MasterReports(None, responded, certificates, refused, split=split)
-    members = choose_report(list(reports.values()))
-    if members is not None:
-        members = _mark_lost_data(ecs, members, masters)
-    return MasterReports(members, responded, certificates, refused, describe_disagreement(reports))
+    if not _is_conclusive(first_reports, once_joined) or answers.several_leaders:
+        answers.collect([machine for machine in masters if machine.instance_id not in answers.reports])
+    return answers.summarize()
 
 
 def _is_conclusive(

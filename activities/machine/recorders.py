@@ -45,7 +45,11 @@ class Recorders:
         """The credential that `run_with_credential` has delivered, if any."""
 
     def run_with_credential(self, run: Callable[[NodeOperation], str], snapshot: NodeOperation) -> str:
-        """Take a snapshot and return the output. If possible, also deliver a new credential for uploads."""
+        """Call `run` with the snapshot operation, and return its output.
+
+        With continuous backup, the same command also carries a new upload credential to the recorders, which
+        saves a separate command. If the credential cannot be prepared, the snapshot is taken without it.
+        """
         credential, facts = "", None
         if self._enabled:
             with self._logging_failure():
@@ -66,16 +70,18 @@ class Recorders:
             return
         with self._logging_failure(), self._updating_state() as state:
             if self._delivered:
+                # The snapshot's command has already delivered a new credential.
                 state.credential = self._delivered
-            elif instance_id not in state.installed:
-                # Force a renewal: a new master may come from a recovery, which restores an old credential.
-                state.credential = None
+            else:
+                if instance_id not in state.installed:
+                    # A new master may come from a recovery, which restores an old credential. Renew it.
+                    state.credential = None
+                self._renew_if_due(state, instance_id)
             masters = self._masters | {instance_id}
+            # Forget the masters that no longer exist.
             state.installed = {
                 master: digest for master, digest in state.installed.items() if master in masters
             }
-            if self._delivered is None:
-                self._renew_if_due(state, instance_id)
             self._install(state, masters)
 
     def install(self, instance_id: str) -> None:

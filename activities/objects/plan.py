@@ -104,6 +104,7 @@ class _PlanBuilder:
     def __init__(
         self, request: RestoreRequest, cluster: LiveObjects, dump: DumpReader, *, other_cluster: bool
     ) -> None:
+        """Scan the selected objects in the backup, read the cluster's state, and create the planner."""
         self._request, self._cluster, self._dump = request, cluster, dump
         selection = resolve_selection(request, dump.resources)
         scan = scan_objects(selection, dump.resources, dump.objects)
@@ -140,6 +141,7 @@ class _PlanBuilder:
         first_items = list(islice(items, _MAX_SINGLE_READS + 1))
         keys = [self.planner.target_key(resource, item) for item in first_items]
         result = self._cluster.try_read(partial(self._read_live, resource, keys))
+        # If the read fails, `try_read` returns the error message, which the planner gets with each object.
         live, read_error = ({}, result) if isinstance(result, str) else (result, "")
         for item in chain(first_items, items):
             existing = live.get(self.planner.target_key(resource, item))
@@ -212,14 +214,15 @@ class _PlanBuilder:
         return self._cluster.api.iterate_if_served(kinds.collection_path(resource, namespace), resource)
 
     def _count(self, planned: PlannedObject) -> None:
-        """Count the object, and keep it as a sample: overwrites first, then objects with a message."""
+        """Count the object for the plan's summary, and list it as an example if its category has room."""
         self.counts[planned.action] += 1
         if planned.warnings:
             self.warned.append(planned)
         overwritten, with_message, others = self.samples
-        samples = with_message if planned.message else others
         if planned.action is Action.OVERWRITE:
             samples = overwritten
+        else:
+            samples = with_message if planned.message else others
         if not planned.routine and len(samples) < MAX_SAMPLES:
             title = f"{planned.action} {planned.full_name}"
             samples.append(f"{title}: {planned.message}" if planned.message else title)

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 from urllib.parse import quote
@@ -145,23 +144,28 @@ class ObjectWriter:
     def _restore_status(self, step: RestoreStep, created: Json) -> list[str]:
         """Write the status subresource. Return notes for the user if it was written late or not at all."""
         status_writers = _list_status_writers(created)
-        if not step.status or FIELD_MANAGER in status_writers:
+        is_already_restored = FIELD_MANAGER in status_writers
+        if not step.status or is_already_restored:
             return []
         if (managers := kinds.managers_of(created)) and FIELD_MANAGER not in managers:
             return ["its status was not restored, because it was created after the plan was made"]
-        write = partial(self._api.merge, f"{step.path}/status")
-        patch = {"status": step.status}
-        if not status_writers:
-            # Try to write before the object's operator acts. If it has, the resourceVersion makes this fail,
-            # and the status is written below, with a warning.
-            with suppress(RejectedError):
-                write(patch | {"metadata": kinds.pick(created["metadata"], "resourceVersion")})
-                return []
+        if not status_writers and self._write_status_if_unchanged(step, created):
+            return []
+        # The object's operator may have seen it without its status. Write the status anyway, and warn.
         try:
-            self._retry(partial(write, patch))
+            self._retry(partial(self._api.merge, f"{step.path}/status", {"status": step.status}))
         except _NotRestoredError as error:
             return [f"without its status: {error}"]
         return ["its operator may have acted before its status was restored; check the operator's log"]
+
+    def _write_status_if_unchanged(self, step: RestoreStep, created: Json) -> bool:
+        """Write the status only if the object still has its resourceVersion. Return False if rejected."""
+        patch = {"status": step.status, "metadata": kinds.pick(created["metadata"], "resourceVersion")}
+        try:
+            self._api.merge(f"{step.path}/status", patch)
+        except RejectedError:
+            return False
+        return True
 
     def _overwrite(self, step: RestoreStep) -> Json:
         """Replace the live object and return it, unless it has changed since the plan was made."""
@@ -179,14 +183,13 @@ class ObjectWriter:
         live_digest = digest(step.resource, clean(step.resource, compared))
         if live_digest == step.shown_digest:
             return self._send(self._api.replace, step, build_replacement(step.resource, content, live))
-        # The object differs from the plan. That is fine if an earlier attempt wrote it, even if admission
-        # changed the content.
-        is_written = activity.info().attempt > 1 and _last_writer(live) == FIELD_MANAGER
-        if live_digest != digest(step.resource, step.content) and not is_written:
-            raise _NotRestoredError(
-                Outcome.REFUSED, "it was changed after the plan was made; restore it again"
-            )
-        return live
+        # The object has changed since the plan. That is fine if it now equals the backup, or if an earlier
+        # attempt of this activity wrote it (admission may then have modified the content).
+        written_earlier = activity.info().attempt > 1 and _last_writer(live) == FIELD_MANAGER
+        equals_backup = live_digest == digest(step.resource, step.content)
+        if equals_backup or written_earlier:
+            return live
+        raise _NotRestoredError(Outcome.REFUSED, "it was changed after the plan was made; restore it again")
 
     def _send(self, write: Callable[[str, Json], Json], step: RestoreStep, content: Json) -> Json:
         """Write the object. Retry a Service without the cluster IPs and node ports that were rejected."""
@@ -248,17 +251,20 @@ class ObjectWriter:
             except (RejectedError, WdripError) as error:
                 # Treat any other error like an internal server error.
                 rejected = error if isinstance(error, RejectedError) else RejectedError(500, "", str(error))
-                is_transient = rejected.status >= 500 or rejected.status in (409, 429)
-                may_retry = is_transient and tries < _TRANSIENT_TRIES and not find_refusal(rejected.message)
-                awaits_dependency = (
-                    _is_dependency_pending(rejected) and time.monotonic() < self._settle_deadline
-                )
-                if not (may_retry or awaits_dependency):
+                if not self._should_retry(rejected, tries):
                     if rejected.status >= 500:
                         # This raises if the whole server is down, so that Temporal retries the activity.
                         self._cluster.check_health()
                     raise _NotRestoredError(Outcome.REFUSED, rejected.message) from None
             pause(_PAUSE_SECONDS * tries)
+
+    def _should_retry(self, error: RejectedError, tries: int) -> bool:
+        """True if the error is transient and tries remain, or if a missing dependency may still appear."""
+        if _is_dependency_pending(error) and time.monotonic() < self._settle_deadline:
+            return True
+        is_transient = error.status >= 500 or error.status in (409, 429)
+        # Errors from admission or RBAC are not retried, whatever their status code.
+        return is_transient and tries < _TRANSIENT_TRIES and not find_refusal(error.message)
 
 
 def _is_dependency_pending(error: RejectedError) -> bool:

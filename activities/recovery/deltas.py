@@ -1,7 +1,7 @@
 """Chooses the point in time of a recovery, and makes it fall back to the snapshot if the deltas fail."""
 
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from time import monotonic
 from typing import TypeVar
 
@@ -48,33 +48,40 @@ class _TimeLimitedStore(TimelineStore):
 def find_newest_point(
     bucket: Bucket, base: BackupEntry, index: BackupIndex, *, split: bool = False, upgraded: bool = False
 ) -> PointInTime | None:
-    """Return the newest state after the snapshot; None if nothing was recorded after it.
+    """Return the newest point in time that the deltas after snapshot `base` reach; None if it has none.
 
-    If the deltas cannot be used, this is the snapshot's own state, with a warning.
+    If the deltas cannot be used, return the time of the snapshot itself, with a warning that says why.
+
     split: True if etcd is split now.
     upgraded: True if some deltas were written after an upgrade, so that the target cannot read them.
     """
     if not base.history:
         return None
     doubted = find_doubt(index.of_cluster(base.cluster_uid).entries, base.history)
-    reason = "they span an upgrade; `--at TIME` selects a time before it" if upgraded else ""
     if doubted or split:
         doubt = doubted.delta_doubt if doubted else "etcd is split, so the deltas of both sides may be mixed"
-        reason = f"{doubt}; `--at TIME` replays them anyway"
-    if reason:
-        return _without_deltas(base, reason)
+        return _without_deltas(base, f"{doubt}; `--at TIME` replays them anyway")
+    if upgraded:
+        return _without_deltas(base, "they span an upgrade; `--at TIME` selects a time before it")
     try:
-        if (failure := bucket.get(_failure_key(base))) is not None:
-            return _without_deltas(base, failure.decode(errors="replace"))
-        store = _TimeLimitedStore(bucket, base, index)
-        # If the deltas cannot be verified now, offer them unverified: the replay verifies them anyway.
-        with suppress(TemporaryError):
-            return store.resolve_newest(base)
-        return resolve_newest(store.load(), base)
+        if (earlier_replay_failure := bucket.get(_failure_key(base))) is not None:
+            return _without_deltas(base, earlier_replay_failure.decode(errors="replace"))
+        return _read_newest_point(bucket, base, index)
     except WdripError as error:
         if isinstance(error, TemporaryError) and activity.info().attempt < OFFER_ATTEMPTS:
             raise
         return _without_deltas(base, str(error))
+
+
+def _read_newest_point(bucket: Bucket, base: BackupEntry, index: BackupIndex) -> PointInTime | None:
+    """Return the newest point in time after `base`, and verify its deltas if that can be done quickly."""
+    store = _TimeLimitedStore(bucket, base, index)
+    try:
+        return store.resolve_newest(base)
+    except TemporaryError:
+        pass
+    # The deltas could not be verified now. Use them unverified, because the replay verifies them anyway.
+    return resolve_newest(store.load(), base)
 
 
 @contextmanager
@@ -93,8 +100,8 @@ def falling_back(bucket: Bucket, plan: RecoveryPlan, point: PointInTime) -> Iter
         message = f"the changes after backup {base.date} cannot be replayed: {error}"
         if plan.at is not None:
             raise PermanentError(f"{message}; `--backup {base.date}` restores the snapshot alone") from error
-        # The next offer must not repeat the failure. `publish_changes` has marked a damaged delta; any other
-        # failure is stored here, for `find_newest_point`.
+        # The next offer must not repeat the failure. If a delta is damaged, `publish_changes` has already
+        # marked it. Store any other failure in the bucket, where `find_newest_point` looks for it.
         folder = deltas_folder(base.name, base.cluster_uid)
         is_marked = isinstance(error, DamagedDeltaError) and error.delta.key.startswith(folder)
         if not is_marked:

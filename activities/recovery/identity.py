@@ -17,6 +17,7 @@ from wdrip.models.config.cluster import Network
 from wdrip.planning.backup.versions import can_read
 from wdrip.planning.recovery.plan import with_network_of
 from wdrip.security.access import new_token
+from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, encrypt_object
 from wdrip.store.keys.master_key import require_key
 from wdrip.store.keys.secrets_lock import lock_secrets
@@ -29,38 +30,45 @@ class RecoveryIdentity(ActivityGroup):
     def stage_identity(self, task: StageCall) -> Network:
         """Copy the backup's secrets to a staging object, and return the restored cluster's network.
 
-        Another cluster's bootstrap token is replaced, because it may have been revoked. Raises PermanentError
-        if the secrets are missing or cannot be decrypted.
+        Raises PermanentError if the secrets are missing or cannot be decrypted.
         """
         record, backup = task.record, task.backup
         etcd = (record.actual or record.asked).etcd
         if record.change is not None and not can_read(etcd, backup.etcd_version):
-            # The restore test would mark a good backup as bad.
+            # Fail now. Otherwise the test restore with this etcd would fail, and mark a good backup as bad.
             raise PermanentError(
                 f"backup {backup.date} is from etcd {backup.etcd_version}, which etcd {etcd} does not read; "
                 "run `wdrip recover` again"
             )
         bucket = self._clients.bucket(record.provider)
         provider = self._clients.provider(record.provider)
-        bundle = read_backup_secrets(self._clients, record.provider, backup)
-        if task.plan.point and task.plan.in_place and record.reads_encrypted and not bundle.secretbox_key:
-            # Encryption was turned on after the snapshot, so the deltas may have Secrets that need this key.
-            bundle = replace(bundle, secretbox_key=read_bundle(self._clients, record).secretbox_key)
-        bundle = bundle.for_encryption(record.reads_encrypted)
-        bundle = with_current_setups(self._clients, record, bundle)
-        if not task.plan.in_place:
-            bundle = replace(bundle, kubeadm_token=new_token())
-        # The target cluster still runs its own package, so it needs its own trusted package hashes. If they
-        # are lost (None), trust the backup's hashes only if the backup is of this cluster.
-        pinned = read_pinned_hashes(self._clients, record)
-        if pinned is not None or not task.plan.in_place:
-            bundle = replace(bundle, packages=pinned or ())
+        bundle = self._build_restored_secrets(task)
         staged = names.staged_secrets_key(record.name, task.attempt_id)
         with lock_secrets(bucket, record.name, _LOCK_HOLDER):
             # Create, not put: a retry must not replace secrets that a machine may already have.
             bucket.create(staged, encrypt_object(bundle.to_bytes(), require_key(provider, bucket), staged))
         source = read_backup_record(self._clients, record.provider, backup)
         return with_network_of(record, source).config.network
+
+    def _build_restored_secrets(self, task: StageCall) -> SecretsBundle:
+        """Return the backup's secrets, adapted to the cluster that is being recovered."""
+        record, is_own_backup = task.record, task.plan.in_place
+        bundle = read_backup_secrets(self._clients, record.provider, task.backup)
+        encrypted_since_snapshot = is_own_backup and record.reads_encrypted and not bundle.secretbox_key
+        if task.plan.point and encrypted_since_snapshot:
+            # A point-in-time recovery may replay Secrets that were encrypted with the cluster's current key.
+            bundle = replace(bundle, secretbox_key=read_bundle(self._clients, record).secretbox_key)
+        bundle = bundle.for_encryption(record.reads_encrypted)
+        bundle = with_current_setups(self._clients, record, bundle)
+        if not is_own_backup:
+            # The other cluster's bootstrap token may have been revoked.
+            bundle = replace(bundle, kubeadm_token=new_token())
+        # The recovered cluster still runs its current package, so it keeps the package hashes that it trusts.
+        trusted_hashes = read_pinned_hashes(self._clients, record)
+        if trusted_hashes is not None:
+            return replace(bundle, packages=trusted_hashes)
+        # Those hashes are lost. Use the ones in the backup, unless it is another cluster's.
+        return bundle if is_own_backup else replace(bundle, packages=())
 
     @stage_activity("adopt_identity")
     def adopt_identity(self, task: StageCall) -> None:

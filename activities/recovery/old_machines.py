@@ -42,27 +42,22 @@ class OldMachines(ActivityGroup):
     def stop_old_machines(self, task: StageCall) -> tuple[str, ...]:
         """Tag the replaced machines as retired and stop them, preserving their disks. Return their ids.
 
-        In a recovery in place, these are the other masters; a machine of unknown role may be a worker node,
-        and is left alone. With another cluster's backup, they are all of the target's machines. Held machines
-        are included only if a user has approved the recovery.
-
-        Raises QuorumBackError if a lost quorum was the only reason and it has returned before the first
-        machine is retired, TakenOverError if another workflow now manages the cluster.
+        Raises QuorumBackError if the recovery's only reason was a lost quorum, and the quorum returns before
+        any machine is retired. Raises TakenOverError if another workflow now manages the cluster.
         """
-        # This read fails if the bucket is unreachable. The next stages need it, so nothing may stop then.
+        # Check that the bucket is reachable before stopping anything, because the next stages need it.
         read_record(self._clients, task.record.key.any_copy, fresh=True)
         ecs, record = self._clients.ecs(task.record.provider), task.record
-        others = _list_other_machines(ecs, task)
-        old = [machine for machine in others if not task.plan.in_place or _is_replaced(machine)]
-        old = [machine for machine in old if not (task.automatic and _is_held(machine))]
+        old = _list_machines_to_stop(ecs, task)
         ids = [machine.instance_id for machine in old]
-        # Check the quorum again: the Temporal worker may have been down since the previous stage did.
-        if task.plan.only_while_lost and not any(_is_retired_by(machine, task.attempt_id) for machine in old):
+        has_begun_retiring = any(_is_retired_by(machine, task.attempt_id) for machine in old)
+        if task.plan.only_while_lost and not has_begun_retiring:
+            # The previous stage checked this too, but the Temporal worker may have been down since then.
             _require_quorum_lost(self._clients, record)
         if not ids:
             return ()
         _tag_former_roles(ecs, old, task.attempt_id)
-        # Missing tags are restored here; otherwise the machine would neither be stopped nor deleted later.
+        # Set the cluster's tags too: a machine that has lost them would be neither stopped nor deleted.
         ecs.tag_instances(ids, {**cluster_tags(record), names.TAG_ROLE: names.ROLE_RETIRED})
         _stop_machines(ecs, record, ids)
         return tuple(ids)
@@ -99,26 +94,37 @@ class OldMachines(ActivityGroup):
         """
         record = read_record(self._clients, task.cluster, fresh=True)
         ecs = self._clients.ecs(record.provider)
-        if not task.automatic:
-            retired = find_retired(ecs, record, task.instance_ids)
-            held = [machine.instance_id for machine in retired if machine.subscribed_until]
-            others = tuple(instance_id for instance_id in task.instance_ids if instance_id not in held)
-            delete_retired(ecs, record, others)
-            if held:
-                ecs.tag_instances(held, {names.TAG_HELD: SUBSCRIPTION})
-            return
-        with cluster_api(self._clients, record) as api:
-            old = [
-                # Assume that a user deleted a missing Node, unless the machine joined after the backup.
-                hold_if_needed(ecs, api, machine, user_requested=not _is_newer_than_backup(api, machine))
-                for machine in find_retired(ecs, record, task.instance_ids)
-            ]
-            deletable = [machine for machine in old if not why_still_held(machine)]
-            delete_retired(ecs, record, tuple(machine.instance_id for machine in deletable))
-            # Delete their Nodes, which would look like lost masters. If this fails, healing deletes them.
-            with suppress(WdripError):
-                for machine in deletable:
-                    api.delete_node(machine.node_name)
+        if task.automatic:
+            with cluster_api(self._clients, record) as api:
+                _delete_or_hold(ecs, api, record, task.instance_ids)
+        else:
+            _delete_except_subscriptions(ecs, record, task.instance_ids)
+
+
+def _delete_except_subscriptions(ecs: EcsClient, record: ClusterRecord, ids: tuple[str, ...]) -> None:
+    """Delete the retired machines. Subscription instances are tagged as held instead."""
+    subscribed = [
+        machine.instance_id for machine in find_retired(ecs, record, ids) if machine.subscribed_until
+    ]
+    delete_retired(ecs, record, tuple(instance_id for instance_id in ids if instance_id not in subscribed))
+    if subscribed:
+        ecs.tag_instances(subscribed, {names.TAG_HELD: SUBSCRIPTION})
+
+
+def _delete_or_hold(ecs: EcsClient, api: ClusterApi, record: ClusterRecord, ids: tuple[str, ...]) -> None:
+    """Delete the retired machines and their Nodes. A machine that must be kept is tagged as held instead."""
+    retired = [
+        # A missing Node normally means that a user deleted it, which permits deleting the machine. That does
+        # not apply to a machine that joined after the backup, because the backup never had its Node.
+        hold_if_needed(ecs, api, machine, user_requested=not _is_newer_than_backup(api, machine))
+        for machine in find_retired(ecs, record, ids)
+    ]
+    deletable = [machine for machine in retired if not why_still_held(machine)]
+    delete_retired(ecs, record, tuple(machine.instance_id for machine in deletable))
+    # Delete their Nodes, which would look like lost masters. If this fails, healing deletes them.
+    with suppress(WdripError):
+        for machine in deletable:
+            api.delete_node(machine.node_name)
 
 
 def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
@@ -129,6 +135,18 @@ def list_previous_masters(ecs: EcsClient, task: StageCall) -> list[Instance]:
         return machine.tags.get(tag) == names.ROLE_MASTER
 
     return [machine for machine in _list_other_machines(ecs, task) if was_master(machine)]
+
+
+def _list_machines_to_stop(ecs: EcsClient, task: StageCall) -> list[Instance]:
+    """List the machines that the recovery replaces: all old machines, if the backup is another cluster's."""
+    machines = _list_other_machines(ecs, task)
+    if task.plan.in_place:
+        # Only masters are replaced. A machine of unknown role may be a worker node, and is left alone.
+        machines = [machine for machine in machines if _is_replaced(machine)]
+    if task.automatic:
+        # Machines that are held back from deletion are included only if a user has approved the recovery.
+        machines = [machine for machine in machines if not _is_held(machine)]
+    return machines
 
 
 def _tag_former_roles(ecs: EcsClient, old: list[Instance], attempt_id: str) -> None:

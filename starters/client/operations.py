@@ -43,20 +43,28 @@ def read_operations(
             answer = asyncio.run(query_operations(config, name))
             uid, latest = uid or answer.uid, answer.operations
         except WdripError as error:
-            if not uid or not any(bucket.list(names.history_folder(name, uid))):
+            has_history = uid and any(bucket.list(names.history_folder(name, uid)))
+            if not has_history:
                 raise
             log(f"warning: the latest operations may be missing: {error}")
-    history = read_history(bucket, name, uid, since)
-    if history.unreadable:
-        log(f"warning: {history.unreadable} lines below {names.history_folder(name, uid)} cannot be read")
-    # An operation may be in both sources; the bucket's copy wins.
-    events = {event.id: event for event in (*map(Event.of_operation, latest), *history.events)}
-    operations = [event.as_operation() for event in events.values() if event.kind.is_operation]
+    operations = _merge_with_history(bucket, name, uid, since, latest)
     has_create = any(operation.what == "create" for operation in operations)
     if record and record.phase is not Phase.CREATING and not has_create:
         operations += _infer_create(record)
     selected = [operation for operation in operations if since is None or operation.finished >= since]
     return uid, sorted(selected, key=lambda operation: (operation.started, operation.finished))
+
+
+def _merge_with_history(
+    bucket: "Bucket", name: str, uid: str, since: datetime | None, latest: list[Operation]
+) -> list[Operation]:
+    """Return the workflow's `latest` operations together with those in the bucket, without duplicates."""
+    history = read_history(bucket, name, uid, since)
+    if history.unreadable:
+        log(f"warning: {history.unreadable} lines below {names.history_folder(name, uid)} cannot be read")
+    # An operation may be in both sources; the bucket's copy wins.
+    events = {event.id: event for event in (*map(Event.of_operation, latest), *history.events)}
+    return [event.as_operation() for event in events.values() if event.kind.is_operation]
 
 
 def _infer_create(record: ClusterRecord) -> list[Operation]:

@@ -11,17 +11,20 @@ _LOOPBACK = re.compile(r" at (localhost|127\.0\.0\.1):")
 def choose_epoch(
     name: str, epoch: int, owner: Owner | None, *, run: str, installation: str, take_over: bool
 ) -> int:
-    """Return the ownership epoch for the workflow whose first run is `run`.
+    """Return a workflow's ownership epoch: a number that increases whenever the cluster gets a new owner.
 
-    If that workflow already owns the cluster, it keeps its epoch. Otherwise it gets the next epoch. `epoch`
-    is the highest known epoch. `owner` is None for clusters of 0.3.0 and earlier. Raises InvalidInput if
-    another installation manages the cluster, unless `take_over` is set.
+    Raises InvalidInput if another installation manages the cluster, unless `take_over` is set.
+
+    epoch: the highest epoch known so far.
+    owner: the workflow that owns the cluster now; None for clusters of 0.3.0 and earlier.
+    run: the ID of the asking workflow's first run. If that workflow is the owner, it keeps its epoch.
     """
     if owner is None:
         return epoch + 1
     if owner.run == run:
         return owner.epoch
-    # The same Temporal address counts as the same installation: a lost database changes the namespace id.
+    # `require_installation` compares Temporal's namespace ids, which change if Temporal loses its database.
+    # Skip that check if the owner has the same Temporal address, since it is then the same installation.
     if not take_over and not has_address(owner, installation):
         require_installation(name, owner, installation)
     return max(epoch, owner.epoch) + 1

@@ -82,7 +82,8 @@ class StepRunner:
     async def run(self, step: Act, decided_by: Pass, sizes_failure: str) -> None:
         """Run the step and watch the cluster in parallel.
 
-        sizes_failure: why the MasterSet and NodePools still have the sizes from a backup, if they do.
+        sizes_failure: after a recovery, the error that prevented writing the requested sizes to the MasterSet
+            and NodePools; otherwise empty. It is only passed on to the watch.
         """
         self._cluster.state.begin(RECONCILE)
         if step.step in (StepKind.FINISH_STAGE, StepKind.STOP_CHANGE):
@@ -140,10 +141,13 @@ class StepRunner:
         return await steps.run_step(self._cluster.record, step, info)
 
     async def _attempt(self, step: Act, info: steps.DecidedStep, task: _StepTask) -> tuple[Attempt, ...]:
-        """Run the step and return its attempts. A failure of the activity becomes failed attempts."""
+        """Run the step and return its attempts. A failure of the activity becomes failed attempts.
+
+        Raises Preempted instead if the activity never started, or if it stalled: its retries took so long
+        that the decision to run it is out of date. _MAX_STALLS stalls in a row count as a failure.
+        """
         started = workflow.now()
-        # A step stalls if failed tries delay it until its decision is too old. Only stalls in a row count, so
-        # the count is removed here, and put back if the step stalls again.
+        # Reset the count of consecutive stalls. It is stored again below if this run stalls too.
         stalls = self._stalls.pop(step.key, 0) + 1
         try:
             async with self._cluster.tracker.step(info) as shown:
@@ -170,16 +174,7 @@ class StepRunner:
     ) -> None:
         """Observe the cluster during a long step: preempt it for urgent work, and report its progress."""
         state, report = self._state, steps.STEP_SPECS[step.step].reports_progress
-        try:
-            await workflow.wait_condition(
-                lambda: task.ended,
-                timeout=timedelta(seconds=10 if report else 20),
-                timeout_summary="Watch the cluster if the step takes longer",
-            )
-        except TimeoutError:
-            pass
-        else:
-            # The step has ended before it needed a watch.
+        if await _ends_within(task, timedelta(seconds=10 if report else 20)):
             return
         watch = workflow.start_activity_method(
             Reconcile.watch_step,
@@ -210,12 +205,24 @@ class StepRunner:
         if task.ended or watch.cancelled():
             return
         if (error := watch.exception()) is None:
+            # The watch returns only if the step must be preempted.
             task.preempt(watch.result().reason)
         elif failure_type(error) == TAKEN_OVER:
             task.preempt(describe_failure(error))
         else:
             # The step continues; the pass after it observes the cluster anyway.
             workflow.logger.warning("the step's progress could not be observed: %s", describe_failure(error))
+
+
+async def _ends_within(task: _StepTask, duration: timedelta) -> bool:
+    """Wait for the step to end. Return False if it is still running after `duration`."""
+    try:
+        await workflow.wait_condition(
+            lambda: task.ended, timeout=duration, timeout_summary="Watch the cluster if the step takes longer"
+        )
+    except TimeoutError:
+        return False
+    return True
 
 
 def _make_note(step: Act, attempts: tuple[Attempt, ...]) -> str:

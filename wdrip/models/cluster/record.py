@@ -89,6 +89,11 @@ class Versions(Stored):
         return cls(kubernetes=f"v{versions.kubernetes}", etcd=f"v{versions.etcd}", runtime=runtime)
 
 
+def _changed_versions(old: Versions, new: Versions) -> dict[str, str]:
+    """Return the versions in `new` that differ from those in `old`, by field name."""
+    return {name: version for name, version in new if version != getattr(old, name, None)}
+
+
 class ClusterKey(BaseModel):
     """Identifies a managed cluster to an activity, which reads the record from the bucket itself."""
 
@@ -204,13 +209,13 @@ class ClusterRecord(Stored):
 
         A version changes only if the template's package or config changes it. If both do, the config wins.
         """
-        packaged = Versions.of_package(template.software) if template.software else None
-        written = Versions.of_config(template.config) if template.config else None
         asked = self.asked
-        for old, new in ((self.actual, packaged), (Versions.of_config(self.config), written)):
-            if old and new:
-                changed = {name: value for name, value in new if value != getattr(old, name, None)}
-                asked = asked.model_copy(update=changed)
+        if template.software and self.actual:
+            changed = _changed_versions(self.actual, Versions.of_package(template.software))
+            asked = asked.model_copy(update=changed)
+        if template.config:
+            changed = _changed_versions(Versions.of_config(self.config), Versions.of_config(template.config))
+            asked = asked.model_copy(update=changed)
         return asked
 
     @property

@@ -40,12 +40,15 @@ def list_trailing_packages(record: ClusterRecord) -> list[PackageEntry]:
 
 
 def list_switched_addons(record: ClusterRecord) -> tuple[list[OptionalAddon], list[OptionalAddon]]:
-    """Return the optional add-ons that the record's change enables, and those that it disables."""
+    """Return the optional add-ons that the record's change enables, and those that it disables.
+
+    Each add-on is compared with the configuration before the change, and with that of every stage so far.
+    """
     enabled = enabled_addons(record.config.addons)
-    former = [enabled_addons(state.config.addons) for state in list_former_records(record)]
     disabled = [addon for addon in OPTIONAL_ADDONS if addon not in enabled]
-    newly_enabled = [addon for addon in enabled if any(addon not in addons for addons in former)]
-    newly_disabled = [addon for addon in disabled if any(addon in addons for addons in former)]
+    enabled_by_stage = [enabled_addons(former.config.addons) for former in list_former_records(record)]
+    newly_enabled = [addon for addon in enabled if any(addon not in earlier for earlier in enabled_by_stage)]
+    newly_disabled = [addon for addon in disabled if any(addon in earlier for earlier in enabled_by_stage)]
     return newly_enabled, newly_disabled
 
 

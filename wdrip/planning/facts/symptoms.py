@@ -159,18 +159,20 @@ def _update_first_seen(
     def with_times(keys: Iterable[str]) -> dict[str, datetime]:
         return {key: memory.first_seen.get(key, observation.at) for key in sorted(set(keys))}
 
-    current = list(leases.lease_symptoms(observation))
-    digest = _lease_digest_symptom(observation)
-    # The leases come first, because a Node whose lease has stopped counts as not Ready below.
-    marked = leases.mark_stopped(observation, with_times([*current, *digest]))
-    current += [
-        *_find_symptoms(marked, frozenset(joined)),
+    old_leases = list(leases.lease_symptoms(observation))
+    # This is a hash of all Node leases. Its first-seen time shows how long no lease has been renewed, which
+    # reveals an API server with stale data.
+    lease_digest = _lease_digest_symptom(observation)
+    # Before looking for other symptoms, mark the Nodes that no longer renew their leases as not Ready.
+    marked_observation = leases.mark_stopped(observation, with_times([*old_leases, *lease_digest]))
+    current = [
+        *old_leases,
+        *_find_symptoms(marked_observation, frozenset(joined)),
         *_gone_symptoms(memory, observation, machines, joined),
     ]
-    # A digest of the leases that stops changing shows that the API server's data is stale. Normally it
-    # changes with every renewal, so record it only while a planner may have something to act on.
+    # The hash changes with every renewal, so remember it only while something may need healing.
     if current or _has_machine_without_node(observation):
-        current += digest
+        current += lease_digest
     return with_times(current)
 
 
@@ -196,17 +198,23 @@ def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
     masters = list_masters(observation)
     if len(masters) <= desired:
         return desired
-    # If no value is stored, count the serving masters, less one that may be a planned replacement.
+    if memory.masters_scaled_from:
+        return max(memory.masters_scaled_from, desired)
+    # The earlier value is unknown, so estimate it from the serving masters. Subtract one, because a planned
+    # replacement adds an extra master, which must not look like a scale-down.
     serving = sum(bool(master.is_backend and master.node and master.node.is_ready) for master in masters)
-    return max(memory.masters_scaled_from or serving - 1, desired)
+    return max(serving - 1, desired)
 
 
 def _update_masters_reached(memory: Memory, observation: ClusterObservation) -> int:
-    """Return how many of the desired masters the cluster has had. Any further ones are a scale-up."""
+    """Return the highest number of masters that the cluster has had, capped at the desired number.
+
+    Up to this number, a new master replaces a lost one. Beyond it, a new master is a scale-up.
+    """
     if observation.master_set is None:
         return memory.masters_reached
     desired = observation.master_set.replicas
-    # A recovery resets the count to 0. The masters that are then missing were lost, so they count as reached.
+    # After a recovery the stored number is 0. Assume the desired number, so missing masters count as lost.
     reached_before = memory.masters_reached or desired
     serving_now = len(observation.backends or ())
     return min(desired, max(reached_before, serving_now))
@@ -340,8 +348,8 @@ def _update_joined(
 ) -> tuple[str, ...]:
     """Return the instance ids of the machines that have ever joined.
 
-    This includes missing machines, which may reappear without their Nodes. Worker nodes that are older than
-    the memory are assumed to have joined.
+    This includes missing machines, which may reappear without their Nodes. If the memory is still empty,
+    worker nodes that have had enough time to join are assumed to have joined.
     """
     nodes = nodes_by_name(observation)
     with_node = {machine.instance_id for machine in observation.machines if machine.node_name in nodes}

@@ -31,7 +31,11 @@ REPAIR_PAUSES = (*(timedelta(seconds=seconds) for seconds in (30, 60, 120, 300))
 
 
 def heal_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) -> Act | Wait | Settled:
-    """Return the next step for the master that needs it most. Requires a healthy API server and a quorum."""
+    """Return the next step for the master that needs it most. Requires a healthy API server and a quorum.
+
+    `guard_step` turns an unsafe step into a wait, and `gate` does the same for a step that may not run now.
+    The first remaining step is chosen.
+    """
     machine_step = (
         _finish_new_disk(plane) or _start_stopped(plane) or _register_nodes(plane) or _remediate(plane)
     )
@@ -104,8 +108,8 @@ def _remediate(plane: ControlPlane) -> Act | Wait | None:
         if until is not None and master not in plane.healthy_masters:
             message = f"{master.id} needs time to recover {plane.describe_remediations(master.id)}"
             return Wait(message=message, until=until)
-    # Prefer a master whose etcd member is unhealthy, since the next failure could lose the quorum; then one
-    # that the circuit breaker does not block; then the oldest, which is first in the list.
+    # Masters with an unhealthy etcd member come first, since another failure could lose the quorum. Next,
+    # prefer one that the circuit breaker does not block. A tie goes to the first in the list, the oldest.
     master = min(unhealthy, key=lambda master: (master.etcd_healthy, _is_blocked(plane, master)))
     return _plan_remediation(plane, master, plane.next_remediation(master))
 

@@ -64,10 +64,12 @@ def _remove_learner(plane: ControlPlane, why: str) -> Act | Wait | None:
 
 
 def plan_defragmentation(plane: ControlPlane, *, urgent: bool = False) -> Act | Settled:
-    """Defragment one member whose file is mostly free, or nearly full and partly free.
+    """Plan to defragment one etcd member, if that frees enough of its database file.
 
-    The leader comes last, after its leadership has moved. urgent: consider only nearly full members, which
-    cannot wait for a maintenance window.
+    A file qualifies if most of it is unused, or if it is near its size limit and some of it is unused. The
+    leader comes last, and hands over its leadership first.
+
+    urgent: consider only files near the size limit, which cannot wait for a maintenance window.
     """
     if len(plane.healthy_masters) < len(plane.masters):
         return Settled()

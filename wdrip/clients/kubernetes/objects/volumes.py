@@ -75,13 +75,14 @@ def with_volumes(
         )
 
     def add_volumes(pod: PodState) -> PodState:
+        """Add the node affinity of the pod's volumes, and request one attachment per volume of a driver."""
         if not pod.claims:
             return pod
         claim_keys = [(pod.namespace, claim) for claim in pod.claims]
         attached = Counter(
             f"{ATTACHABLE_VOLUMES_PREFIX}{drivers[key]}" for key in claim_keys if drivers.get(key)
         )
-        # The replacement of a running pod gets new ephemeral volumes, wherever it runs.
+        # Ephemeral volumes do not tie a scheduled pod to a Node, because its replacement gets new ones.
         persistent = [key for key in claim_keys if not (pod.node and key in ephemeral)]
         update = {
             "volumes": tuple(filter(None, (terms.get(key) for key in persistent))),

@@ -95,6 +95,7 @@ class TypedReader:
         node = _resolve_tag(node)
         verbatim = verbatim or shape.marker(Verbatim) is not None
         if _is_placeholder(node, shape):
+            # YAML reads an unquoted `{replace-with-…}` as a mapping. Turn it back into text.
             node = replace(node, kind=SCALAR, text=f"{{{node.children[0].text}}}", children=())
         if node.kind is MAPPING:
             return self._read_mapping(node, shape, at, verbatim)
@@ -180,15 +181,17 @@ class TypedReader:
 
     def _check_unique(self, node: Node, items: list[Any], key: str, at: Location) -> None:
         """Warn if two different items of a list have the same value for `key`."""
-        first: dict[str, int] = {}
+        first_index_by_name: dict[str, int] = {}
         for index, item in enumerate(items):
             name = item.get(key) if isinstance(item, dict) else None
             if not isinstance(name, str):
                 continue
-            first.setdefault(name, index)
-            if items[first[name]] != item:
-                one, other = (find_node(node, (number, key))[1] + 1 for number in (first[name], index))
-                problem = f"is the {key} of two entries, in lines {one} and {other}, and the first is used"
+            first_index = first_index_by_name.setdefault(name, index)
+            if items[first_index] != item:
+                _, first_line = find_node(node, (first_index, key))
+                _, this_line = find_node(node, (index, key))
+                lines = f"{first_line + 1} and {this_line + 1}"
+                problem = f"is the {key} of two entries, in lines {lines}, and the first is used"
                 self.warnings.append(
                     FieldProblem((*at, index, key), problem, "rename or remove one of the two")
                 )
@@ -221,26 +224,36 @@ def _is_placeholder(node: Node, shape: Shape) -> bool:
 
 
 def _check_text(node: Node, shape: Shape, verbatim: bool) -> tuple[characters.Cause | None, bool]:
-    """Return the most likely mistake in a value, and whether it makes the value unusable."""
-    text, check = node.text, shape.marker(Suspicious)
-    must_be_ascii = shape.marker(Ascii) is not None
-    field_mistake = check.find(text) if check else None
-    if not verbatim:
-        # A quoted `${VAR}` is literal, unless it is the whole value, as in an unrendered template.
-        if (node.plain or characters.is_variable(text)) and (cause := characters.find_variable(text)):
-            return cause, must_be_ascii
-        if must_be_ascii and (cause := characters.find_non_ascii(text)):
-            # For a word in Chinese, `is not a region id` helps more than the code of its first character.
-            if field_mistake and characters.is_other_script(text):
-                return field_mistake, True
-            return cause, True
-        if (node.plain or must_be_ascii) and (
-            cause := characters.find_variable(text)
-            or characters.find_shell_variable(text)
-            or characters.find_typing_error(text)
-        ):
-            return cause, False
-    return field_mistake, check is not None and check.unusable
+    """Return the most likely mistake in a value (or None), and whether it makes the value unusable.
+
+    Unexpanded variables and wrong characters take priority over the field's own check. With `verbatim`, only
+    the field's own check applies.
+    """
+    text, field_check = node.text, shape.marker(Suspicious)
+    field_mistake = field_check.find(text) if field_check else None
+    field_result = field_mistake, field_check is not None and field_check.unusable
+    if verbatim:
+        return field_result
+    is_unquoted, must_be_ascii = node.plain, shape.marker(Ascii) is not None
+    # A quoted `${VAR}` is literal, unless it is the whole value, as in an unrendered template.
+    if (is_unquoted or characters.is_variable(text)) and (variable := characters.find_variable(text)):
+        return variable, must_be_ascii
+    if must_be_ascii and (non_ascii := characters.find_non_ascii(text)):
+        # For a word in Chinese, `is not a region id` helps more than the code of its first character.
+        if field_mistake and characters.is_other_script(text):
+            return field_mistake, True
+        return non_ascii, True
+    if (is_unquoted or must_be_ascii) and (possible_mistake := _find_variable_or_typo(text)):
+        return possible_mistake, False
+    return field_result
+
+
+def _find_variable_or_typo(text: str) -> characters.Cause | None:
+    return (
+        characters.find_variable(text)
+        or characters.find_shell_variable(text)
+        or characters.find_typing_error(text)
+    )
 
 
 def find_node(root: Node, location: Location) -> tuple[Node | None, int]:

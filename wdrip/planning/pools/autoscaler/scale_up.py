@@ -32,31 +32,22 @@ class ScaleUp:
         on_node: Mapping[str, Sequence[PodState]],
         now: datetime,
     ) -> None:
-        ready = [node for node in nodes if node.pool == pool.name and node.ready]
-        # Expect a Node for each desired machine, or only for the existing ones if no more can be launched.
-        # Lost machines are in a disrupted zone, and may never come back.
-        expected = (pool.machines if pool.unavailable else pool.desired) - pool.lost
+        """Start the simulation: add a Node to `layout` for each machine of the pool that is not Ready yet."""
         self.pool, self._layout = pool, layout
         self._zones = dict(pool.zones)
-        self._not_ready = max(0, min(expected, pool.machines - pool.lost) - len(ready))
-        self._planned = max(0, expected - len(ready) - self._not_ready)
-        """Machines that are desired but not launched yet: their zones can still be chosen."""
-        # Add a Node for each machine that is not Ready yet. An unknown zone is "".
-        upcoming = islice(chain(pool.upcoming, repeat("")), self._not_ready)
-        layout.nodes += [pool.simulate_node(zone, number) for number, zone in enumerate(upcoming)]
+        ready = [node for node in nodes if node.pool == pool.name and node.ready]
+        self._not_ready, self._planned = _count_upcoming_machines(pool, len(ready))
+        # If a machine's zone is unknown, simulate it with the zone "".
+        upcoming_zones = islice(chain(pool.upcoming, repeat("")), self._not_ready)
+        layout.nodes += [pool.simulate_node(zone, number) for number, zone in enumerate(upcoming_zones)]
         self._candidates = self._simulate_candidates()
         self._empty_nodes = [
-            node
-            for node in ready
-            if node.created is not None
-            and (node.ready_since or node.created) + EMPTY_NODE_GRACE <= now
-            and not node.unschedulable
-            # An extra taint may be a startup taint that has not been removed yet.
-            and set(node.taints) <= set(pool.template.taints)
-            and not any(map(needs_eviction, on_node.get(node.name, ())))
+            node for node in ready if _has_stayed_empty(node, pool, on_node.get(node.name, ()), now)
         ]
         self._unhelped: frozenset[str] = frozenset()
+        """The uids of the pods that stayed pending although a machine was added for them."""
         self.required_zones: list[str] = []
+        """The zone of each new machine whose pod does not fit in every zone."""
         self.limit_message = ""
         """Why the pool may not get another machine; empty if it may."""
         self.blocked_message = ""
@@ -97,8 +88,11 @@ class ScaleUp:
         launch another machine.
         """
         stuck = self.pool.stuck
-        fitting_pods = (pod for pod in unplaced if self._find_zones(pod)[0])
-        if stuck is None or not any(stuck.why_not(pod) for pod in fitting_pods):
+        if stuck is None:
+            return nodes
+        pods_that_fit_pool = (pod for pod in unplaced if self._find_zones(pod)[0])
+        taint_blocks_a_pod = any(stuck.why_not(pod) for pod in pods_that_fit_pool)
+        if not taint_blocks_a_pod:
             return nodes
         protected = {"scale_down_disabled": True}
         return [node.model_copy(update=protected) if node.name == stuck.name else node for node in nodes]
@@ -119,6 +113,14 @@ class ScaleUp:
             return lowered, unplaced
         if pool.unavailable or pool.desired > bounds.max:
             return None, unplaced
+        return self._add_machines_for(unplaced)
+
+    def _add_machines_for(self, unplaced: list[PodState]) -> tuple[ScalingDecision | None, list[PodState]]:
+        """Pack the pods onto as many new Nodes as the pool's limits allow.
+
+        Return the decision to scale up (None if no Node was added), and the pods that still have no Node.
+        """
+        pool, bounds = self.pool, self.pool.bounds
         max_size = min(bounds.max, 1) if pool.limited_to_one else bounds.max
         max_added = min(max_size - pool.desired, MAX_MACHINES_PER_DECISION)
         added: list[SimulatedNode] = []
@@ -137,7 +139,8 @@ class ScaleUp:
         if size >= bounds.max:
             self.limit_message = f"the pool is at its max of {bounds.max}"
         elif size:
-            self.limit_message = pool.limited_to_one  # Why it may not get a second machine, or empty.
+            # `limited_to_one` says why the pool may not get a second machine, and is empty if it may.
+            self.limit_message = pool.limited_to_one
         self.continues = len(added) == MAX_MACHINES_PER_DECISION and not self.limit_message
         if added:
             reason = f"no Node has room for {describe_pods(placed)}: scaling up by {len(added)}"
@@ -167,10 +170,11 @@ class ScaleUp:
         zones, mismatch = self._find_zones(pod)
         if not zones:
             return mismatch
-        if self.pool.stuck is not None and (tainted := self.pool.stuck.why_not(pod)):
-            return tainted
-        failures = self.pool.unavailable_zones
-        return f"{zones[0]}: {failures[zones[0]]}" if all(zone in failures for zone in zones) else ""
+        if self.pool.stuck is not None and (taint_problem := self.pool.stuck.why_not(pod)):
+            return taint_problem
+        launch_failures = self.pool.unavailable_zones
+        can_launch = any(zone not in launch_failures for zone in zones)
+        return "" if can_launch else f"{zones[0]}: {launch_failures[zones[0]]}"
 
     def _find_zones(self, pod: PodState) -> tuple[list[str], str]:
         """Return the zones in which the pod fits on a new Node, and why it does not fit in another zone."""
@@ -196,3 +200,26 @@ class ScaleUp:
         """Return a new Node for each zone, starting with the zone that has the fewest machines."""
         zones = sorted(self._zones, key=self._zones.__getitem__)
         return {zone: self.pool.simulate_node(zone, self._not_ready) for zone in zones}
+
+
+def _count_upcoming_machines(pool: ScaledPool, ready: int) -> tuple[int, int]:
+    """Return how many machines are launched but not Ready yet, and how many are desired but not launched.
+
+    Lost machines are not counted: they are in a disrupted zone, and may never come back.
+    """
+    launched = pool.machines - pool.lost
+    # An unavailable pool cannot launch machines, so it will not reach its desired size.
+    expected = launched if pool.unavailable else pool.desired - pool.lost
+    not_ready = max(0, min(expected, launched) - ready)
+    not_launched = max(0, expected - ready - not_ready)
+    return not_ready, not_launched
+
+
+def _has_stayed_empty(node: NodeCapacity, pool: ScaledPool, pods: Sequence[PodState], now: datetime) -> bool:
+    """True if the Node accepts pods and has been Ready for EMPTY_NODE_GRACE, but runs no workload."""
+    if node.created is None or now < (node.ready_since or node.created) + EMPTY_NODE_GRACE:
+        return False
+    # A taint that the pool's template lacks may be a startup taint that has not been removed yet.
+    if node.unschedulable or set(node.taints) - set(pool.template.taints):
+        return False
+    return not any(map(needs_eviction, pods))

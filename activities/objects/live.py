@@ -36,7 +36,10 @@ class LiveObjects:
         self.check_health = session.check_health
 
     def try_read(self, read: Callable[[], Result]) -> Result | str:
-        """Return the result of `read`, or its error message. Raises TemporaryError if the server is down."""
+        """Return the result of `read`, or its error message. A temporary error is retried once.
+
+        After each error, `check_health` raises TemporaryError if the whole API server is down.
+        """
         try:
             try:
                 return read()

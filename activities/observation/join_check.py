@@ -68,9 +68,12 @@ def _check_config_map(config_map: dict[str, Any] | None, key: str, kind: str) ->
 
 
 def _check_permissions(api: ClusterApi, kubelet: str) -> dict[str, str]:
-    """Map each role binding whose permission a joining machine lacks to the message that follows its name.
+    """Return a problem for each of kubeadm's role bindings whose permission a joining machine lacks.
 
-    It uses access reviews, so a permission that another binding grants counts too.
+    The key and the value form one sentence: "<binding> or its role is missing or changed". The check uses
+    access reviews, so a permission that another binding grants counts too.
+
+    kubelet: the name of the ConfigMap with the kubelet's configuration.
     """
     read = {"verb": "get", "resource": "configmaps", "namespace": SYSTEM}
     permissions = {

@@ -38,18 +38,7 @@ def format_config(config: ClusterConfig, output: str = "yaml") -> str:
 def _normalize(value: object, dumped: Any) -> Any:
     """Normalize `dumped`, the JSON form of `value`: order keys, use UTC, drop secrets and unset fields."""
     if isinstance(value, BaseModel) and isinstance(dumped, dict):
-        fields = {
-            field.alias or name: (getattr(value, name), field)
-            for name, field in type(value).model_fields.items()
-        }
-        known = {
-            key: _normalize(item, dumped[key])
-            for key, (item, field) in fields.items()
-            if key in dumped
-            and not isinstance(item, SecretStr)
-            and not (item is None and field.default is None)
-        }
-        return known | {key: dumped[key] for key in sorted(dumped.keys() - fields.keys())}
+        return _normalize_model(value, dumped)
     if isinstance(value, Mapping) and isinstance(dumped, dict):
         return {key: _normalize(value.get(key), dumped[key]) for key in sorted(dumped)}
     if isinstance(value, list | tuple) and isinstance(dumped, list):
@@ -57,6 +46,19 @@ def _normalize(value: object, dumped: Any) -> Any:
     if isinstance(value, datetime):
         return value.astimezone(UTC).isoformat().replace("+00:00", "Z")
     return dumped
+
+
+def _normalize_model(model: BaseModel, dumped: dict[str, Any]) -> dict[str, Any]:
+    """Normalize a model's JSON form: its fields in their declared order, and then unknown keys, sorted."""
+    normalized: dict[str, Any] = {}
+    unknown_keys = set(dumped)
+    for name, field in type(model).model_fields.items():
+        key, value = field.alias or name, getattr(model, name)
+        unknown_keys.discard(key)
+        is_unset = value is None and field.default is None
+        if key in dumped and not is_unset and not isinstance(value, SecretStr):
+            normalized[key] = _normalize(value, dumped[key])
+    return normalized | {key: dumped[key] for key in sorted(unknown_keys)}
 
 
 def window_table(windows: Sequence[MaintenanceWindow]) -> str:

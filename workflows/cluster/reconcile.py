@@ -5,6 +5,7 @@ the cluster's current state, so a crash, a duplicate event or a user's change co
 """
 
 from collections.abc import Callable
+from datetime import datetime
 
 from temporalio import workflow
 from temporalio.exceptions import FailureError
@@ -70,8 +71,8 @@ class Reconciler:
         end_expired_pause(cluster)
         self._clear_settled()
         save_failure = await cluster.try_save_record()
-        # Skip the pass if the record cannot be saved. But a change saves it at every stage, with no user
-        # present, so healing then continues, unless another workflow has taken over.
+        # Skip the pass if the record cannot be saved. The exception is a cluster with a change, whose stages
+        # save the record unattended: its healing must go on, unless another workflow has taken it over.
         if save_failure and (cluster.record.change is None or self._state.taken_over):
             self._show(cluster.events.observe_failure(save_failure, Reason.RECORD_NOT_WRITTEN))
             await cluster.wakeup.wait(None, settled=False, interrupted=interrupted)
@@ -99,26 +100,38 @@ class Reconciler:
             if not interrupted() and cluster.record.pause is None and not has_new_notice:
                 await self._steps.run(decision, result, sizes_failure)
             return
+        await self._do_housekeeping_and_wait(result, decision, save_failure, interrupted)
 
-        # There is no step to run, so do the housekeeping, and then wait.
+    async def _do_housekeeping_and_wait(
+        self, result: Pass | None, decision: Decision, save_failure: str, interrupted: Callable[[], bool]
+    ) -> None:
+        """After a pass that found no step to run, run the periodic checks and wait for the next pass.
+
+        result: None if the pass failed.
+        save_failure: why the record could not be saved; empty if it was.
+        """
+        cluster = self._cluster
         await ensure_owner_recorded(cluster)
         health_changed = await health_checks.run_due_checks(cluster)
         if result and result.reported and health_changed:
             # Run another pass at once, which writes the new health to the status.
             return
+        # Delete the machines that a recovery has stopped, once the masters need no more work.
         may_retire = result and result.masters_settled and not save_failure
         if may_retire and await follow_up.retire_old_machines(cluster):
             return
+
         until = decision.until if isinstance(decision, Wait) else None
         settled = decision.kind == "settled" and self._state.reconcile.scale is None
         # Poll while a user must act: the watch misses the annotation that allows a machine's deletion.
-        idle = settled and not (result and (result.write_failed or result.actions_needed))
-        pause = cluster.record.pause
-        await cluster.wakeup.wait(until, idle, interrupted, pause.until if pause else None)
+        must_poll = result is not None and (result.write_failed or result.actions_needed)
+        pause_end = cluster.record.pause.until if cluster.record.pause else None
+        await cluster.wakeup.wait(until, settled and not must_poll, interrupted, pause_end)
 
     async def _run_pass(self, sizes_failure: str, save_failure: str) -> tuple[Pass | None, Decision]:
         """Return the result of a pass and what to do next. If the pass fails, return None and a wait.
 
+        sizes_failure: why the MasterSet and NodePool sizes could not be written after a recovery.
         save_failure: why the record could not be written. The pass may then read an older record.
         """
         cluster, state = self._cluster, self._state.reconcile
@@ -189,7 +202,8 @@ class Reconciler:
         """Mark the cluster as not settled during the pass, so that waiting clients do not return early."""
         progress = self._state.progress
         if progress.settled is None:
-            # Unless a wait is shown, show that no pass has seen the effect of the last step or request.
+            # It was unsettled before. Keep the reason if there is one. Otherwise the reason is that no pass
+            # has observed the effect of the last step or request yet.
             progress.condition = progress.condition or Reason.NOT_SEEN_YET
         else:
             progress.settled = None
@@ -205,21 +219,29 @@ class Reconciler:
         elif isinstance(decision, Wait):
             label, message, until = decision.reason_code, decision.reason, decision.until
         self._cluster.run.reconcile_label = label
-        progress.condition = label if isinstance(decision, Wait) and pending_scale is None else ""
-        progress.settled = workflow.now() if decision.kind == "settled" and pending_scale is None else None
-        if pending_scale is not None:
+        if pending_scale is None:
+            progress.condition = label if isinstance(decision, Wait) else ""
+            progress.settled = workflow.now() if decision.kind == "settled" else None
+        else:
+            # The requested number of masters is not in the MasterSet yet, so the decision ignores it.
+            progress.condition, progress.settled = "", None
             message = self._describe_scale_wait(pending_scale.target, message)
         # A failed operation remains visible under its own name until another one begins.
         if (label or message) and not progress.failure:
             progress.operation = RECONCILE
+        self._show_wait(label, message, until)
+
+    def _show_wait(self, reason_code: str, message: str, until: datetime | None) -> None:
+        """Show what the cluster waits for, and what happens at `until`. An empty message clears the wait."""
+        tracker = self._cluster.tracker
         if not message:
-            self._cluster.tracker.end_wait()
-        elif label == Reason.APPROVAL_NEEDED and until is None:
-            self._cluster.tracker.show_wait(message, None, "nothing happens automatically")
-        elif label == Reason.PAUSED:
-            self._cluster.tracker.show_wait(message, until, "the pause ends")
+            tracker.end_wait()
+        elif reason_code == Reason.APPROVAL_NEEDED and until is None:
+            tracker.show_wait(message, None, "nothing happens automatically")
+        elif reason_code == Reason.PAUSED:
+            tracker.show_wait(message, until, "the pause ends")
         else:
-            self._cluster.tracker.show_wait(message, until, "wdrip checks again")
+            tracker.show_wait(message, until, "wdrip checks again")
 
     def _describe_scale_wait(self, replicas: int, other_wait: str) -> str:
         """Return the text after "waiting for" while the MasterSet does not have the requested replicas."""

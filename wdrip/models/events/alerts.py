@@ -142,8 +142,10 @@ class Alerts(BaseModel):
         by: who approved; empty if the offer was withdrawn or expired.
         """
         closed = [alert for alert in self.open if alert.problem.kind is EventKind.APPROVAL_NEEDED]
-        # After an approval, drop the problems that were not announced yet: the recovery supersedes them.
-        self.open = [alert for alert in self.open if alert not in closed and (alert.announced or not by)]
+        self.open = [alert for alert in self.open if alert not in closed]
+        if by:
+            # Drop the problems that were not announced yet: the approved recovery supersedes them.
+            self.open = [alert for alert in self.open if alert.announced]
         return [
             alert.to_event(now, resolved=True, by=by, message="", detail="", until=None) for alert in closed
         ]
@@ -162,7 +164,8 @@ class Alerts(BaseModel):
         events = []
         for alert in self.open:
             if self.awaits_approval and alert.problem.kind is EventKind.UNHEALTHY:
-                # The request for approval counts as the announcement, so the resolution is announced too.
+                # The request for approval has already reported the outage, so send no second event. Mark the
+                # alert anyway, because only an announced alert gets an event when it is resolved.
                 alert.mark_announced(alert.announced or now)
             elif (due := self._due(alert, grace)) and due <= now:
                 is_reminder = alert.announced_reason == alert.problem.reason and not alert.worse_since

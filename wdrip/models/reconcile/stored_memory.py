@@ -34,12 +34,14 @@ class StoredMemory(Stored):
 
     def is_due(self, memory: Memory, at: datetime) -> bool:
         """True if the stored memory must be overwritten with `memory`, which was observed at `at`."""
-        read_members_now = memory.members_read == at
-        read_members_then = self.memory.members_read == self.at
+        # `wdrip status` learns from the stored memory whether the last pass read the etcd members.
+        this_pass_read_members = memory.members_read == at
+        stored_pass_read_members = self.memory.members_read == self.at
+        if this_pass_read_members and not stored_pass_read_members:
+            return True
+        # If this pass did not read them, update that only while something is wrong.
         has_symptoms = bool(memory.first_seen)
-        # `wdrip status` learns from the stored memory whether the last pass read the etcd members. So write
-        # when a pass reads them again. When one no longer does, write only if something is wrong.
-        if read_members_now != read_members_then and (read_members_now or has_symptoms):
+        if stored_pass_read_members and not this_pass_read_members and has_symptoms:
             return True
         return at - self.at >= REWRITE_AFTER or _stable_part(memory) != _stable_part(self.memory)
 

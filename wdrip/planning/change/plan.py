@@ -44,7 +44,7 @@ def plan_request(
     """Return the differences and the stages of a request with `config` or `kubernetes`.
 
     find_software: returns the masters' package, if the record is too old to name it.
-    has_outdated_workers: see `has_worker_of_other_version`.
+    has_outdated_workers: a worker node runs a different version than a new worker node would.
     Raises InvalidInput if the requested change is not possible.
     """
     present = record.config
@@ -57,12 +57,15 @@ def plan_request(
         # Compare with the running version, which may differ from the version in the cluster's file.
         baseline = with_value(record, "config.kubernetes.version", record.kubernetes_version)
     differences = list_differences(present, desired) if request.config else []
+    # The chain lists the packages that the masters are upgraded to, in order. It is empty without an upgrade.
     chain = plan_chain(baseline, desired, packages, policy)
-    # These differences need no stage, and take effect at once.
+
+    # Apply the differences that need no stage, because they take effect at once.
     config = with_differences(present, desired, differences, Effect.NOTHING, Effect.SETTING)
     software = record.software or (find_software() if chain and find_software else None)
     are_workers_behind = has_outdated_workers or record.worker_software is not None
-    # The version in a file is the masters', so `apply` must not upgrade worker nodes that were rolled back.
+    # `wdrip upgrade` upgrades all worker nodes that are behind. `wdrip apply` only resumes a pending upgrade:
+    # its file states the masters' version, and the worker nodes may have been rolled back on purpose.
     upgrades_workers = are_workers_behind if request.kubernetes else has_pending_worker_upgrade(record)
     stages = list_stages(
         record.model_copy(update={"config": config, "software": software}),
@@ -76,6 +79,7 @@ def plan_request(
     if software is not record.software:
         # The record did not name the masters' package, and `find_software` has found it.
         stages = _with_old_package(stages, software)
+
     notes = [*_list_notes(desired, differences), *_list_upgrade_notes(record, chain)]
     if chain or upgrades_workers:
         differences = [*_list_upgrades(record, chain), *differences]
@@ -156,12 +160,13 @@ def _list_upgrades(record: ClusterRecord, chain: Sequence[PackageEntry]) -> list
 
 
 def _summarize(differences: Sequence[Difference], stages: Sequence[ChangeStage]) -> str:
-    """Return the plan's title. For an upgrade, also name the fields whose effect differs from its own."""
+    """Return the plan's title. In an upgrade, the first difference is the Kubernetes version."""
     if not differences:
         return "Complete the last change" if stages else "Nothing to change"
     first = differences[0]
     if first.field != "kubernetes.version":
         return f"Change {abbreviate_list([difference.field for difference in differences])}"
+    # Leave out the fields that have the same effect as the upgrade, such as etcd's version.
     others = [difference.field for difference in differences if difference.effect is not first.effect]
     workers = " on the worker nodes" if first.effect is Effect.WORKERS else ""
     rest = f", with {abbreviate_list(others)}" if others else ""

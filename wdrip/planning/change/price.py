@@ -96,10 +96,12 @@ def plan_fleet(
         infra, zones = pool.infra, zones_for(pool, iaas.all_zones)
         zone = machine.zone_id if machine.zone_id in zones else zones[0]
         pool_memory = (memory.pools or {}).get(machine.node_pool, PoolMemory())
-        if infra.instance_type or not (infra.cpu or infra.memory):
-            type_id = infra.instance_type or iaas.instance
+        if infra.instance_type:
+            type_id = infra.instance_type
+        elif not (infra.cpu or infra.memory):
+            type_id = iaas.instance
         elif select_outdated([machine], pool, pool_memory, specs=None):
-            # The pool asks only for a size, and its own spec has changed, so it may get another type.
+            # The pool asks only for CPU or memory, and its spec has changed, so it may get another type.
             type_id = choose_type(machine.node_pool, zone)
         else:
             type_id = machine.instance_type
@@ -111,12 +113,15 @@ def plan_fleet(
         existing = BilledMachine(
             machine.instance_type, zone, machine.image_id, disks[machine.instance_id], machine.spot
         )
-        billed = [] if machine.subscribed_until else [existing]
-        fleet.present.update(billed)
+        is_billed_hourly = machine.subscribed_until is None
+        if is_billed_hourly:
+            fleet.present[existing] += 1
         if machine.instance_id not in memory.held and rollouts.replaces(machine, pool, memory):
             # A replacement is billed by the hour, even if the old machine had a subscription.
-            billed = [replacement(machine, pool) if pool else BilledMachine.of_master(iaas, zone)]
-        fleet.desired.update(billed)
+            new = replacement(machine, pool) if pool else BilledMachine.of_master(iaas, zone)
+            fleet.desired[new] += 1
+        elif is_billed_hourly:
+            fleet.desired[existing] += 1
     return fleet
 
 
@@ -125,7 +130,8 @@ def add_up(
 ) -> HourlyPrice:
     """Return the price of the machines and the network.
 
-    network: by a name for users; None for a part without a price. No change adds or removes such a part.
+    network: the quote of each network resource, by display name; None if it has no price. These resources
+        are the same before and after a change.
     """
     network_quotes = [quote for quote in network.values() if quote]
     currencies = {quote.currency for quote in (*quotes.values(), *network_quotes)}

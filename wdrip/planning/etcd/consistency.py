@@ -38,12 +38,14 @@ def last_comparison(memory: Memory, members: Sequence[EtcdMember]) -> tuple[tupl
 
     The time is None if the comparison must be repeated. `members` is empty if no master lists any.
     """
-    if members and not set(memory.different_members) <= {member.id for member in members}:
+    removed_since = set(memory.different_members) - {member.id for member in members}
+    if members and removed_since:
         # If two members differed from each other and one was removed, do not blame the remaining member.
         return (), None
-    # A member that was down may return with different data.
-    has_unhealthy_voter = any(member.health is Health.UNHEALTHY and not member.learner for member in members)
-    return memory.different_members, None if has_unhealthy_voter else memory.data_compared
+    if any(member.health is Health.UNHEALTHY and not member.learner for member in members):
+        # A voter that is down may return with different data.
+        return memory.different_members, None
+    return memory.different_members, memory.data_compared
 
 
 def update_comparisons(memory: Memory, observation: ClusterObservation) -> tuple[Comparison, ...]:

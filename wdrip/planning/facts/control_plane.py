@@ -129,6 +129,7 @@ class ControlPlane:
         ]
         if len(held) <= master_set.replicas or not any(machine.subscribed_until for machine in held):
             return master_set.replicas
+        # Keep every voter that has a subscription or local volumes, but no more masters than before.
         odd_count = len(held) if len(held) % 2 else len(held) + 1
         return min(odd_count, self.memory.masters_scaled_from)
 
@@ -182,7 +183,11 @@ class ControlPlane:
         reason = why_held(machine.instance_id, machine.node_name, self.node_data(machine))
         if not reason and self._failed_rejoin_with_data(machine):
             reason = why_held(machine.instance_id, machine.node_name, _ON_DATA_DISKS)
-        if not reason or self.was_node_deleted(machine) or (planned and self.change_ignores_nodes):
+        if not reason:
+            return ""
+        # A user accepts the loss by deleting the Node, with `--ignore-preflight nodes` for a planned
+        # replacement, or by consenting on the Node or its NodePool.
+        if self.was_node_deleted(machine) or (planned and self.change_ignores_nodes):
             return ""
         specs = {pool.name: pool.spec for pool in self.observation.node_pools or ()}
         may_delete = has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool))
@@ -302,8 +307,11 @@ class ControlPlane:
         # Outdated masters, e.g. those of a failed change, do not count towards the hourly limit.
         ignored = {besides, *self.outdated.ids}
         if group == MASTERS and self.config.node_setup.all:
-            # A scale-up with a failing set-up must not use up the limit that a broken master needs.
-            ignored |= {one.subject for one in self.memory.attempts if one.cause and one.cause.setup}
+            # Nor do masters whose `nodeSetup` failed. Otherwise a failing scale-up could use up the limit,
+            # and delay the replacement of a broken master.
+            ignored |= {
+                attempt.subject for attempt in self.memory.attempts if attempt.cause and attempt.cause.setup
+            }
         return circuit_breakers.throttled_until(self.memory, group, size, ignored, self.at)
 
     def master_throttled_until(self, master: Master) -> datetime | None:
@@ -412,6 +420,7 @@ class ControlPlane:
         delays. Empty if the Nodes or the etcd members could not be read."""
         reasons = dict(self._faults)
         if not any(reasons.values()):
+            # No master is faulty, so one may be replaced because it is outdated or due for maintenance.
             reasons |= self._choose_planned_replacement(reasons.keys())
         # The hourly limit applies neither to outdated masters nor to a change's new masters that have failed.
         unthrottled = {*self.outdated.failed, *(id_ for id_, why in reasons.items() if why == _OUTDATED)}
@@ -437,13 +446,9 @@ class ControlPlane:
         """Choose one working master to replace because it is outdated or due for maintenance, and return its
         instance id with the reason. The result is empty during healing or scaling."""
         surplus = len(self.masters) - (self.desired_masters or 0)
-        # Skip masters with a subscription or local volumes. Unreadable volumes count only until the
-        # replacement is launched (surplus == 0), because the drain reads them again.
-        possibly_held = (
-            master for master in self.masters if surplus == 0 or self.has_cause_for_hold(master.machine)
-        )
-        candidates = set(candidates) - {master.id for master in possibly_held if self.why_master_held(master)}
+        candidates = set(candidates) - self._find_held_masters(counts_unreadable_volumes=surplus == 0)
         if surplus == 0 and len(self.serving_masters) == len(self.masters):
+            # All masters are serving, so a new replacement may begin.
             events = system_events.find_due(self.memory, candidates, self.config.maintenance_windows, self.at)
         elif surplus == 1 and not self.unhealthy_masters:
             # The replacement already exists, so continue even if the maintenance window has closed.
@@ -456,6 +461,19 @@ class ControlPlane:
                 return {event.instance_id: event.describe()}
         outdated = self.outdated.choose(candidates)
         return {outdated.id: _OUTDATED} if outdated else {}
+
+    def _find_held_masters(self, *, counts_unreadable_volumes: bool) -> set[str]:
+        """Return the ids of the masters that a subscription or local volumes keep from being replaced.
+
+        counts_unreadable_volumes: also return the masters whose volumes could not be read. That is not needed
+            once the replacement has been launched, because the drain reads the volumes again.
+        """
+        return {
+            master.id
+            for master in self.masters
+            if (counts_unreadable_volumes or self.has_cause_for_hold(master.machine))
+            and self.why_master_held(master)
+        }
 
     def is_replacement_planned(self, master: Master) -> bool:
         """True if the master works, and is replaced for a change or before the cloud's maintenance."""
@@ -487,8 +505,10 @@ class ControlPlane:
         """
         to_remove = [master for master in self.masters if master.id in self.to_replace]
         broken = next((master for master in to_remove if self._is_broken(master)), None)
-        if broken is not None or not to_remove or self.desired_masters is None:
+        if broken is not None:
             return broken
+        if not to_remove or self.desired_masters is None:
+            return None
         serving = {master.id for master in self.serving_masters}
         staying = serving - set(self.to_replace) - self.outdated.unchecked
         return to_remove[0] if len(staying) >= self.desired_masters else None
@@ -550,8 +570,10 @@ class ControlPlane:
         if last is None:
             # wdrip has no such attempt on record, so the master has left only if it had ever joined.
             return master.id in self.memory.joined
-        disk_failed = last.step is StepKind.REPLACE_SYSTEM_DISK and last.outcome is Outcome.FAILED
-        return last.step is StepKind.REMOVE_MEMBER or (disk_failed and bool(self.why_held(master.machine)))
+        if last.step is StepKind.REPLACE_SYSTEM_DISK and last.outcome is Outcome.FAILED:
+            # It got no new disk. It counts as having left only if local volumes or a subscription hold it.
+            return bool(self.why_held(master.machine))
+        return last.step is StepKind.REMOVE_MEMBER
 
     def _needs_remediation(self, master: Master) -> bool:
         return not self.is_paused(master.id) and self._is_unhealthy_for_long(master)

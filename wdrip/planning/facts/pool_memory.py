@@ -26,7 +26,7 @@ def update_pools(
         pool.name: _pool_memory(
             pool,
             pools.get(pool.name, PoolObservation()),
-            before.get(pool.name),
+            before.get(pool.name, PoolMemory()),
             counts[pool.name],
             observation.at,
         )
@@ -35,13 +35,16 @@ def update_pools(
 
 
 def _pool_memory(
-    pool: NodePoolState, observed: PoolObservation, before: PoolMemory | None, machines: int, at: datetime
+    pool: NodePoolState, observed: PoolObservation, before: PoolMemory, machines: int, at: datetime
 ) -> PoolMemory:
-    """Return a pool's updated memory. before: from the previous pass. machines: its current count."""
+    """Return what to remember about a pool, from this observation and the previous pass's memory (`before`).
+
+    machines: how many machines the pool has now.
+    """
     limit = pool.spec.autoscaling.max if pool.spec.autoscaling else pool.desired
     # Remember the pending pods that a new machine did not help, but only while the spec is unchanged.
-    unhelped_pods = before.in_vain if before and before.shape == pool.spec_digest else ()
-    unready_since = (before.unready_since if before else None) or at
+    unhelped_pods = before.in_vain if before.shape == pool.spec_digest else ()
+    unready_since = before.unready_since or at
     return PoolMemory(
         generation=pool.generation,
         shape=pool.spec_digest,
@@ -52,43 +55,57 @@ def _pool_memory(
         changed=observed.spec_changed,
         opened=observed.newest_schedulable,
         in_vain=unhelped_pods,
-        first_spec=(before.first_spec if before else "") or pool_digest(pool.spec),
-        first_marks=(before.first_marks if before else "") or pool.spec.marks.text,
-        size=before.size if before and pool.spec.autoscaling else None,
+        # The spec, labels and taints as first observed. They are assumed for machines that record none.
+        first_spec=before.first_spec or pool_digest(pool.spec),
+        first_marks=before.first_marks or pool.spec.marks.text,
+        size=before.size if pool.spec.autoscaling else None,
         size_limit=limit,
-        limit_changed=before.limit_changed if before and before.size_limit == limit else at,
+        limit_changed=before.limit_changed if before.size_limit == limit else at,
         machines=machines,
-        ordered_removals=_count_requested_removals(before or PoolMemory(), limit, machines),
+        ordered_removals=_count_requested_removals(before, limit, machines),
         unready_since=unready_since if observed.workload_wait else None,
-        stall=_update_stall(before.stall if before else None, pool, observed, at),
+        stall=_update_stall(before.stall, pool, observed, at),
     )
 
 
 def _count_requested_removals(before: PoolMemory, limit: int, machines: int) -> int | None:
-    """Count the surplus machines that are due to a user lowering the pool's size; None if unknown."""
+    """Count the machines above `limit` that are there because a user lowered it; None if that is unknown.
+
+    The count carries over from the previous pass (`before`). It rises by as much as the limit was lowered,
+    and falls with each machine that was removed.
+    """
     surplus = max(machines - limit, 0)
-    # If the limit is zero, a user has asked for the removal of every machine.
-    if not surplus or not limit:
+    if surplus == 0:
+        return 0
+    if limit == 0:
+        # The user has asked for the removal of every machine.
         return surplus
-    # `ordered_removals` is the previous result. If it is unknown, it stays so until the limit is lowered.
-    if before.size_limit is None or (before.ordered_removals is None and before.size_limit <= limit):
+    if before.size_limit is None:
+        return None
+    previous_count = before.ordered_removals
+    lowered_by = before.size_limit - limit
+    if previous_count is None and lowered_by <= 0:
+        # An unknown count stays unknown until the limit is lowered again.
         return None
     removed = max(before.machines - machines, 0)
-    still_pending = max((before.ordered_removals or 0) - removed, 0)
-    lowered_by = before.size_limit - limit
+    still_pending = max((previous_count or 0) - removed, 0)
     return max(0, min(still_pending + lowered_by, surplus))
 
 
 def _update_stall(
     before: Stall | None, pool: NodePoolState, observed: PoolObservation, at: datetime
 ) -> Stall | None:
-    """Return a stall, which stops the rollout, if evicted pods were not Ready by their deadline. Clear it
-    only if they may have had to wait for their machines' deletion, and are now Ready."""
+    """Return the stall that stops the pool's rollout, or None. before: the stall of the previous pass.
+
+    A rollout stalls when the pods that a drain evicted are not Ready again by their deadline.
+    """
     wait, evicted = observed.workload_wait, pool.evicted
     if evicted is None:
         return before
     if wait is not None and wait.until is not None and at >= wait.until:
         return Stall(at=evicted.since, message=wait.message)
+    # Ready pods alone do not end a stall, because they may be running on the old machine again. They end it
+    # only if they may have been unable to start until that machine was deleted.
     has_recovered = observed.workloads_ready and evicted.after_deletion
     is_same_drain = before is not None and before.at == evicted.since
     return None if is_same_drain and has_recovered else before

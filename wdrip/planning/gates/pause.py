@@ -50,23 +50,33 @@ def record_pauses(memory: Memory, observation: ClusterObservation, pause: Pause 
     if memory.pause is not None and pause is None:
         # The empty subject stands for the whole cluster.
         resumed_now.add("")
-    # During an outage, keep the timers of missing machines: the offered recovery depends on them.
-    timed_kinds = _TIMED_SYMPTOMS | (set() if symptoms.since(memory, symptoms.API_DOWN) else {symptoms.GONE})
-
-    def restart(key: str, since: datetime) -> datetime:
-        """Restart a symptom's timer if the pause of its machine, or of the cluster (""), just ended."""
-        kind, _, subject = key.partition("/")
-        return at if kind in timed_kinds and ("" in resumed_now or subject in resumed_now) else since
-
     recent = {subject: since for subject, since in memory.resumed.items() if at - RECENT < since <= at}
     return memory.model_copy(
         update={
             "pause": pause,
             "paused_machines": machines,
             "resumed": recent | dict.fromkeys(sorted(resumed_now), at),
-            "first_seen": {key: restart(key, since) for key, since in memory.first_seen.items()},
+            "first_seen": _restart_timers(memory, resumed_now, at),
         }
     )
+
+
+def _restart_timers(memory: Memory, resumed: set[str], at: datetime) -> dict[str, datetime]:
+    """Return when each symptom was first seen, with the timed symptoms of resumed machines reset to `at`.
+
+    resumed: the ids of the machines whose pause has just ended. An empty id stands for the whole cluster.
+    """
+    timed_kinds = set(_TIMED_SYMPTOMS)
+    # During an outage, keep the timers of missing machines: the offered recovery depends on them.
+    if not symptoms.since(memory, symptoms.API_DOWN):
+        timed_kinds.add(symptoms.GONE)
+    is_cluster_resumed = "" in resumed
+    first_seen = dict(memory.first_seen)
+    for key in memory.first_seen:
+        kind, _, subject = key.partition("/")
+        if kind in timed_kinds and (is_cluster_resumed or subject in resumed):
+            first_seen[key] = at
+    return first_seen
 
 
 def _find_paused_machines(memory: Memory, observation: ClusterObservation) -> tuple[str, ...]:

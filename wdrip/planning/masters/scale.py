@@ -38,8 +38,8 @@ def plan_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
     Unfinished work is completed before anything new begins, so `spec.replicas` may change at any time: it
     applies from the next step.
     """
-    # `gate` turns a step that may not run now into a wait. It also reports the masters that are held for
-    # local volumes or a subscription, so it must see them whichever step is chosen.
+    # `gate` turns a step that may not run now into a wait. As a side effect, it reports the masters that are
+    # held (kept for their local volumes or subscription). So pass those through it before any early return.
     held = [gate(guard_step(plane, step)) for step in plan_held(plane)]
     if (wait := _check_preconditions(plane)) is not None:
         return wait
@@ -51,25 +51,32 @@ def plan_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
 def _plan(plane: ControlPlane) -> Iterator[Act | Wait | None]:
     """Yield the possible steps, the most urgent first.
 
-    Membership changes wait for each other, but not for a Node that cannot be uncordoned. A waiting join does
-    not delay a healthy master's return to the load balancer.
+    Each helper returns None if it has nothing to do. The caller runs the first step that is not a wait, so a
+    wait blocks the later steps only where this function returns.
     """
     cleanup = _repair_load_balancer(plane) or plan_orphaned_member(plane) or _delete_former_master(plane)
     yield cleanup
     if cleanup is not None:
         return
-    change = _remove_master(plane) or _continue_joins(plane) or _check_new_master(plane)
-    yield change
-    # Stop here during a scale-down, or the master being removed would be uncordoned and added to the load
-    # balancer again. But continue if it is the last backend: its removal then waits for another to be added.
-    is_last_backend = isinstance(change, Wait) and change.reason_code == Reason.LAST_BACKEND
-    if change is None or _count_missing(plane) >= 0 or is_last_backend:
-        yield _uncordon(plane)
-        backends = _update_backends(plane)
-        yield backends
-        if change is None and backends is None:
-            yield _wait_for_uncertain(plane) or _launch_masters(plane) or _wait_for_health(plane)
-            yield _wait_for_paused(plane)
+
+    membership_change = _remove_master(plane) or _continue_joins(plane) or _check_new_master(plane)
+    yield membership_change
+    has_surplus_to_remove = membership_change is not None and _count_missing(plane) < 0
+    waits_for_other_backend = (
+        isinstance(membership_change, Wait) and membership_change.reason_code == Reason.LAST_BACKEND
+    )
+    if has_surplus_to_remove and not waits_for_other_backend:
+        # The next steps would uncordon the master being removed, and add it to the load balancer again.
+        return
+
+    yield _uncordon(plane)
+    backend_update = _update_backends(plane)
+    yield backend_update
+    if membership_change is not None or backend_update is not None:
+        return
+
+    yield _wait_for_uncertain(plane) or _launch_masters(plane) or _wait_for_health(plane)
+    yield _wait_for_paused(plane)
 
 
 def _check_preconditions(plane: ControlPlane) -> Wait | None:
@@ -136,8 +143,11 @@ def _remove_master(plane: ControlPlane) -> Act | Wait | None:
 
 
 def _wait_for_paused_surplus(plane: ControlPlane) -> Wait | None:
-    """Return a wait if an outdated or unchecked master outside the load balancer has a paused Node. It is the
-    one to remove, and without the wait a serving master would be removed in its place."""
+    """Return a wait if the master that should be removed has a paused Node.
+
+    That is a master outside the load balancer that is outdated, or is new and has not passed its check.
+    Without the wait, a serving master would be removed in its place.
+    """
     outdated_or_unchecked = plane.outdated.ids | plane.outdated.unchecked
     for master in plane.masters:
         if plane.is_paused(master.id) and master.id in outdated_or_unchecked and not master.is_backend:
@@ -175,15 +185,16 @@ def _choose_surplus_master(plane: ControlPlane) -> Master:
 
 
 def _is_needed_by_workloads(plane: ControlPlane, master: Master) -> bool:
-    """True if the master should stay because it has local volumes or a subscription, or failed to drain.
-
-    A failed drain does not count in a scale-down. In a replacement, the newest master is never needed.
-    """
+    """True if the master should stay because it has local volumes or a subscription, or failed to drain."""
     if plane.is_scaling_down:
+        # A user has asked for fewer masters, so a failed drain is no reason to stay.
         return bool(plane.why_held(master.machine))
+    # Otherwise the surplus comes from a replacement, the newest master, which never counts as needed.
     newest = plane.masters[-1]
-    failed_drains = list_failed_drains(plane.memory, master.id, newest.machine.created)
-    return master is not newest and bool(failed_drains or plane.why_master_held(master))
+    if master is newest:
+        return False
+    failed_drains = list_failed_drains(plane.memory, master.id, since=newest.machine.created)
+    return bool(failed_drains or plane.why_master_held(master))
 
 
 def _is_being_removed(plane: ControlPlane, master: Master) -> bool:
@@ -281,8 +292,10 @@ def _wait_for_uncertain(plane: ControlPlane) -> Wait | None:
 def _launch_masters(plane: ControlPlane) -> Act | Wait | None:
     """Launch more machines once every existing master is healthy."""
     missing = _count_missing(plane)
-    if missing <= 0 or plane.outdated.failure:
-        # A failed change stops first, so that the next master gets the last working configuration.
+    if missing <= 0:
+        return None
+    if plane.outdated.failure:
+        # Wait until the failed change has stopped, so that a new master gets the last working configuration.
         return None
     if wait := _wait_for_health(plane) or _back_off_failed_joins(plane):
         return wait

@@ -123,9 +123,11 @@ def describe_missing_objects(selection: Selection, scan: BackupScan, unreadable:
         return f"{unreadable_resources[0]} cannot be read: {unreadable[unreadable_resources[0]]}"
     if missing := sorted("/".join(named) for named in selection.named - scan.present):
         return f"there is no {abbreviate_list(missing)}"
-    # A Namespace alone counts only if it was selected by name or kind: one that was deleted and created again
-    # is empty in the newer backups, so the search must continue with older ones.
-    if scan.has_content or scan.present or (scan.restorable and selection.resources):
+    # A namespace that was deleted and created again is empty in the newer backups, so older ones must be
+    # searched. A Namespace without content therefore counts only if the user selected it by name or by kind.
+    found_by_name = scan.present
+    found_by_kind = scan.restorable and selection.resources
+    if scan.has_content or found_by_name or found_by_kind:
         return ""
     if scan.withheld:
         return "all matching objects are restored only when named"

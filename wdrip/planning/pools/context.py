@@ -30,11 +30,15 @@ class PoolContext:
     def limits(self) -> tuple[int, int]:
         """Return maxSurge and maxUnavailable. While no machine can be launched, maxUnavailable is 0.
 
-        That stops the drains until a new machine works. Otherwise they could continue, because the autoscaler
-        lowers a size that it cannot reach, and then no machine seems to be missing.
+        The autoscaler lowers a size that it cannot reach, and then no machine seems to be missing. With the
+        usual limits, the rollout would go on draining machines that it cannot replace.
         """
         surge, unavailable = (self.pool.spec.strategy or Strategy()).limits(self.pool.desired)
-        return (max(surge, 1), 0) if self.rollout.launch_failed or self.refusal else (surge, unavailable)
+        cannot_launch = self.rollout.launch_failed or self.refusal
+        if cannot_launch:
+            # Require a working new machine before the next drain.
+            return max(surge, 1), 0
+        return surge, unavailable
 
     @property
     def refusal(self) -> str:

@@ -72,9 +72,10 @@ def resolve_source(
 ) -> RecoverySource:
     """Return the cluster whose backup is restored: the one that `--from` names, or else the target.
 
-    uid: that of the cluster that now has the source's name; empty if unknown. `earlier` in the result means a
-    deleted cluster whose name is in use again, which only `--from` with `--backup` can select. Raises
-    InvalidInput if `--from` names the target itself.
+    A name can be reused, so `--from` with `--backup` may select an earlier, deleted cluster of that name. The
+    result then has `earlier` set. Raises InvalidInput if `--from` selects the target itself.
+
+    uid: the uid of the cluster that now has the source's name; empty if unknown.
     """
     if not request.source:
         return RecoverySource(target.name, uid, key_id)
@@ -90,8 +91,8 @@ def resolve_source(
         )
     if backup is None:
         return RecoverySource(request.source, uid, key_id, earlier=has_target_name)
-    earlier = has_target_name or (bool(uid) and backup.cluster_uid != uid)
-    return RecoverySource(request.source, backup.cluster_uid, key_id, earlier)
+    is_name_reused = has_target_name or (bool(uid) and backup.cluster_uid != uid)
+    return RecoverySource(request.source, backup.cluster_uid, key_id, earlier=is_name_reused)
 
 
 def plan_recovery(
@@ -124,13 +125,12 @@ def plan_recovery(
     if chosen is None:
         raise _no_backup_error(source, target, index, rejections)
     in_place = source.name == target.name and not source.earlier
-    # Report the newer backups that are skipped, except the good ones if the user chose an older backup.
-    not_reported = {entry.date for entry in usable} if date else ()
-    skipped_newer = [
-        other
-        for other in sorted([*rejections, *index.not_understood], reverse=True)
-        if other > chosen.date and other not in not_reported
-    ]
+    all_dates = sorted([*rejections, *index.not_understood], reverse=True)
+    skipped_newer = [other for other in all_dates if other > chosen.date]
+    if date:
+        # The user has skipped the usable newer backups on purpose, so they need no explanation.
+        usable_dates = {entry.date for entry in usable}
+        skipped_newer = [other for other in skipped_newer if other not in usable_dates]
     return RecoveryPlan(
         target=target.name,
         source=source.name,
@@ -172,15 +172,18 @@ def describe_unusable(
 def _describe_unreadable_version(entry: BackupEntry, source: RecoverySource, target: RecoveryTarget) -> str:
     """Return why the target's versions cannot read the backup; empty if they can."""
     runs = f"and {target.name}'s machines run {target.kubernetes_version}"
-    # Another minor version is accepted only for the target's own backups, and only if it may have been
-    # upgraded. `target.upgrade` has the versions before and after that upgrade, and both have a package.
-    may_differ = target.was_changed and source.name == target.name and not source.earlier
-    has_package = may_differ and Minors.of_backup(entry) in target.upgrade
+    # Another minor version is accepted only for the own backups of a target that may have been upgraded.
+    is_own_backup = source.name == target.name and not source.earlier
+    allows_other_minor = is_own_backup and target.was_changed
+    # The recovery can install the package from before or after the last upgrade, whichever fits the backup.
+    has_matching_package = allows_other_minor and Minors.of_backup(entry) in target.upgrade
     same_minor = minor(entry.kubernetes_version) == minor(target.kubernetes_version)
-    upgradable = may_differ and can_read(target.kubernetes_version, entry.kubernetes_version)
-    if not (has_package or same_minor or upgradable):
+    upgradable = allows_other_minor and can_read(target.kubernetes_version, entry.kubernetes_version)
+    if has_matching_package:
+        return ""
+    if not (same_minor or upgradable):
         return f"it is from Kubernetes {entry.kubernetes_version}, {runs}"
-    if not (has_package or can_read(target.etcd_version, entry.etcd_version)):
+    if not can_read(target.etcd_version, entry.etcd_version):
         return f"it is from etcd {entry.etcd_version}, which etcd {target.etcd_version} does not read"
     return ""
 
@@ -319,7 +322,8 @@ def with_local_volumes(
     losses += [f"{volume.describe()} on {machine}" for machine in sorted(known) for volume in known[machine]]
     if more := len(losses[MAX_LISTED_VOLUMES:]):
         losses[MAX_LISTED_VOLUMES:] = [f"{more} more volumes"]
-    # This is text in `loss`: earlier clients would reject a new field in every plan after a lost quorum.
+    # Unreadable volumes are reported in the text of `loss`, not in a field of their own. Every plan after a
+    # lost quorum would have that field, and older clients reject fields that they do not know.
     unknown = ", and any local volumes of the old machines (unknown)" if volumes is None else ""
     return plan.model_copy(update={"local_volumes": tuple(losses), "loss": plan.loss + unknown})
 
@@ -331,22 +335,32 @@ def _require_usable(
     rejections: dict[str, str],
     usable: Sequence[BackupEntry],
 ) -> BackupEntry:
-    """Return the backup with that date. It may be unverified, because a recovery verifies it first."""
+    """Return the backup with that date. It may be unverified, because a recovery verifies it first.
+
+    rejections: why each backup cannot be used, by date; empty for one that can.
+    Raises InvalidInput if the backup is missing or rejected.
+    """
     entry = index.find_entry(date)
-    why_missing = _NOT_UNDERSTOOD if date in index.not_understood else f"{source.name} has no such backup"
-    problem = rejections[date] if entry is not None else why_missing
-    if entry is not None and not problem:
+    if entry is None:
+        problem = _NOT_UNDERSTOOD if date in index.not_understood else f"{source.name} has no such backup"
+        raise InvalidInput("--backup", f"{date}: {problem}", _suggest_other_backup(date, usable))
+    problem = rejections[date]
+    if not problem:
         return entry
-    if entry is not None and source.uid and entry.cluster_uid != source.uid:
+    is_of_earlier_cluster = source.uid and entry.cluster_uid != source.uid
+    if is_of_earlier_cluster:
         raise InvalidInput("--backup", f"{date}: {problem}", f"to restore that backup, add -f {source.name}")
-    older = next((other for other in usable if other.date < date), None)
-    suggested = older or next(iter(usable), None)
-    remedy = (
+    raise InvalidInput("--backup", f"{date}: {problem}", _suggest_other_backup(date, usable))
+
+
+def _suggest_other_backup(date: str, usable: Sequence[BackupEntry]) -> str:
+    """Suggest the last usable backup before `date`, or else the newest. `usable` is sorted newest first."""
+    if not usable:
+        return "the cluster has no good backup; see `wdrip get -r backup`"
+    suggested = next((entry for entry in usable if entry.date < date), usable[0])
+    return (
         f"the next good backup is {suggested.date} ({suggested.quality} verified): --backup {suggested.date}"
-        if suggested
-        else "the cluster has no good backup; see `wdrip get -r backup`"
     )
-    raise InvalidInput("--backup", f"{date}: {problem}", remedy)
 
 
 def _describe_unused(dates: Sequence[str], rejections: Mapping[str, str]) -> tuple[str, ...]:
@@ -382,6 +396,7 @@ def _no_backup_error(
         )
     dates = sorted([*rejections, *index.not_understood], reverse=True)[:MAX_LISTED_BACKUPS]
     reasons = "; ".join(f"{date}: {_why_unused(date, rejections)}" for date in dates)
+    # No backup is usable, so one without a rejection lacks only its verification.
     unverified = next((entry.date for entry in index.entries if not rejections[entry.date]), None)
     remedy = (
         f"verify a backup with `wdrip backup verify -n {source.name}`, or use --backup {unverified}"

@@ -13,6 +13,7 @@ from wdrip.models.change.change import (
 )
 from wdrip.models.change.template import Template, Transition
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.recovery.plan import Difference, RecoveredSettings
 from wdrip.planning.backup.versions import Minors, are_workers_old, template_of
@@ -20,23 +21,30 @@ from wdrip.planning.recovery.plan import RecoveryTarget
 from wdrip.planning.recovery.settings import merge_settings
 
 _WRITE_CONFIG = ChangeStage(kind=StageKind.WRITE_CONFIG, title="Configure kubeadm and the kubelets")
-_FINISH = (FINISH_CONTROL_PLANE, UPDATE_ADDONS)
 
 
 def without_rollout(record: ClusterRecord) -> ClusterRecord:
     """Return the record as it was before an unfinished rollout, whose new machines may have caused the
     outage. If the rollout is itself a rollback, return the record unchanged."""
-    rollback, change = record.way_back, record.change
-    previous = change.previous if change else None
-    if previous and rollback:
-        worker_package = record.worker_software or record.software
-        package_changes = (previous.software, record.software), (previous.worker_software, worker_package)
-        upgraded = rollback.new.software
-        # In a rollback, the masters or the worker nodes move away from the last upgrade's package.
-        is_rolling_back = any(before == upgraded and after != upgraded for before, after in package_changes)
-        if is_rolling_back:
-            return record
+    previous = record.change.previous if record.change else None
+    if previous and _is_rolling_back(record, previous):
+        return record
     return record.with_template(previous)
+
+
+def _is_rolling_back(record: ClusterRecord, previous: Template) -> bool:
+    """True if the rollout moves the masters or the worker nodes away from the last upgrade's package.
+
+    previous: the machine template from before the rollout.
+    """
+    last_upgrade = record.way_back
+    if last_upgrade is None:
+        return False
+    upgraded_package = last_upgrade.new.software
+    worker_package = record.worker_software or record.software
+    masters_roll_back = previous.software == upgraded_package and record.software != upgraded_package
+    workers_roll_back = previous.worker_software == upgraded_package and worker_package != upgraded_package
+    return masters_roll_back or workers_roll_back
 
 
 def describe_target(record: ClusterRecord, masters: int) -> RecoveryTarget:
@@ -55,25 +63,27 @@ def choose_in_place(
 ) -> ClusterRecord:
     """Return the record with the package and configuration that restore one of the cluster's own backups.
 
-    The masters roll back to the old package only if all worker nodes have it: no kubelet may be newer than
-    the API server. Otherwise the new package starts on the old data, as in an upgrade.
+    A backup from before the last upgrade is restored with the old package only if all worker nodes have that
+    package: no kubelet may be newer than the API server. Otherwise the new package starts on the old data.
     """
-    base, rollback = without_rollout(record), record.way_back
-    if rollback is None or base.software is None:
+    base, last_upgrade = without_rollout(record), record.way_back
+    if last_upgrade is None or base.software is None:
         return base
     backup_minors = Minors.of_backup(backup)
-    old, new = Minors.of_package(rollback.old.software), Minors.of_package(rollback.new.software)
-    if old == new or backup_minors not in (old, new):
+    old_minors = Minors.of_package(last_upgrade.old.software)
+    new_minors = Minors.of_package(last_upgrade.new.software)
+    if old_minors == new_minors or backup_minors not in (old_minors, new_minors):
+        # The backup's minor versions do not single out one of the two packages.
         return base
-    release = (
-        rollback.old if backup_minors == old and are_workers_old(record, rollback, machines) else rollback.new
-    )
+
+    rolls_back = backup_minors == old_minors and are_workers_old(record, last_upgrade, machines)
+    release = last_upgrade.old if rolls_back else last_upgrade.new
     if release.software == base.software:
         return base
+    # Only the masters switch to the release. The worker nodes keep their package.
     worker_package = base.worker_software or base.software
-    return base.with_template(
-        template_of(base, rollback, release).model_copy(update={"worker_software": worker_package})
-    )
+    template = template_of(base, last_upgrade, release)
+    return base.with_template(template.model_copy(update={"worker_software": worker_package}))
 
 
 def choose_for_transfer(record: ClusterRecord) -> ClusterRecord:
@@ -92,7 +102,9 @@ def plan_settings(
 ) -> RecoveredSettings:
     """Return the recovered cluster's settings, and the stages that its data still needs.
 
-    record, chosen, at_backup: the current record, the one with the recovery's package, and the backup's.
+    record: the cluster's current record.
+    chosen: that record with the package that the recovery installs.
+    at_backup: the record as it was when the backup was taken.
     has_key: the backup has a key for encrypting Secrets at rest.
     packages: the names of the add-on packages in the bucket.
     """
@@ -104,37 +116,51 @@ def plan_settings(
     # An unfinished change may have encrypted some Secrets, so the API server must be able to read them.
     template = _plan_template(record, chosen, source, reads_encrypted=has_key and not encrypts)
     settings = settings.model_copy(update={"template": template})
-    written = _find_written_template(settings.applied_to(record), at_backup)
+
+    restored_template = _template_with_restored_kubelet(settings.applied_to(record), at_backup)
     stages = _list_pending_stages(chosen, at_backup, encrypted=encrypts)
-    if written is not None or FINISH_CONTROL_PLANE in stages:
+    # Rewrite the restored ConfigMaps first if their kubelet settings differ, or an upgrade must be finished.
+    if restored_template is not None or FINISH_CONTROL_PLANE in stages:
         stages = (_WRITE_CONFIG, *stages)
-    return settings.model_copy(update={"follow_up": stages, "written": written})
+    return settings.model_copy(update={"follow_up": stages, "written": restored_template})
 
 
 def was_encrypting(at_backup: ClusterRecord, *, has_key: bool) -> bool:
-    """True if the backup's cluster encrypted its Secrets. has_key: the backup has a key for that.
+    """True if the cluster was encrypting its Secrets at rest when the backup was taken.
 
-    After a change, the key alone is no proof: a change adds it first, and may stop before it is used.
+    has_key: the backup includes a key for encrypting Secrets.
     """
-    was_changed = at_backup.change is not None or at_backup.transition is not None
-    return has_key and (at_backup.config.kubernetes.encrypt_secrets or not was_changed)
+    if not has_key:
+        return False
+    was_reconfigured = at_backup.change is not None or at_backup.transition is not None
+    if not was_reconfigured:
+        # A new cluster gets a key only if it is created with encryption turned on.
+        return True
+    # Turning encryption on later stores the key first, and may stop before any API server encrypts with it.
+    # So the key proves nothing here, and the configuration decides.
+    return at_backup.config.kubernetes.encrypt_secrets
 
 
 def list_version_differences(
     record: ClusterRecord, chosen: ClusterRecord, backup: BackupEntry
 ) -> tuple[Difference, ...]:
-    """List the versions in which the backup and the cluster differ, and which of the two applies."""
-    now, after = record.actual or record.asked, chosen.actual or chosen.asked
-    rows = (
-        ("kubernetes.version", backup.kubernetes_version, now.kubernetes, after.kubernetes),
-        ("etcd.version", backup.etcd_version, now.etcd, after.etcd),
-    )
-    stripped = ((name, *(version.removeprefix("v") for version in versions)) for name, *versions in rows)
-    return tuple(
-        Difference(setting=name, at_backup=at_backup, now=present, from_backup=recovered != present)
-        for name, at_backup, present, recovered in stripped
-        if at_backup != present
-    )
+    """List the versions in which the backup and the cluster differ, and which of the two the recovery uses.
+
+    chosen: the cluster's record with the package that the recovery installs.
+    """
+    current, recovered = record.actual or record.asked, chosen.actual or chosen.asked
+    versions_by_setting = {
+        "kubernetes.version": (backup.kubernetes_version, current.kubernetes, recovered.kubernetes),
+        "etcd.version": (backup.etcd_version, current.etcd, recovered.etcd),
+    }
+    differences = []
+    for setting, versions in versions_by_setting.items():
+        at_backup, now, after_recovery = (version.removeprefix("v") for version in versions)
+        if at_backup != now:
+            differences.append(
+                Difference(setting=setting, at_backup=at_backup, now=now, from_backup=after_recovery != now)
+            )
+    return tuple(differences)
 
 
 def _choose_settings_source(chosen: ClusterRecord, at_backup: ClusterRecord) -> ClusterRecord:
@@ -151,7 +177,9 @@ def _plan_template(
 ) -> Template | None:
     """Return the template for the recovered cluster's machines; None if the record already has it.
 
-    It is `chosen`'s template, and also accepts the token issuers of `source`, the backup's record.
+    chosen: the record with the package that the recovery installs. The result is based on its template.
+    source: the backup's record. The additional token issuers that it accepts stay accepted.
+    reads_encrypted: the API server must read encrypted Secrets, although it does not encrypt new ones.
     """
     issuers = source.transition.accepted_issuers if source.transition else []
     transition = Transition(reads_encrypted=reads_encrypted, accepted_issuers=issuers)
@@ -161,17 +189,14 @@ def _plan_template(
     return template if is_changing or template != record.template else None
 
 
-def _find_written_template(recovered: ClusterRecord, at_backup: ClusterRecord) -> Template | None:
-    """Return the recovered template, but with the kubelet settings that the backup's ConfigMap may have.
+def _template_with_restored_kubelet(recovered: ClusterRecord, at_backup: ClusterRecord) -> Template | None:
+    """Return the recovered cluster's template, but with the kubelet settings of the restored ConfigMap.
 
-    A change writes the ConfigMap kubelet-config before it replaces any master, so the settings of any stage
-    that had begun may be in it. The newest that differ from `recovered` are used; None if none differ.
+    The ConfigMap may hold any of several settings, so assume the newest that differ from the recovered
+    cluster's. Return None if none differ.
     """
-    change = at_backup.change
-    begun = [stage.template for stage in change.stages[: change.index + 1]] if change else []
-    templates = [*reversed(begun), change.previous if change else None, at_backup.template]
-    configs = (template.config for template in templates if template and template.config)
-    for kubelet in (written.kubernetes.kubelet for written in configs):
+    for possible_config in _list_possibly_applied_configs(at_backup):
+        kubelet = possible_config.kubernetes.kubelet
         if kubelet != recovered.config.kubernetes.kubelet:
             kubernetes = recovered.config.kubernetes.model_copy(update={"kubelet": kubelet})
             config = recovered.config.model_copy(update={"kubernetes": kubernetes})
@@ -179,21 +204,48 @@ def _find_written_template(recovered: ClusterRecord, at_backup: ClusterRecord) -
     return None
 
 
+def _list_possibly_applied_configs(record: ClusterRecord) -> list[ClusterConfig]:
+    """Return the configurations from which the ConfigMap kubelet-config may have been written.
+
+    A change writes the ConfigMap before it replaces any master. So every stage that has begun counts, the
+    latest first, and then the configuration from before the rollout and the record's own.
+    """
+    templates: list[Template | None] = []
+    if change := record.change:
+        begun_stages = change.stages[: change.index + 1]
+        templates.extend(stage.template for stage in reversed(begun_stages))
+        templates.append(change.previous)
+    templates.append(record.template)
+    return [template.config for template in templates if template and template.config]
+
+
 def _list_pending_stages(
     chosen: ClusterRecord, at_backup: ClusterRecord, *, encrypted: bool
 ) -> tuple[ChangeStage, ...]:
-    """Return the cluster-wide stages of a change that had not run yet when the backup was taken."""
-    pending = at_backup.change.remaining if at_backup.change else []
-    last_upgrade = at_backup.way_back
+    """Return the stages that must run on the restored data, because the backup was taken before them.
+
+    chosen: the cluster's record with the package that the recovery installs.
+    encrypted: the recovered cluster encrypts its Secrets at rest.
+    """
+    stages: list[ChangeStage] = []
     predates_upgrade = minor(at_backup.kubernetes_version) < minor(chosen.kubernetes_version)
-    # The masters had been upgraded, but the worker nodes and the add-ons had not.
-    is_mid_upgrade = (
-        last_upgrade is not None
-        and at_backup.software == last_upgrade.new.software
-        and at_backup.worker_software is not None
-        and any(stage.kind is StageKind.UPDATE_ADDONS for stage in pending)
-    )
+    if predates_upgrade or _is_mid_upgrade(at_backup):
+        stages += [FINISH_CONTROL_PLANE, UPDATE_ADDONS]
+
     predates_encryption = chosen.change is not None and not at_backup.config.kubernetes.encrypt_secrets
-    has_plain_secrets = predates_encryption or any(stage.kind is REWRITE_SECRETS.kind for stage in pending)
-    stages = _FINISH if predates_upgrade or is_mid_upgrade else ()
-    return (*stages, REWRITE_SECRETS) if encrypted and has_plain_secrets else stages
+    has_plain_secrets = predates_encryption or _has_pending_stage(at_backup, REWRITE_SECRETS.kind)
+    if encrypted and has_plain_secrets:
+        stages.append(REWRITE_SECRETS)
+    return tuple(stages)
+
+
+def _is_mid_upgrade(record: ClusterRecord) -> bool:
+    """True if the masters have the last upgrade's package, but the worker nodes and add-ons are behind."""
+    last_upgrade = record.way_back
+    masters_upgraded = last_upgrade is not None and record.software == last_upgrade.new.software
+    workers_behind = record.worker_software is not None
+    return masters_upgraded and workers_behind and _has_pending_stage(record, StageKind.UPDATE_ADDONS)
+
+
+def _has_pending_stage(record: ClusterRecord, kind: StageKind) -> bool:
+    return record.change is not None and any(stage.kind is kind for stage in record.change.remaining)

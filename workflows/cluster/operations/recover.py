@@ -116,22 +116,10 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
 
     async def _on_success(self, started: datetime, result: RecoveryResult, attempt_id: str) -> None:
         """Store the recovered cluster and the work that remains, and return to the phase Running."""
-        plan, reconcile = self._offer.plan, self.state.reconcile
-        pending_scale, notes = reconcile.scale, result.notes
-        reconcile.reset_after_recovery(in_place=plan.in_place)
-        if plan.in_place and Stage.WRITE_SIZES in plan.steps:
-            reconcile.scale = pending_scale
-        elif pending_scale is not None:
-            # That request was not made for the restored cluster.
-            notes = (
-                *notes,
-                f"{pending_scale.target} masters were requested before the recovery: request them again",
-            )
-        reconcile.addons = result.addons or addons_unknown("the check timed out")
-        if result.unfinished is not None:
-            reconcile.unfinished = result.unfinished
-            titles = ", ".join(STAGE_SPECS[stage].title for stage in result.unfinished.stages)
-            reconcile.addons = recovery_unfinished(titles) if reconcile.addons.ok else reconcile.addons
+        plan = self._offer.plan
+        scale_notes = self._reset_reconcile_state()
+        notes = (*result.notes, *scale_notes)
+        self._store_addon_health(result)
         self.state.unwritten = result.unwritten
         # Retiring the old machines also takes a backup, so schedule it even if there are none.
         if result.old or workflow.patched("back-up-after-every-recovery"):
@@ -150,6 +138,34 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         self._log(started, note="; ".join(notes))
         self.state.reach(Phase.RUNNING)
 
+    def _reset_reconcile_state(self) -> list[str]:
+        """Discard the reconcile loop's state from before the recovery, and return notes for the user.
+
+        A pending request to scale the masters survives only a recovery in place that keeps the current sizes.
+        """
+        plan, reconcile = self._offer.plan, self.state.reconcile
+        pending_scale = reconcile.scale
+        reconcile.reset_after_recovery(in_place=plan.in_place)
+        if plan.in_place and Stage.WRITE_SIZES in plan.steps:
+            reconcile.scale = pending_scale
+        elif pending_scale is not None:
+            return [f"{pending_scale.target} masters were requested before the recovery: request them again"]
+        return []
+
+    def _store_addon_health(self, result: RecoveryResult) -> None:
+        """Store the add-ons' health and the stages that the recovery could not finish.
+
+        Unfinished stages are reported as a problem of the add-ons, unless these have a problem of their own.
+        """
+        reconcile = self.state.reconcile
+        reconcile.addons = result.addons or addons_unknown("the check timed out")
+        if result.unfinished is None:
+            return
+        reconcile.unfinished = result.unfinished
+        titles = ", ".join(STAGE_SPECS[stage].title for stage in result.unfinished.stages)
+        if reconcile.addons.ok:
+            reconcile.addons = recovery_unfinished(titles)
+
     def _end_change_and_follow_up(self) -> None:
         """End any running change. If needed, start a change that brings the restored data up to date."""
         plan, cluster = self._offer.plan, self.cluster
@@ -165,7 +181,8 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
             summary = f"bring the data of backup {plan.backup.date} up to date"
             start_change(cluster, summary, plan.settings.follow_up, self._offer.approved_by)
             if plan.settings.written and (change := cluster.record.change):
-                # WriteConfig writes only what differs from `origin`, so set that to the restored settings.
+                # The change rewrites only the ConfigMaps that differ from its `origin`. So set that to the
+                # settings for which the restored ConfigMaps were written.
                 cluster.update_record(change=change.model_copy(update={"origin": plan.settings.written}))
 
     async def _on_failure(self, started: datetime, error: FailureError) -> None:

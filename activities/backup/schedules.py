@@ -218,7 +218,8 @@ async def find_schedule(client: Client, cluster: ClusterKey) -> ScheduleDescript
     with _ignore_not_found():
         description = await handle.describe(rpc_timeout=_RPC_TIMEOUT)
         provider = (await _read_request(client, description)).get("provider", cluster.provider)
-        return description if provider == cluster.provider else None
+        if provider == cluster.provider:
+            return description
     return None
 
 

@@ -111,9 +111,12 @@ def _find_spec_change(memory: Memory, pool: NodePoolState, now: datetime) -> dat
     previous = memory.pools.get(pool.name)
     if previous is None:
         return now
-    old_digest = previous.shape
-    unchanged = old_digest == pool.spec_digest if old_digest else previous.generation == pool.generation
-    if not unchanged:
+    previous_digest = previous.shape
+    if previous_digest:
+        has_changed = previous_digest != pool.spec_digest
+    else:
+        has_changed = previous.generation != pool.generation
+    if has_changed:
         return now
     # A time in the future, from a wrong clock, would hide all launch failures until then.
     return min(previous.changed, now) if previous.changed else None
@@ -124,7 +127,8 @@ def _choose_instance_type(
 ) -> tuple[str, int | None, str]:
     """Return the instance type of new machines, its GPUs, and an error message if no type suits.
 
-    ECS is queried only if the result may matter, because that needs two long lists.
+    The choice needs two long lists from ECS. So the previous choice is reused if the pool is unchanged and
+    has all its machines. It is also reused if ECS cannot be queried.
     """
     has_all_machines = len(classify_machines(plane, pool.name).active) >= pool.desired
     is_type_known = previous.instance_type and previous.gpus is not None

@@ -154,28 +154,27 @@ def read_api(
     check_joins: bool = False,
     cache: WorkloadCache | None = None,
 ) -> ApiView:
-    """Read what decisions depend on. Failed reads are recorded; only a failing API server raises an error.
+    """Read the Nodes, wdrip's own objects and the workload for a reconcile pass.
+
+    A failed read is recorded in the view's `unreadable`. Only a failing API server raises an error.
 
     machines: None to read only Nodes and wdrip's own objects.
-    failed_removals: see `_read_loads`.
+    failed_removals: the instance ids of the machines whose removal has failed.
     check_joins: check the join configuration even if no machine is about to join or to be replaced.
     """
     cache = cache or WorkloadCache(cluster_uid)
     with ApiReads(api) as reads:
         masters = reads.get(ApiRead.MASTER_SET, lambda: _read_master_set(api))
-        pools = reads.get(ApiRead.NODE_POOLS, lambda: _read_node_pools(api))
-        # After the objects, so that objects that were deleted with their CRD are recognized as such.
-        crds = reads.get(ApiRead.CRDS, lambda: read_crds(api))
         raw_master_set, master_set = masters or (None, None)
+        pools = reads.get(ApiRead.NODE_POOLS, lambda: _read_node_pools(api))
         raw_pools, node_pools = pools or (None, None)
+        # Read the CRDs after their objects, to recognize objects that were deleted together with their CRD.
+        crds = reads.get(ApiRead.CRDS, lambda: read_crds(api))
+
         autoscaled = machines is not None and any(pool.spec.autoscaling for pool in node_pools or ())
         kubelet_starts, oom_killed = reads.get(ApiRead.EVENTS, lambda: _read_kubelet_events(api)) or ({}, {})
-        pods = reads.get(ApiRead.PODS, lambda: cache.cached_pods(api)) if autoscaled else None
-        # Read the full Nodes if pods may be pending: a launch depends on their current resources and taints.
-        may_launch = autoscaled and (pods is None or any(pod.unschedulable_since for pod in pods))
-        # The leases are not read yet, so assume that each kubelet's last start has just happened.
-        may_be_crashing = any(is_crashing(times, max(times)) for times in kubelet_starts.values())
-        full = may_launch or may_be_crashing
+        cached_pods = reads.get(ApiRead.PODS, lambda: cache.cached_pods(api)) if autoscaled else None
+        full = _needs_full_nodes(cached_pods, kubelet_starts, autoscaled=autoscaled)
         read_nodes = partial(_read_nodes, api, cache.nodes if autoscaled else None, full=full)
         capacities, nodes = reads.get(ApiRead.NODES, read_nodes) or ((), None)
         view = ApiView(
@@ -190,13 +189,15 @@ def read_api(
         if crds is not None and raw_pools is not None:
             stored = _objects_to_store(cluster_uid, crds, raw_master_set, raw_pools)
             view = replace(view, objects=stored, terminating_pools=_find_terminating_pools(crds, raw_pools))
+
+        # The autoscaler needs all pods. Without it, the pod counts of shrinking pools are enough.
         if autoscaled:
-            pods = pods or reads.get(ApiRead.PODS, lambda: cache.list_pods(api))
+            pods = cached_pods or reads.get(ApiRead.PODS, lambda: cache.list_pods(api))
             view = _with_pods(api, reads, view, pods or ())
         elif machines is not None:
             cache.discard()
-            arguments = node_pools or (), machines, nodes or (), failed_removals
-            view = replace(view, loads=reads.get(ApiRead.PODS, lambda: _read_loads(api, *arguments)) or {})
+            read_loads = partial(_read_loads, api, node_pools or (), machines, nodes or (), failed_removals)
+            view = replace(view, loads=reads.get(ApiRead.PODS, read_loads) or {})
         if machines is not None:
             view = _with_control_plane(api, reads, view, machines, check_joins=check_joins)
         # Last, because the age of a lease matters, and any earlier read may hang.
@@ -204,6 +205,20 @@ def read_api(
     if nodes is not None:
         nodes = tuple(_with_kubelet_state(node, leases, kubelet_starts, oom_killed) for node in nodes)
     return replace(view, nodes=nodes, unreadable=reads.failures)
+
+
+def _needs_full_nodes(
+    cached_pods: Sequence[PodState] | None,
+    kubelet_starts: Mapping[str, Sequence[datetime]],
+    *,
+    autoscaled: bool,
+) -> bool:
+    """True if summaries of the Nodes are not enough: a pool may scale up, or a kubelet may be crashing."""
+    # A scale-up for pending pods depends on the Nodes' current resources and taints.
+    may_scale_up = autoscaled and (cached_pods is None or any(pod.unschedulable_since for pod in cached_pods))
+    # The leases are not read yet, so assume that each kubelet's last start has just happened.
+    may_be_crashing = any(is_crashing(times, max(times)) for times in kubelet_starts.values())
+    return may_scale_up or may_be_crashing
 
 
 def _read_master_set(api: ClusterApi) -> tuple[Json, MasterSetState] | None:
@@ -365,23 +380,30 @@ def _read_loads(
 ) -> Mapping[str, NodeLoad]:
     """Count the pods that a drain would evict from each Node of a shrinking pool. Raises the client's errors.
 
-    Pods are read for every special Node (unhealthy, cordoned, or in `failed_removals`), and for the ordinary
-    Nodes with the fewest pods. For the others the worst is assumed: that all their pods are bare, i.e. have
-    no controller. All pods are listed only if too many Nodes are special, or too few are free of bare pods.
+    To avoid listing all pods, they are read only for the Nodes that are likely to be removed: the troubled
+    ones (e.g. unhealthy, cordoned, or in `failed_removals`), and each pool's Nodes with the fewest pods.
     """
-    shrinking, special = _classify_shrinking_nodes(pools, machines, nodes, failed_removals)
-    if len(special) > MAX_EXAMINED:
-        return loads_by_node(map(pod_state, api.list_pods()))
-    counts = api.count_pods() if any(len(pool_nodes) > MAX_EXAMINED for pool_nodes in shrinking) else {}
-    loads = {name: _read_load(api, name) for name in special}
-    for pool_nodes in shrinking:
+    ordinary_by_pool, troubled = _classify_shrinking_nodes(pools, machines, nodes, failed_removals)
+    if len(troubled) > MAX_EXAMINED:
+        return _read_all_loads(api)
+    has_large_pool = any(len(pool_nodes) > MAX_EXAMINED for pool_nodes in ordinary_by_pool)
+    counts = api.count_pods() if has_large_pool else {}
+    loads = {name: _read_load(api, name) for name in troubled}
+    for pool_nodes in ordinary_by_pool:
         pool_nodes.sort(key=lambda name: counts.get(name, 0))
-        lightest, others = pool_nodes[:MAX_EXAMINED], pool_nodes[MAX_EXAMINED:]
+        lightest, unread = pool_nodes[:MAX_EXAMINED], pool_nodes[MAX_EXAMINED:]
         loads |= {name: _read_load(api, name) for name in lightest}
-        if others and sum(not loads[name].bare for name in lightest) < MAX_REMOVALS:
-            return loads_by_node(map(pod_state, api.list_pods()))
-        loads |= {name: NodeLoad(pods=counts.get(name, 1), bare=counts.get(name, 1)) for name in others}
+        # A bare pod has no controller to recreate it, so its Node is a bad choice for a removal.
+        good_choices = [name for name in lightest if not loads[name].bare]
+        if unread and len(good_choices) < MAX_REMOVALS:
+            return _read_all_loads(api)
+        # Assume the worst about the unread Nodes: that all their pods are bare.
+        loads |= {name: NodeLoad(pods=counts.get(name, 1), bare=counts.get(name, 1)) for name in unread}
     return loads
+
+
+def _read_all_loads(api: ClusterApi) -> Mapping[str, NodeLoad]:
+    return loads_by_node(map(pod_state, api.list_pods()))
 
 
 def _classify_shrinking_nodes(
@@ -390,31 +412,38 @@ def _classify_shrinking_nodes(
     nodes: Sequence[NodeState],
     failed_removals: Collection[str],
 ) -> tuple[list[list[str]], set[str]]:
-    """Return the ordinary Nodes of each shrinking pool, newest first, and these pools' other Nodes.
+    """Return the ordinary Nodes of each shrinking pool, newest first, and the troubled Nodes of these pools.
 
-    An ordinary Node is Ready and schedulable, and its machine has its tags and no failed removal.
+    A Node is troubled if it is NotReady or cordoned, or if its machine is unknown, lacks its tags, or has had
+    a failed removal. The other Nodes are ordinary.
     """
     with_machine = {machine.node_name for machine in machines}
-    # A finalizer may block the deletion of a deleted machine's Node forever.
-    relevant = {node.name for node in nodes if node.deleted is None or node.name in with_machine}
-    # The machines of these Nodes are looked up later, and may belong to any pool.
-    unknown = sorted(relevant - with_machine)
-    ordinary = {node.name for node in nodes if node.is_ready and not node.unschedulable}
-    ordinary &= {
+    # Ignore a terminating Node without a machine: a finalizer may block its deletion forever.
+    existing = {node.name for node in nodes if node.deleted is None or node.name in with_machine}
+    ordinary = _find_ordinary_nodes(machines, nodes, failed_removals)
+    newest_first = sorted(machines, key=lambda machine: machine.created, reverse=True)
+    ordinary_by_pool: list[list[str]] = []
+    troubled: set[str] = set()
+    for pool in pools:
+        pool_nodes = [machine.node_name for machine in newest_first if machine.node_pool == pool.name]
+        # A Node whose machine is not known yet may belong to any pool, so it counts for each.
+        pool_nodes += sorted(existing - with_machine)
+        if pool.deleting or len(pool_nodes) > pool.desired:
+            ordinary_by_pool.append([name for name in pool_nodes if name in ordinary])
+            troubled |= existing.intersection(pool_nodes) - ordinary
+    return ordinary_by_pool, troubled
+
+
+def _find_ordinary_nodes(
+    machines: Sequence[MachineState], nodes: Sequence[NodeState], failed_removals: Collection[str]
+) -> set[str]:
+    """Return the names of the Ready, schedulable Nodes whose machine has its tags and no failed removal."""
+    schedulable = {node.name for node in nodes if node.is_ready and not node.unschedulable}
+    return schedulable & {
         machine.node_name
         for machine in machines
         if machine.is_confirmed and machine.instance_id not in failed_removals
     }
-    newest_first = sorted(machines, key=lambda machine: machine.created, reverse=True)
-    shrinking: list[list[str]] = []
-    special: set[str] = set()
-    for pool in pools:
-        pool_nodes = [machine.node_name for machine in newest_first if machine.node_pool == pool.name]
-        pool_nodes += unknown
-        if pool.deleting or len(pool_nodes) > pool.desired:
-            shrinking.append([name for name in pool_nodes if name in ordinary])
-            special |= relevant.intersection(pool_nodes) - ordinary
-    return shrinking, special
 
 
 def _read_load(api: ClusterApi, node: str) -> NodeLoad:

@@ -90,9 +90,11 @@ class PoolSteps:
     def shrink_pool(self, task: StepCall) -> StepResult:
         """Lower `desiredCapacity` if the step has a size, then drain and delete the machines in parallel.
 
-        Each failed removal adds 1 to the size again, or a later step would remove a busy machine instead.
-        An unfinished removal records no attempt, and the next step resumes it. That happens if a drain is
-        still blocked when another drain is done, or if the evicted pods are not Ready again yet.
+        For each failed removal, `desiredCapacity` is raised by 1 again. Otherwise a later step would remove
+        another machine, which may be busy.
+
+        A removal stays unfinished if its drain is still blocked when another drain is done, or if its evicted
+        pods are not Ready again yet. It then returns no attempt, and the next step resumes it.
         """
         target = task.act.target
         resize = None
@@ -339,6 +341,7 @@ def _list_offers(
     launches = task.act.target.launches
     if pool.spec.infra.spot is None:
         return list_offers(choices, launches[number])
+    # Spot machines are spread over instance types, based on the types that the pool already uses.
     # Leave out this step's own machines, so that the choice does not depend on which launch ran first.
     launching = {name_machine(task, launch, index) for index, launch in enumerate(launches)}
     in_pool = [instance for instance in instances if instance.tags.get(names.TAG_NODE_POOL) == pool.name]

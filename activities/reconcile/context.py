@@ -251,13 +251,7 @@ def _store_objects(
     if task.unwritten:
         # A recovery has not written the requested sizes to the cluster yet. Only the copy has them: keep it.
         return old, in_bucket
-    new = observed.objects or old
-    # Keep the objects that were deleted with their CRD. After a recovery, a new CRD is no sign of that.
-    follows_recovery = task.forget is not Forget.NOTHING
-    if old and observed.objects and not follows_recovery:
-        new = old.updated_with(observed.objects, [pool.name for pool in observed.terminating_pools])
-    if new is not None and observed.terminating_pools:
-        new = new.with_terminating(observed.terminating_pools)
+    new = _merge_objects(old, observed, follows_recovery=task.forget is not Forget.NOTHING)
     if new is None or (old is not None and new.digest == old.digest):
         return old, in_bucket
     try:
@@ -266,3 +260,19 @@ def _store_objects(
         notes.append(f"MasterSet and NodePools could not be copied: {error}")
         return old, False
     return new, True
+
+
+def _merge_objects(
+    old: StoredObjects | None, observed: Observed, *, follows_recovery: bool
+) -> StoredObjects | None:
+    """Return the MasterSet and NodePools to store: the observed ones, or else the old copy.
+
+    NodePools that were deleted only because their CRD was deleted stay in the copy, so that they can be
+    recreated. They are recognized by the CRD's new UID, except after a recovery, which can also change it.
+    """
+    new = observed.objects or old
+    if old and observed.objects and not follows_recovery:
+        new = old.updated_with(observed.objects, [pool.name for pool in observed.terminating_pools])
+    if new is not None and observed.terminating_pools:
+        new = new.with_terminating(observed.terminating_pools)
+    return new

@@ -120,19 +120,22 @@ def _read_disks(
     ecs: EcsClient, machines: Sequence[MachineState], threads: Executor
 ) -> dict[str, tuple[BilledDisk, ...]]:
     """Return the disks by instance id. To save calls, read only one machine for each pool and spec."""
-
-    def read(instance_id: str) -> tuple[BilledDisk, ...]:
-        # Sort (is a data disk, disk) pairs, so that the system disk comes first. Only it has no `use`.
-        found = sorted(
-            (bool(disk.use), BilledDisk.of(disk.category, disk.gigabytes, disk.performance_level))
-            for disk in ecs.own_disks(instance_id)
-        )
-        if all(is_data for is_data, _ in found):
-            raise TemporaryError(f"ECS lists no system disk of {instance_id}")
-        return tuple(disk for _, disk in found)
-
     # The last machine of each group becomes its sample, so a running one is preferred.
     running_last = sorted(machines, key=lambda machine: machine.status == "Running")
     samples = {(machine.node_pool, machine.spec): machine.instance_id for machine in running_last}
-    disks = dict(zip(samples, threads.map(read, samples.values()), strict=True))
+    disks = dict(zip(samples, threads.map(partial(_read_machine_disks, ecs), samples.values()), strict=True))
     return {machine.instance_id: disks[machine.node_pool, machine.spec] for machine in machines}
+
+
+def _read_machine_disks(ecs: EcsClient, instance_id: str) -> tuple[BilledDisk, ...]:
+    """Return the machine's system disk, followed by its data disks."""
+    system_disks, data_disks = list[BilledDisk](), list[BilledDisk]()
+    for disk in ecs.own_disks(instance_id):
+        billed = BilledDisk.of(disk.category, disk.gigabytes, disk.performance_level)
+        if disk.use:
+            data_disks.append(billed)
+        else:
+            system_disks.append(billed)
+    if not system_disks:
+        raise TemporaryError(f"ECS lists no system disk of {instance_id}")
+    return (*sorted(system_disks), *sorted(data_disks))

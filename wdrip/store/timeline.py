@@ -169,10 +169,12 @@ class TimelineStore:
         if self._manifests is None:
             manifests = []
             for info in self.bucket.list(self.folder):
-                marked = self.deltas_folder + info.key.removeprefix(self.folder).removesuffix(_DAMAGED)
                 if manifest := Span.parse_manifest_key(info.key):
                     manifests.append(manifest)
-                elif delta := Delta.parse(marked, 0, info.modified):
+                    continue
+                # A marker has the name of the damaged delta, followed by a suffix.
+                delta_key = self.deltas_folder + info.key.removeprefix(self.folder).removesuffix(_DAMAGED)
+                if delta := Delta.parse(delta_key, 0, info.modified):
                     self._exclude(delta)
             self._manifests = manifests
         return self._manifests
@@ -266,6 +268,8 @@ class TimelineStore:
     def _find_time(self, chain: Chain, at: datetime) -> PointInTime:
         """Return the state at `at`, or the last state before it if no recorder ran at that time."""
         base = next(base for base in reversed(chain.bases) if base.uploaded_at <= at)
+        # Start from the last snapshot before `at`, and advance through the deltas. `revision` is the state
+        # reached so far, and `known_until` is the time up to which that state is known to be current.
         revision, known_until = base.revision, base.uploaded_at
         for span in chain.spans:
             if span.last_revision <= revision:
@@ -277,9 +281,7 @@ class TimelineStore:
                     known_until = max(known_until, min(delta.end, at))
                 elif delta.timed and delta.start <= at:
                     # `at` lies within this delta, whose times can be trusted.
-                    events = takewhile(lambda event: event.received_at <= at, self.read_events([delta]))
-                    last_revision = max((event.revision for event in events), default=0)
-                    return chain.point_at(max(revision, last_revision), at)
+                    return chain.point_at(max(revision, self._read_revision_at(delta, at)), at)
                 elif at - known_until <= CLOCK_TOLERANCE:
                     # No delta covers `at`, but the gap is short enough to be clock skew.
                     return chain.point_at(revision, at)
@@ -288,6 +290,11 @@ class TimelineStore:
                     warning = f"no recorder ran from {period}, so this is the state before that period"
                     return chain.point_at(revision, known_until, warning)
         return chain.point_at(revision, at)
+
+    def _read_revision_at(self, delta: Span, at: datetime) -> int:
+        """Return the delta's last revision that was received by `at`; 0 if there is none."""
+        events = takewhile(lambda event: event.received_at <= at, self.read_events([delta]))
+        return max((event.revision for event in events), default=0)
 
     def _find_revision(self, chain: Chain, revision: int) -> PointInTime:
         """Return the point of a revision, with the last time at which it was the current one."""
@@ -298,7 +305,7 @@ class TimelineStore:
         next_event = next((event for event in self.read_events([delta]) if event.revision > revision), None)
         if next_event and delta.timed:
             return chain.point_at(revision, next_event.received_at - timedelta(milliseconds=1))
-        # The events of a delta that is not `timed` have a wrong clock's times. Its `end` is its upload time.
+        # `timed` is False if the master's clock was wrong. Only `end`, the upload time, is then reliable.
         return chain.point_at(revision, delta.end)
 
     def _decode(self, span: Span, content: bytes | None) -> Iterator[DeltaEvent]:
@@ -307,8 +314,10 @@ class TimelineStore:
     def _list_in_gaps(self, history: str, groups: list[list[Span]]) -> Iterator[Unrecorded]:
         """Yield the deltas in the newest gaps between groups of consecutive manifests, and after the last."""
         oldest = min(entry.revision for entry in self.index.entries if entry.history == history)
-        # A gap is the group before it and the manifest after it. The first and last are open at one end.
-        gaps = list(zip([[], *groups], [*(group[0] for group in groups), None], strict=True))
+        # There is also a gap before the first group, and one after the last group.
+        groups_before: list[list[Span]] = [[], *groups]
+        manifests_after: list[Span | None] = [*(group[0] for group in groups), None]
+        gaps = list(zip(groups_before, manifests_after, strict=True))
         for before, following in gaps[-_OPEN_GAPS - 1 :]:
             # No recovery needs the revisions up to the oldest snapshot.
             if following is None or following.first_revision > oldest + 1:
@@ -396,9 +405,11 @@ def _may_list(manifest: Span, delta: Span) -> bool:
     revisions = manifest.first_revision, manifest.last_revision
     if delta.history != manifest.history or not delta.overlaps(*revisions):
         return False
-    # A forged key can claim the revisions of all later manifests. To avoid downloading them all, a delta
-    # whose revisions reach beyond the manifest counts only if it did not end long before the manifest began.
-    return delta.last_revision <= manifest.last_revision or manifest.start <= delta.end + _MAX_OVERLAP
+    if delta.last_revision <= manifest.last_revision:
+        return True
+    # A forged key can claim the revisions of all later manifests, which would then all be downloaded.
+    # So rule out the manifests that began long after the delta ended.
+    return manifest.start <= delta.end + _MAX_OVERLAP
 
 
 def _to_delta(span: Span) -> Delta:

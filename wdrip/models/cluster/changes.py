@@ -2,7 +2,7 @@
 
 from datetime import datetime
 
-from wdrip.models.change.change import Change, ChangePhase, StageKind
+from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
 from wdrip.models.change.template import Template
 from wdrip.models.change.way_back import ROLLBACK_WINDOW, Release, WayBack
 from wdrip.models.cluster.digests import untagged_specs
@@ -29,13 +29,7 @@ def finish_stage(record: ClusterRecord, now: datetime) -> ClusterRecord:
         return record
     if change.phase is ChangePhase.STOPPING:
         return _update_change(record, phase=ChangePhase.STOPPED, ended=now)
-    if stage.kind.replaces_machines:
-        # No outdated machine is left, so a stop no longer rolls back to their template.
-        record = _update_change(record, previous=None)
-    elif stage.kind is StageKind.WRITE_CONFIG:
-        record = _apply_for_rollout(record, stage.template)
-    else:
-        record = _apply_template(record, stage.template)
+    record = _record_stage_effect(record, stage)
     stages = [*change.stages]
     stages[change.index] = stage.model_copy(update={"finished": now})
     record = _update_change(record, index=change.index + 1, stages=stages)
@@ -45,6 +39,16 @@ def finish_stage(record: ClusterRecord, now: datetime) -> ClusterRecord:
     stages = [done.model_copy(update={"template": None, "package": None}) for done in stages]
     record = _update_change(record, stages=stages, origin=Template(), previous=None)
     return start_rollback_window(_update_change(record, phase=ChangePhase.DONE, ended=now, message=""), now)
+
+
+def _record_stage_effect(record: ClusterRecord, stage: ChangeStage) -> ClusterRecord:
+    """Return the record with the package and configuration that are in effect after the stage."""
+    if stage.kind.replaces_machines:
+        # `previous` is the template of the outdated machines, to which a stop rolls back. They are gone.
+        return _update_change(record, previous=None)
+    if stage.kind is StageKind.WRITE_CONFIG:
+        return _apply_for_rollout(record, stage.template)
+    return _apply_template(record, stage.template)
 
 
 def stop_change(
@@ -123,19 +127,17 @@ def _update_change(record: ClusterRecord, **fields: object) -> ClusterRecord:
 
 
 def track_rollback(before: ClusterRecord, after: ClusterRecord) -> ClusterRecord:
-    """Return `after`, with `before` stored as the rollback target if the masters' package has changed.
-
-    If the package changes back, the target stays, because machines and backups of both releases still exist.
-    A rollback of the worker nodes can take days, so it clears the end (`until`) of the rollback window.
-    """
+    """Return `after`, with `before` as its rollback target (`way_back`) if the masters get other versions."""
     old, new, rollback = before.software, after.software, before.way_back
-    workers_roll_back = (
-        rollback and before.worker_software is None and after.worker_software == rollback.old.software
-    )
-    if rollback and workers_roll_back and old == new:
-        return after.model_copy(update={"way_back": rollback.model_copy(update={"until": None})})
-    masters_roll_back = rollback and rollback.old.software == new
-    if old is None or new is None or old.versions == new.versions or masters_roll_back:
+    if rollback is not None:
+        workers_roll_back = before.worker_software is None and after.worker_software == rollback.old.software
+        if workers_roll_back and old == new:
+            # Rolling back the worker nodes can take days, so the rollback window must not end meanwhile.
+            return after.model_copy(update={"way_back": rollback.model_copy(update={"until": None})})
+        if new == rollback.old.software:
+            # The masters roll back. Keep the target: machines and backups of both releases still exist.
+            return after
+    if old is None or new is None or old.versions == new.versions:
         return after
     rollback = WayBack(
         old=Release(software=old, config=before.config), new=Release(software=new, config=after.config)

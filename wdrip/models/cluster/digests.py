@@ -59,12 +59,13 @@ class DesiredSpecs:
 
     def is_behind_cluster(self, tag: str, pool: NodePoolSpec) -> bool:
         """True if a worker node is outdated in what it inherits from the cluster, such as the package."""
+        # The tag is `SOFTWARE-IMAGE-DISK-MACHINE[-SETUP].POOL`, or empty. POOL is not inherited.
         current = tag.partition(".")[0] or self.untagged.workers
         setup_digest = self.setups.get(pool.setup or "", "")
         has_other_setup = tag and not current.endswith(setup_digest)
         if has_other_setup:
             return True
-        # The parts are software, image, disk and machine. A pool may have its own image and disk.
+        # SOFTWARE and MACHINE are always inherited, and IMAGE and DISK unless the pool sets its own.
         inherited = (True, not pool.infra.image_id, pool.infra.disk is None, True)
         parts = zip(inherited, current.split("-"), self.workers.split("-"), strict=False)
         return any(is_inherited and actual != desired for is_inherited, actual, desired in parts)
@@ -135,9 +136,10 @@ def tag_with_new_disk(record: ClusterRecord, tag: str, *, master: bool) -> str:
     untagged = untagged_specs(record)
     current = tag or (untagged.masters if master else untagged.workers)
     desired = master_digest(record) if master else worker_digest(record)
-    software = desired.partition("-")[0]
-    new = f"{software}-{current.partition('-')[2]}"
-    return tag if new == current else new
+    new_software, _, _ = desired.partition("-")
+    _, _, other_parts = current.partition("-")
+    new_tag = f"{new_software}-{other_parts}"
+    return tag if new_tag == current else new_tag
 
 
 def runs_package(record: ClusterRecord, tag: str, role: str, package: PackageEntry) -> bool:

@@ -89,17 +89,21 @@ class EventStream(BaseModel):
     """What failed in the last attempt, for the Web UI."""
 
     def add(self, event: Event, *, report: bool = True, notify: bool | None = None) -> list[Event]:
-        """Queue the event, and return the older events that were dropped to make room.
+        """Queue the event for the bucket (`unstored`), Kubernetes (`unreported`) and receivers (`unsent`).
 
-        report: False if the cluster gets its Kubernetes Events from the step's attempts.
-        notify: False if no receiver gets the event. None decides as 0.4.0 did, by the prefix of `detail`.
+        Returns the events that were dropped to make room, except for notifications of good news.
+
+        report: False to create no Kubernetes Event, because the step's attempts already create one.
+        notify: whether to notify the receivers. None notifies them unless the event's step was preempted.
         """
         self.count += 1
         if not event.reminder:
             self.unstored.append(event)
             if report:
                 self.unreported = [*self.unreported, event][-MAX_UNREPORTED:]
-        if notify or (notify is None and not event.detail.startswith(PREEMPTED)):
+        if notify is None:
+            notify = not event.detail.startswith(PREEMPTED)  # As version 0.4.0 did.
+        if notify:
             self.unsent.append(Notice(number=self.count, event=event))
         dropped_notices = _trim(self.unsent, MAX_UNSENT_BYTES, self._rank_notice)
         # The events of users' requests are dropped last.

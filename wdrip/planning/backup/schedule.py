@@ -122,21 +122,28 @@ def _list_voters(members: Sequence[EtcdMember]) -> list[EtcdMember]:
 def choose_backup_to_drill(
     index: BackupIndex, policy: BackupPolicy, now: datetime, failed: FailedDrills | None = None
 ) -> BackupEntry | None:
-    """Return the newest backup if the last successful drill is older than the policy allows, else None.
+    """Return the newest backup if a restore drill is due; None if none is due, or if that backup is bad.
 
-    failed: the drills since the last successful one. After one failure the next backup is due at once,
-    because it is unknown whether any backup restores. A drill loads a master, so further failures are
-    followed by pauses of 1, 4, 16, … hours, up to the policy's interval. Drills dated in the future are
+    A drill is due when none has succeeded within the policy's interval. Drills dated in the future are
     ignored.
+
+    failed: the drills that have failed since the last successful one. A single failure does not delay the
+        next drill. Further failures delay it by 1, 4, 16, … hours, up to the policy's interval, because each
+        drill puts load on a master.
     """
     if failed is not None and timedelta() <= now - failed.last < _pause_after(failed.count, policy):
         return None
+    if not index.entries or _has_recent_successful_drill(index, policy, now):
+        return None
+    newest = index.entries[0]
+    return None if newest.quality is Quality.BAD else newest
+
+
+def _has_recent_successful_drill(index: BackupIndex, policy: BackupPolicy, now: datetime) -> bool:
     results = (result for entry in index.entries for result in entry.verdicts)
-    drills = [result.verified_at for result in results if result.kind is VerificationKind.DRILL and result.ok]
-    every = timedelta(seconds=policy.drill_every_seconds)
-    recent = any(timedelta() <= now - time < every for time in drills)
-    newest = next(iter(index.entries), None)
-    return None if recent or newest is None or newest.quality is Quality.BAD else newest
+    drills = [result for result in results if result.kind is VerificationKind.DRILL and result.ok]
+    interval = timedelta(seconds=policy.drill_every_seconds)
+    return any(timedelta() <= now - drill.verified_at < interval for drill in drills)
 
 
 def _pause_after(failures: int, policy: BackupPolicy) -> timedelta:

@@ -70,13 +70,13 @@ def template_of(record: ClusterRecord, rollback: WayBack, release: Release) -> T
     Configuration changes that were made after the upgrade are preserved.
     """
     other = rollback.new if release is rollback.old else rollback.old
-    present, start, end = (
-        config.model_dump(mode="json", by_alias=True)
-        for config in (record.config, other.config, release.config)
-    )
-    return Template(
-        config=ClusterConfig.model_validate(_merge(present, start, end)), software=release.software
-    )
+    # Apply what differs between the two releases to the present configuration, as in a three-way merge.
+    merged = _merge(_to_json(record.config), start=_to_json(other.config), end=_to_json(release.config))
+    return Template(config=ClusterConfig.model_validate(merged), software=release.software)
+
+
+def _to_json(config: ClusterConfig) -> dict[str, Any]:
+    return config.model_dump(mode="json", by_alias=True)
 
 
 def record_of_master(record: ClusterRecord, spec: str) -> ClusterRecord:
@@ -87,9 +87,10 @@ def record_of_master(record: ClusterRecord, spec: str) -> ClusterRecord:
         return at_launch
     for release in (rollback.old, rollback.new):
         if runs_package(record, spec, names.ROLE_MASTER, release.software):
-            # `made_from` falls back to the current record if it does not know the spec.
-            is_known = at_launch.software == release.software
-            return at_launch if is_known else record.with_template(template_of(record, rollback, release))
+            if at_launch.software == release.software:
+                return at_launch
+            # `made_from` did not recognize the tag, so rebuild the record from the master's release.
+            return record.with_template(template_of(record, rollback, release))
     return at_launch
 
 

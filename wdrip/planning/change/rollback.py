@@ -55,15 +55,19 @@ def plan_rollback(
     index: BackupIndex,
     now: datetime,
 ) -> ChangePlan:
-    """Plan the rollback to the package before the last upgrade. Raises InvalidInput if it is impossible."""
+    """Plan the rollback to the package before the last upgrade. Raises InvalidInput if it is impossible.
+
+    The masters are replaced one by one if the old package can still read the data: an old master still votes
+    in etcd, or both packages use the same format. Otherwise the control plane is restored from a backup.
+    """
     rollback, name = require_rollback(record), record.name
     old_machines = [machine for machine in machines if runs(record, machine, rollback.old)]
     is_changing = record.change is not None and record.change.is_active
     has_new_master = any(
         machine.role == names.ROLE_MASTER and machine not in old_machines for machine in machines
     )
-    is_done = record.software == rollback.old.software and are_workers_old(record, rollback, machines)
-    if is_done and not has_new_master and not is_changing:
+    uses_old = record.software == rollback.old.software and are_workers_old(record, rollback, machines)
+    if uses_old and not has_new_master and not is_changing:
         problem = f"{name} has nothing to roll back: it already runs {_describe(rollback, rollback.old)}"
         raise InvalidInput("--back", problem, f"see `wdrip status {name}`")
     target = _describe(rollback, rollback.old)
@@ -150,9 +154,11 @@ def _replace_masters(record: ClusterRecord, rollback: WayBack, *, has_old_voter:
             ChangeStage(kind=StageKind.UPDATE_ADDONS, title=f"Roll back the add-ons to {old}"),
             _roll_back_pools(record, rollback),
         ]
-    # The template names the workers' package beside the masters' old one, so that new machines get the images
-    # of both. Once no old master is left, that is the new package: the add-ons may be upgraded already.
-    workers = (record.worker_software or record.software) if has_old_voter else rollback.new.software
+    # A new machine gets the images of both the masters' and the workers' package.
+    workers = record.worker_software or record.software
+    if not has_old_voter:
+        # The add-ons may be upgraded already, and then need the images of the new package.
+        workers = rollback.new.software
     template = template_of(record, rollback, rollback.old)
     return {
         "template": template.model_copy(update={"worker_software": workers}),

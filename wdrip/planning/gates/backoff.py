@@ -29,7 +29,9 @@ _SUSPICIOUS_REPEATS = 5
 
 
 def count_repeat(memory: Memory, key: str, runs_in_a_row: int, at: datetime) -> Memory:
-    """Return the memory with the latest run of the workflow's last step counted, unless it already is.
+    """Return the memory with one more run counted for the last step, which lengthens that step's backoff.
+
+    Several passes may follow one run, so the count rises only if a step has run since the last counting.
 
     key: the step's `Act.key`; empty if there is no last step.
     runs_in_a_row: the workflow's own count of the step's runs, which restarts when another step runs.
@@ -111,17 +113,17 @@ class Pacer:
     def _retry_at(self, act: Act, failure: Attempt | None) -> datetime:
         """Return the earliest time at which a failed step may be retried."""
         target = act.target
-        times = [self.plane.at]
-        # The pool planner counts its own failures and retries the first one at once.
+        retry_at = self.plane.at
+        # Steps of pools are exempt: their planner counts its failures, and retries the first one at once.
         if not target.node_pool and not target.launches:
-            times.append(self.plane.pause_until(target.subject, act.step) or self.plane.at)
+            retry_at = max(retry_at, self.plane.pause_until(target.subject, act.step) or retry_at)
         is_node_step = target.instance_id and (target.node_pool or act.step is StepKind.DELETE_NODE)
         if failure and is_node_step:
             # Pause after a failure on another Node too, or retries on many Nodes would starve other steps.
             last = self.plane.memory.attempts[-1]
             if last.outcome is Outcome.FAILED and last.subject != failure.subject:
-                times.append(last.finished + RETRY_GAP)
-        return max(times)
+                retry_at = max(retry_at, last.finished + RETRY_GAP)
+        return retry_at
 
     def _last_failure(self, act: Act) -> Attempt | None:
         """Return the step's last attempt if it failed."""

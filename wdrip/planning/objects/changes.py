@@ -59,10 +59,14 @@ class Pattern:
     name: str = ""
 
     def matches(self, ref: Ref) -> bool:
+        """True if the pattern selects the object. An empty field of the pattern matches everything."""
+        # A Namespace object counts as part of the namespace that it defines.
         namespace = ref.name if ref.resource == kinds.NAMESPACES else ref.namespace
-        # An empty field matches all. A cluster-scoped object is in any namespace's scope if a kind is named.
-        is_in_scope = self.namespace in ("", namespace) or (self.kind and not namespace)
-        if not is_in_scope or self.name not in ("", ref.name):
+        # As in kubectl, the namespace is ignored if the user asks for a cluster-scoped kind.
+        ignores_namespace = bool(self.kind) and not namespace
+        if self.namespace not in ("", namespace) and not ignores_namespace:
+            return False
+        if self.name not in ("", ref.name):
             return False
         if isinstance(self.kind, ApiResource):
             return is_stored_as(self.kind, ref.resource)
@@ -119,39 +123,46 @@ def list_changes(events: Iterable[DeltaEvent]) -> Iterator[ObjectChange]:
 def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -> Deletion | None:
     """Find the last deletion of each target, and return the one that began first.
 
-    If a namespace or CRD was deleted, the deletion of its objects counts from then. Returns None unless every
-    target is deleted or terminating at the end of the changes.
+    Returns None unless every target is deleted or terminating at the end of the changes.
     """
-    # The change that began each deletion that is still in progress.
-    begun: dict[Ref, ObjectChange] = {}
     deletions: dict[Pattern, Deletion] = {}
     recently_deleted = deque[ObjectChange](maxlen=_MAX_RELATED)
     namespaces = {target.namespace for target in targets} - {""}
-    for change in changes:
-        if change.verb is Verb.CHANGED:
-            continue
-        ref = change.ref
+    for ref, change in _list_creations_and_deletions(changes):
         matching = [target for target in targets if target.matches(ref)]
         if change.verb is Verb.CREATED:
             for target in matching:
                 deletions.pop(target, None)
             continue
-        if ref not in begun:
-            parents = Ref(kinds.NAMESPACES, "", ref.namespace), Ref(kinds.CRDS, "", ref.resource)
-            # The earliest of this change and the deletions of its namespace and CRD. They sort by revision.
-            first = min([change, *(begun[parent] for parent in parents if parent in begun)])
-            begun[ref] = first
-            for target in matching:
-                is_namespace = ref.resource == kinds.NAMESPACES
-                related = _select_shortly_before(first, recently_deleted) if is_namespace else ()
-                deletions[target] = Deletion(first, related)
-            if ref.namespace in namespaces and ref.resource not in _ROUTINE:
-                recently_deleted.append(first._replace(ref=ref))
-        if change.verb is Verb.DELETED:
-            del begun[ref]
+        for target in matching:
+            # For a Namespace, also report the objects that were deleted shortly before it.
+            is_namespace = ref.resource == kinds.NAMESPACES
+            related = _select_shortly_before(change, recently_deleted) if is_namespace else ()
+            deletions[target] = Deletion(change, related)
+        if ref.namespace in namespaces and ref.resource not in _ROUTINE:
+            recently_deleted.append(change._replace(ref=ref))
     if not deletions or deletions.keys() != set(targets):
         return None
     return min(deletions.values(), key=lambda deletion: deletion.first.revision)
+
+
+def _list_creations_and_deletions(changes: Iterable[ObjectChange]) -> Iterator[tuple[Ref, ObjectChange]]:
+    """Yield each created or deleted object, with the change that created it or began its deletion.
+
+    If the object's namespace or CRD was already terminating, its deletion began with theirs.
+    """
+    terminating_since: dict[Ref, ObjectChange] = {}
+    for change in changes:
+        ref = change.ref
+        if change.verb is Verb.CREATED:
+            yield ref, change
+        elif change.verb in (Verb.TERMINATING, Verb.DELETED) and ref not in terminating_since:
+            parents = Ref(kinds.NAMESPACES, "", ref.namespace), Ref(kinds.CRDS, "", ref.resource)
+            of_parents = [terminating_since[parent] for parent in parents if parent in terminating_since]
+            terminating_since[ref] = min([change, *of_parents])  # Changes sort by revision.
+            yield ref, terminating_since[ref]
+        if change.verb is Verb.DELETED:
+            del terminating_since[ref]
 
 
 def _select_shortly_before(change: ObjectChange, others: Iterable[ObjectChange]) -> tuple[ObjectChange, ...]:
@@ -161,9 +172,10 @@ def _select_shortly_before(change: ObjectChange, others: Iterable[ObjectChange])
 def add_undo_point(
     search: BackupSearch, chain: Chain, deletion: Deletion, point: PointInTime
 ) -> BackupSearch:
-    """Add the point just before a deletion to a search.
+    """Return the search with `point`, the state just before the deletion, and with notes for the user.
 
-    Snapshots newer than the chain are searched first, because the objects may have been created again.
+    Later backups in the same chain of deltas are not used. Backups that are newer than the whole chain are
+    searched before the point, because the objects may have been created again.
     """
     first = deletion.first
     chain_dates = {base.date for base in chain.bases}

@@ -125,9 +125,21 @@ def _find_deadlock(
             return Deadlock(1, f"{refusal.refuser} blocks every new Node", refusal.remedy)
         return None
     if not refusal.unreachable:
+        if dry_run.blocked is not BlockedKind.NODE:
+            return None
         command = f"kubectl delete {webhook.kind} {webhook.configuration}"
-        denial = Deadlock(1, f'webhook "{webhook.name}" denies every new Node', f"to unblock it: {command}")
-        return denial if dry_run.blocked is BlockedKind.NODE else None
+        return Deadlock(1, f'webhook "{webhook.name}" denies every new Node', f"to unblock it: {command}")
+    return _find_outage_deadlock(dry_run, webhook, waits_for, essential)
+
+
+def _find_outage_deadlock(
+    dry_run: RefusedDryRun, webhook: Webhook, waits_for: Mapping[str, str], essential: Collection[str]
+) -> Deadlock | None:
+    """Return the deadlock that an unreachable webhook causes, if any. Rank 0 is the worst.
+
+    waits_for: maps each namespace to the namespace of the webhook that blocks its pods.
+    essential: namespaces of the pods that every Node needs.
+    """
     if dry_run.blocked is not BlockedKind.POD:
         rank, what = 1, "every new Node"
     elif dry_run.namespace == webhook.namespace:

@@ -55,6 +55,7 @@ class VolumeLocations:
         for pod in pods:
             for claim in pod.claims:
                 users.setdefault(f"{pod.namespace}/{claim}", []).append(pod.full_name)
+        # A local volume is on this Node if a pod has mounted it here, or if its node affinity says so.
         mounted = (self._local_by_claim[claim] for claim in users if claim in self._local_by_claim)
         located = {volume.name: volume.claim for volume in self._on_node.get(node, ())}
         claims = located | {volume.name: volume.claim for volume in mounted}
@@ -83,17 +84,26 @@ class VolumeLocations:
             if any(self._is_zone(rule) and len(rule.values) == 1 for rule in rules):
                 self._zonal |= matching
             return
-        # A later Node with the same labels, such as the replacement of a held machine, lacks the data.
-        holders = {name for name in matching if not self._is_newer(name, volume)} or matching
-        if volume.storage != "node" and len(holders) > 1:
-            # Storage of an unknown type that several Nodes can use is taken to be shared.
-            return
-        if volume.selected_node in matching:
-            holders = {volume.selected_node}
-        # If no Node matches, it may be deleted. Guess its name: most drivers use that as the selected value.
-        selector_values = {value for rule in rules if rule.operator == "In" for value in rule.values}
-        for name in holders or {volume.selected_node, *selector_values}:
+        for name in self._find_nodes_with_data(volume, rules, matching):
             self._on_node.setdefault(name, []).append(volume)
+
+    def _find_nodes_with_data(
+        self, volume: VolumeState, rules: Sequence[Requirement], matching: set[str]
+    ) -> set[str]:
+        """Return the names of the Nodes that may have the volume's data on their own disks.
+
+        rules, matching: the requirements of the volume's node affinity, and the Nodes that it selects.
+        """
+        if not matching:
+            # The Node may have been deleted. Most drivers put its name into the node affinity.
+            selector_values = {value for rule in rules if rule.operator == "In" for value in rule.values}
+            return {volume.selected_node, *selector_values}
+        # Prefer the Nodes that are older than the volume: a replacement has the same labels, but no data.
+        candidates = {name for name in matching if not self._is_newer(name, volume)} or matching
+        if volume.storage != "node" and len(candidates) > 1:
+            # Storage of an unknown type that several Nodes can use is taken to be shared.
+            return set()
+        return {volume.selected_node} if volume.selected_node in matching else candidates
 
     def _select(self, term: Selector) -> list[str]:
         """Return the Nodes that match the term. For speed, test only those of its narrowest `In` rule."""

@@ -77,31 +77,34 @@ class Lines:
         """Return the line with this number, and hide whatever in it may be a secret."""
         line = self.content(number)
         parent, grandparent = self._find_parents(number)
-        keys = list(_KEY.finditer(line))
-        start = _match_end(_ITEM, line)
+        start = _match_end(_ITEM, line)  # After the indentation and any dashes of a list item.
+        all_hidden = line[:start] + _HIDDEN
         if _SECRET_WORD.search(parent) and not self.is_public(parent, grandparent):
-            return line[:start] + _HIDDEN if line else ""
-        begins_with_key = bool(keys) and not line[start : keys[0].start()].strip("{[ ")
-        # A line without a key is shown only if it is an item (`- value`) of a list that has no secrets.
-        is_public_item = bool(line[:start].strip()) and self.is_public(ITEM, parent)
-        # A match's groups are the key and its separator. Text before `=` may be a base64 secret, not a key.
-        if begins_with_key and keys[0][2] == "=" and not self.is_public(keys[0][1], parent):
-            return line[:start] + _HIDDEN
-        has_content = line[start:].strip("{}[], ")
-        if has_content and not begins_with_key and not is_public_item:
-            return line[:start] + _HIDDEN
-        line = self._hide_from_first_secret(line, parent, begins_with_key=begins_with_key)
-        return _URL_PATH.sub(rf"\1{_HIDDEN}", _URL_SECRET.sub(_HIDDEN, _hide_keyless_entry(line)))
+            return all_hidden if line else ""
+        leading_key = _match_leading_key(line, start)
+        if leading_key:
+            name, separator = leading_key.groups()
+            # Text before `=` may be a base64 secret instead of a key.
+            if separator == "=" and not self.is_public(name, parent):
+                return all_hidden
+        else:
+            # A value without a key is shown only as an item (`- value`) of a list that has no secrets.
+            has_value = bool(line[start:].strip("{}[], "))
+            is_list_item = bool(line[:start].strip())
+            if has_value and not (is_list_item and self.is_public(ITEM, parent)):
+                return all_hidden
+        line = self._hide_from_first_secret(line, parent, begins_with_key=leading_key is not None)
+        line = _URL_SECRET.sub(_HIDDEN, _hide_keyless_entry(line))
+        return _URL_PATH.sub(rf"\1{_HIDDEN}", line)
 
     def _hide_from_first_secret(self, line: str, parent: str, *, begins_with_key: bool) -> str:
         """Hide everything after the line's first key whose value may be a secret."""
         for index, key in enumerate(_KEY.finditer(line)):
             # In `a=b`, `08:00` and `system:masters`, what looks like a key is part of a value.
-            is_key = (
-                (index == 0 and begins_with_key)
-                or "{" in line[: key.start()]
-                or line[key.end() - 1 :].startswith((": ", "："))
-            )
+            begins_line = index == 0 and begins_with_key
+            is_in_braces = "{" in line[: key.start()]
+            has_yaml_colon = line[key.end() - 1 :].startswith((": ", "："))
+            is_key = begins_line or is_in_braces or has_yaml_colon
             if _SECRET_WORD.search(key[1]) or (is_key and not self.is_public(key[1], parent)):
                 rest = line[key.end() :]
                 space = " " if rest.startswith(" ") else ""
@@ -120,6 +123,12 @@ class Lines:
                 indent = line_indent
         parents += ["", ""]
         return parents[0], parents[1]
+
+
+def _match_leading_key(line: str, start: int) -> re.Match[str] | None:
+    """Match the line's first key, if only spaces and opening brackets lie between `start` and that key."""
+    key = _KEY.search(line)
+    return key if key and not line[start : key.start()].strip("{[ ") else None
 
 
 def _hide_keyless_entry(line: str) -> str:

@@ -93,6 +93,7 @@ def _find_cause(written: str) -> Cause | None:
     entry = _KEY_AND_VALUE.fullmatch(line)
     value = entry[1] if entry else ""
     is_flow = value.startswith(("[", "{"))
+    # A character that only looks like YAML syntax, such as a full-width colon, is fine in a plain value.
     structure = line if is_flow else line.removesuffix(value)
     if mistake := find_lookalike(structure):
         return mistake
@@ -105,9 +106,13 @@ def _find_cause(written: str) -> Cause | None:
 
 def _find_need_for_quotes(value: str, *, is_flow: bool) -> Cause | None:
     """Find a character that YAML reads as syntax in an unquoted value. is_flow: it is in brackets."""
-    # A value cannot begin with `*`, except in an alias (`*name`), nor with a reserved character such as `@`.
-    if re.search(r"[\[{,:] *\*(?![\w-])" if is_flow else r"^(?:\*(?![\w-]+$)|[@%`,])", value):
-        return f"has a value that begins with `{'*' if is_flow else value[0]}` and lacks quotes", _QUOTES
-    if not is_flow and re.search(r":(?: |$)", value):
+    if is_flow:
+        # No entry can begin with `*`, except an alias (`*name`).
+        has_leading_star = re.search(r"[\[{,:] *\*(?![\w-])", value)
+        return ("has a value that begins with `*` and lacks quotes", _QUOTES) if has_leading_star else None
+    is_alias = re.match(r"\*[\w-]+$", value)
+    if value.startswith(("*", "@", "%", "`", ",")) and not is_alias:
+        return f"has a value that begins with `{value[0]}` and lacks quotes", _QUOTES
+    if re.search(r":(?: |$)", value):
         return find_lookalike(value[:1]) or ("has a value with a colon that lacks quotes", _QUOTES)
     return None

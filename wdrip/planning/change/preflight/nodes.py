@@ -19,7 +19,7 @@ from wdrip.models.observation.workload import (
 )
 from wdrip.planning.facts import subscriptions
 from wdrip.planning.pools.drain import find_blocked_pods
-from wdrip.planning.workloads.removal import RemovalCost, assess_removal
+from wdrip.planning.workloads.removal import RemovalCost, StrandedPod, assess_removal
 from wdrip.planning.workloads.scheduling import (
     free_resources,
     group_by_node,
@@ -264,10 +264,7 @@ def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterat
     by_lost_selector, by_reason = dict[str, list[str]](), dict[str, list[str]]()
     for stranded in cost.stranded:
         pod, node = stranded.pod, by_name[stranded.pod.node]
-        has_node_name = pod.pinned
-        only_matches_here = stranded.pinned and matches_node(pod, node.node)
-        # A matching Node that is not Ready now may be Ready by the time of the drain.
-        if has_node_name or (only_matches_here and not any(matches_node(pod, other) for other in staying)):
+        if _loses_its_only_node(stranded, node.node, staying):
             by_lost_selector.setdefault(_describe_loss(pod, node), []).append(pod.full_name)
         else:
             by_reason.setdefault(stranded.reason, []).append(pod.full_name)
@@ -276,6 +273,18 @@ def check_stranded_pods(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterat
     for reason, names in sorted(by_reason.items()):
         text = f"pod {abbreviate_list(names)} may not fit on any Node after the change: {reason}"
         yield Finding(text, "change the pod or the NodePool, or add a Node that fits the pod", Status.WARNING)
+
+
+def _loses_its_only_node(stranded: StrandedPod, node: NodeCapacity, staying: Sequence[NodeCapacity]) -> bool:
+    """True if the pod's `nodeName` or selectors tie it to `node`. staying: the Nodes that are kept."""
+    pod = stranded.pod
+    has_node_name, selects_no_other_node = pod.pinned, stranded.pinned
+    if has_node_name:
+        return True
+    if not selects_no_other_node or not matches_node(pod, node):
+        return False
+    # Also check the Nodes that are not Ready now, because they may be Ready by the time of the drain.
+    return not any(matches_node(pod, other) for other in staying)
 
 
 def check_evicted_pods(cost: RemovalCost) -> Iterator[Finding]:

@@ -73,17 +73,16 @@ def plan_autoscaling(
         if template is None:
             continue
         pool_nodes = [node for node in workload.nodes if node.pool == pool.name]
-        # Judge the Nodes as of an earlier time, so that the set-up does not use up their startup deadline.
+        # Extend the Nodes' startup deadline by the time that their `nodeSetup` takes.
         taints, as_of = pool.spec.taints, now - setup_times[pool.name]
         starting |= {
             node.name for node in pool_nodes if is_starting(node, taints, facts.newest_schedulable, as_of)
         }
         base = _describe_pool(plane, with_effective_size(plane, pool), bounds, facts, template)
+        # `upcoming` has the zone of each machine that will soon accept pods, which includes starting Nodes.
         machines = plane.machines_by_pool.get(pool.name, ())
-        upcoming = (
-            *base.upcoming,
-            *(machine.zone_id for machine in machines if machine.node_name in starting),
-        )
+        starting_zones = [machine.zone_id for machine in machines if machine.node_name in starting]
+        upcoming = (*base.upcoming, *starting_zones)
         stuck = find_stuck_node(pool_nodes, taints, facts.newest_schedulable, as_of)
         scaled.append(replace(base, upcoming=upcoming, stuck=stuck, zone_labels=zone_labels))
     if not scaled:
@@ -91,6 +90,7 @@ def plan_autoscaling(
     decisions = decide_scaling(
         scaled, _adjust_nodes(observed, workload, starting, setup_times), workload.pods, workload.budgets, now
     )
+    # Drop the scale-downs if volumes or budgets could not be read: it is unknown whether pods can move.
     may_remove = _NEEDED_FOR_REMOVALS.isdisjoint(observation.unreadable)
     return {name: decision for name, decision in decisions.items() if may_remove or not decision.remove}
 
@@ -114,12 +114,14 @@ def decide_scaling(
     simulated = [node for node in nodes if node.ready] if pending else []
     layout = Layout(SimulatedNode.of(node, on_node.get(node.name, ())) for node in simulated)
     scale_ups = [ScaleUp(pool, layout, nodes, on_node, now) for pool in sorted(pools, key=_machine_size)]
-    # Do this before placing the pods: a placed pod's anti-affinity would also repel the pod itself.
+
+    # Find the pods that an earlier scale-up did not help. This must precede the placing of the pods, because
+    # a placed pod's anti-affinity would repel the pod itself.
     unhelped = {up.pool.name: up.find_pods_still_unplaced(pending) for up in scale_ups}
     unplaced, overdue, pods_expected = _place_pending(pending, layout, scale_ups, nodes, now)
-    # More machines cannot help a pod that no Node could run, or one that stays pending although it fits.
-    unplaceable = [(pod, pod.unplaceable) for pod in unscheduled if pod.unplaceable] + overdue
     any_placed = len(unplaced) < len(pending)
+
+    # Each pool grows for the pods that it can run, and leaves the rest to the next pool.
     decisions: dict[str, ScalingDecision] = {}
     for up in scale_ups:
         decision, unplaced = up.decide(unplaced)
@@ -129,20 +131,46 @@ def decide_scaling(
             # Keep the machines whose join is refused if a pending pod was placed: it may be waiting for one.
             removal = None if any_placed else down.remove_refused()
             decision = removal or down.decide(pods_expected)
-        update: dict[str, object] = {
-            "unhelped_pods": unhelped[up.pool.name],
-            "required_zones": tuple(up.required_zones),
-        }
-        if up.blocked_message and decision.desired == up.pool.desired:
-            update["reason"] = up.blocked_message
-        decisions[up.pool.name] = decision.model_copy(update=update)
-    reported = [(pod, dict.fromkeys(decisions, message)) for pod, message in unplaceable]
+        decisions[up.pool.name] = _with_scale_up_findings(decision, up, unhelped[up.pool.name])
+
+    reported = _list_pods_to_report(scale_ups, unscheduled, overdue, unplaced)
+    return {pool: _with_unplaced(decision, pool, reported) for pool, decision in decisions.items()}
+
+
+def _with_scale_up_findings(
+    decision: ScalingDecision, scale_up: ScaleUp, unhelped_pods: tuple[str, ...]
+) -> ScalingDecision:
+    """Add the pods that earlier scale-ups did not help, the required zones, and why the pool cannot grow."""
+    update: dict[str, object] = {
+        "unhelped_pods": unhelped_pods,
+        "required_zones": tuple(scale_up.required_zones),
+    }
+    if scale_up.blocked_message and decision.desired == scale_up.pool.desired:
+        update["reason"] = scale_up.blocked_message
+    return decision.model_copy(update=update)
+
+
+def _list_pods_to_report(
+    scale_ups: Sequence[ScaleUp],
+    unscheduled: Sequence[PodState],
+    overdue: list[tuple[PodState, str]],
+    unplaced: Sequence[PodState],
+) -> list[tuple[PodState, Mapping[str, str]]]:
+    """Return the pods that no pool can help, each with the reasons by pool name.
+
+    unscheduled: all pods without a Node.
+    overdue: the pods that stay pending although they seem to fit on a Node, each with a message.
+    unplaced: the pods that still fit nowhere after the scale-ups.
+    """
+    reported: list[tuple[PodState, Mapping[str, str]]] = []
+    never_schedulable = [(pod, pod.unplaceable) for pod in unscheduled if pod.unplaceable]
+    for pod, message in never_schedulable + overdue:
+        reported.append((pod, {up.pool.name: message for up in scale_ups}))
     for pod in unplaced:
         reasons = _reasons_by_pool(scale_ups, pod)
-        # Report a pod only if no pool can help it.
         if all(reasons.values()):
             reported.append((pod, reasons))
-    return {pool: _with_unplaced(decision, pool, reported) for pool, decision in decisions.items()}
+    return reported
 
 
 def _place_pending(

@@ -105,10 +105,12 @@ class ApiAccess(ActivityGroup):
             actual = slb.allowed_sources(balancer_id, names.API_PORT)
             if actual == desired:
                 return
-            # Extra entries are accepted, unless they are left over from the previous allow-list.
-            extra = actual - desired if actual and desired and actual > desired else None
-            if extra and extra.isdisjoint(self._read_previous_sources(record)):
-                # Users add an entry in the console to let in a worker whose address has changed.
+            if not (actual and desired and actual > desired):
+                continue
+            # The list has extra entries. Accept those that a user added in the console, e.g. for a worker
+            # with a new address. Entries of the previous allow-list mean that the update is incomplete.
+            extra = actual - desired
+            if extra.isdisjoint(self._read_previous_sources(record)):
                 others = ", ".join(sorted(extra))
                 activity.logger.warning("the load balancer of %s also admits %s", record.name, others)
                 return

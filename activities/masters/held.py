@@ -34,7 +34,10 @@ def hold_if_needed(
 ) -> RetiredMachine:
     """Read a retired machine's Node and volumes, and tag the machine as held if it must not be deleted.
 
-    user_requested: True to treat a missing Node as deleted by a user, rather than lost.
+    A held machine is out of service, but is kept for its local data or its subscription. If its Node is
+    missing, its volumes are unknown, so it is held too. With `user_requested`, a missing Node instead means
+    that a user has deleted it to release the machine.
+
     Returns the updated machine. Raises the client's errors.
     """
     if not machine.node_name:

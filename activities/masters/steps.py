@@ -102,7 +102,7 @@ class MasterSteps:
     def promote_member(self, task: StepCall) -> None:
         """Promote an etcd learner to a voter. etcd rejects a learner that has not caught up."""
         ecs, members = self._read_etcd(task)
-        member_id = _member_id(task, members)
+        member_id = _require_member_id(task, members)
         operation = etcd.promote_etcd_member(member_id, _PROMOTION_SECONDS)
         run_on_voter(ecs, members, operation, besides=(member_id,))
 
@@ -143,7 +143,7 @@ class MasterSteps:
     def defragment(self, task: StepCall) -> None:
         """Free the unused space in the database file of the master's etcd member."""
         ecs, members = self._read_etcd(task)
-        member_id = _member_id(task, members)
+        member_id = _require_member_id(task, members)
         voting_members = voters(members.members)
         projected = project_change(members.members, MembershipChange(ChangeKind.INTERRUPT, member_id))
         # Defragmenting pauses the member. Accept that risk if etcd is full: it already rejects all writes.
@@ -158,21 +158,14 @@ class MasterSteps:
         """Remove the member from etcd, then stop the services on its machine if that still responds."""
         ecs, members = self._read_etcd(task)
         target = task.act.target
-        member_id = _member_id(task, members, missing="")
+        member_id = _find_member_id(task, members)
         machine = next(
             (machine for machine in members.machines if machine.instance_id == target.instance_id), None
         )
         if member_id:
-            projected = project_change(members.members, MembershipChange(ChangeKind.REMOVE, member_id))
-            if not projected.safe:
-                raise PermanentError(f"its etcd member was not removed: {projected.reason}")
-            # The planner leaves the zone empty if it found no machine for the member.
-            was_planned_as_gone = not target.zone_id
-            if machine is not None and was_planned_as_gone:
-                raise PermanentError(
-                    f"machine {target.instance_id} still exists, so its etcd member was not removed"
-                )
+            _require_safe_removal(task, members, member_id, machine_exists=machine is not None)
             is_healthy_voter = any(member.id == member_id for _, member in members.healthy_voters())
+            # A working master's API server is stopped first, so that it gets no requests without its etcd.
             with _stopped_api_server(ecs, target.instance_id) if is_healthy_voter else nullcontext():
                 run_on_voter(ecs, members, etcd.remove_etcd_member(member_id), besides=(member_id,))
         if machine is None or machine.status != "Running":
@@ -201,7 +194,8 @@ class MasterSteps:
             tags = {names.TAG_ROLE: names.ROLE_MASTER}
             instance_id = run_master(self._clients, record, outputs, zone_id, tags, token)
             await_running(self._clients.ecs(record.provider), instance_id)
-            # A failed installation is not the zone's fault: the join of the machine retries it and reports.
+            # A failed installation must not count as a failed launch in this zone. The step that joins the
+            # machine installs again, and reports the error.
             with suppress(PermanentError):
                 node = self._node_task(task, instance_id)
                 # The masters then join etcd one at a time, so do now what they can do in parallel.
@@ -253,21 +247,39 @@ def _stopped_api_server(ecs: EcsClient, instance_id: str) -> Iterator[None]:
         raise
 
 
-def _member_id(task: StepCall, members: Membership, missing: str | None = None) -> str:
+def _require_safe_removal(
+    task: StepCall, members: Membership, member_id: str, *, machine_exists: bool
+) -> None:
+    """Raise PermanentError if the removal endangers etcd, or wrongly assumes that the machine is gone."""
+    projected = project_change(members.members, MembershipChange(ChangeKind.REMOVE, member_id))
+    if not projected.safe:
+        raise PermanentError(f"its etcd member was not removed: {projected.reason}")
+    target = task.act.target
+    # The planner leaves the zone empty if it found no machine for the member.
+    was_planned_as_gone = not target.zone_id
+    if machine_exists and was_planned_as_gone:
+        raise PermanentError(f"machine {target.instance_id} still exists, so its etcd member was not removed")
+
+
+def _require_member_id(task: StepCall, members: Membership) -> str:
+    """Return the id of the step's etcd member. Raises PermanentError if etcd has no such member."""
+    member_id = _find_member_id(task, members)
+    if member_id is None:
+        raise PermanentError(f"{task.act.target.instance_id} has no etcd member")
+    return member_id
+
+
+def _find_member_id(task: StepCall, members: Membership) -> str | None:
     """Return the id of the etcd member that the step names, or else of the one on the step's machine.
 
-    If etcd has no such member, return `missing`, or raise PermanentError if that is None.
+    None if etcd has no such member.
     """
     target = task.act.target
     member_id = target.member_id
     if not member_id:
         member = members.member_on(target.instance_id)
         member_id = member.id if member else ""
-    if not any(member.id == member_id for member in members.members):
-        if missing is None:
-            raise PermanentError(f"{target.instance_id} has no etcd member")
-        return missing
-    return member_id
+    return member_id if any(member.id == member_id for member in members.members) else None
 
 
 def _spread_dns(clients: Clients, record: ClusterRecord) -> None:
@@ -300,6 +312,7 @@ def _await_working_master(ecs: EcsClient, record: ClusterRecord, instance_id: st
         return reports.split or reports.disagreement
 
     def probe() -> dict[str, str] | Pending:
+        """Return the problem of each failed check, or Pending while the master may still be starting."""
         failures, disagreement = run_both(
             partial(_find_problems, ecs, record, instance_id), find_disagreement
         )

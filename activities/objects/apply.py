@@ -76,9 +76,13 @@ class Restores(ActivityGroup):
         )
 
     def _apply(self, task: ApplyTask) -> AppliedPlan:
-        """Write the objects in a first pass and their owners in a second, storing each part's results."""
+        """Write all objects, then set their owner references, and summarize the results.
+
+        The plan is stored in parts. Both passes store each part's results, so a retry skips finished parts.
+        """
         request, parts = task.request, range(task.steps.parts)
         if task.backup_before:
+            # Protect the backup that has the objects which are about to be overwritten.
             store = BackupStore(self._clients.bucket(request.provider), request.cluster)
             store.hold(task.backup_before, OVERWRITTEN)
         lists = open_lists(self._clients, request)
@@ -91,16 +95,11 @@ class Restores(ActivityGroup):
                 results = lists.find_part(result_prefix, part, RestoredObject)
                 if results is None:
                     steps = lists.read_part(task.steps.prefix, part, RestoreStep)
-                    pairs = zip(steps, lists.read_part(written_prefix, part, RestoredObject), strict=True)
-                    link = ObjectWriter(cluster).link
-                    results = run_parallel([partial(link, *pair) for pair in pairs], _PARALLEL_WRITES)
+                    written = lists.read_part(written_prefix, part, RestoredObject)
+                    results = _set_owner_references(cluster, steps, written)
                     lists.write_part(result_prefix, part, results)
                 counts.update(result.outcome for result in results)
-                refused = (result for result in results if result.outcome is Outcome.REFUSED)
-                refusals += [
-                    f"{result.full_name}: {truncate_before_values(result.message)}" for result in refused
-                ]
-                del refusals[MAX_SAMPLES:]
+                refusals = [*refusals, *_describe_refusals(results)][:MAX_SAMPLES]
         return AppliedPlan(
             counts={outcome: counts[outcome] for outcome in Outcome},
             refusals=tuple(refusals),
@@ -119,6 +118,20 @@ class Restores(ActivityGroup):
             activity.heartbeat(f"part {part + 1} of {task.steps.parts}")
             steps = lists.read_part(task.steps.prefix, part, RestoreStep)
             lists.write_part(prefix, part, _restore_part(cluster, steps, refused_claims))
+
+
+def _set_owner_references(
+    cluster: LiveObjects, steps: list[RestoreStep], written: list[RestoredObject]
+) -> list[RestoredObject]:
+    """Link the written objects to their owners, and return the final result of each step."""
+    writer = ObjectWriter(cluster)
+    calls = [partial(writer.link, step, result) for step, result in zip(steps, written, strict=True)]
+    return run_parallel(calls, _PARALLEL_WRITES)
+
+
+def _describe_refusals(results: list[RestoredObject]) -> list[str]:
+    refused = (result for result in results if result.outcome is Outcome.REFUSED)
+    return [f"{result.full_name}: {truncate_before_values(result.message)}" for result in refused]
 
 
 def _await_ready(workloads: Workloads, end: float) -> list[ListedObject]:

@@ -153,19 +153,24 @@ class NodeCache:
         """When all Nodes were last read in full."""
 
     def read(self, api: ClusterApi, *, full: bool) -> tuple[Sequence[Json], tuple[NodeCapacity, ...]]:
-        """Return the Nodes and their capacities. Unless `full`, an unchanged Node may have only metadata."""
+        """Return the Nodes and their capacities, and update the cache.
+
+        Unless `full` is set, a Node that has not changed may be returned as a summary, which has only
+        metadata. Its capacity then comes from the cache.
+        """
         now, known = clock.now(), self._known
         is_recent = self._listed is not None and self._listed <= now < self._listed + MAX_NODE_AGE
         nodes = _read_changed_nodes(api, known) if is_recent and not full else None
         if nodes is None:
             nodes, self._listed = api.list_nodes(), now
-        # Each entry is (signature, capacity). A summary means that the cached entry is still valid.
+        # Each entry is (signature, capacity). The next read compares the signature to detect a change.
         entries = [
             known[node["metadata"]["name"]]
             if _is_summary(node)
             else (capacity_signature(node), node_capacity(node, ""))
             for node in nodes
         ]
+        # Cache only the Nodes whose changes can be detected, and that are not about to change.
         self._known = {
             capacity.name: (signature, capacity)
             for signature, capacity in entries

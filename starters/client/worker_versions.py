@@ -162,15 +162,15 @@ async def _find_blockers(
     with translate_rpc_errors():
         builds = {build, *(workflow.build_id for workflow in moving)} if moving else set()
         features = {version: await retry_read(partial(get_features, client, version)) for version in builds}
-    # Read the bucket only for workflows whose version, or this command, has a feature that `build` lacks.
-    moving = [workflow for workflow in moving if (SUPPORTED | features[workflow.build_id]) - features[build]]
-    if not moving:
+    # A move can be blocked only if `build` lacks a feature of the workflow's version, or of this command's
+    # version (SUPPORTED). The bucket then shows whether the cluster uses that feature.
+    at_risk = [workflow for workflow in moving if (SUPPORTED | features[workflow.build_id]) - features[build]]
+    if not at_risk:
         return {}
-    stored = await asyncio.to_thread(
-        read_stored_clusters, load_config, {workflow.cluster for workflow in moving}
-    )
+    cluster_names = {workflow.cluster for workflow in at_risk}
+    stored = await asyncio.to_thread(read_stored_clusters, load_config, cluster_names)
     blockers = {}
-    for workflow in moving:
+    for workflow in at_risk:
         present, target = features[workflow.build_id], features[build]
         for cluster in stored[workflow.cluster]:
             if reason := find_blocker(cluster, present=present, target=target, force=force):
@@ -238,25 +238,36 @@ async def _change_deployment(client: Client, change: Callable[[Deployment], Awai
     """Change the deployment and wait until every task queue knows. Raises PermanentError if Temporal
     refuses."""
     with translate_rpc_errors():
-        clock = asyncio.get_running_loop().time
-        started = clock()
-        while True:
-            try:
-                await change(await describe_deployment(client))
-                break
-            except RPCError as error:
-                # A change whose reply was lost can be repeated, because it sets absolute values.
-                timeout = _PROPAGATION_SECONDS if error.status in _RETRYABLE else PREFLIGHT_SECONDS
-                if not is_transient(error) or clock() - started > timeout:
-                    raise
-            await asyncio.sleep(0.5)
-        deadline = clock() + _PROPAGATION_SECONDS
-        while not (await retry_read(partial(describe_deployment, client))).propagated:
-            if clock() > deadline:
-                # Temporal may never report it (temporalio/temporal#11842). The remaining clusters notice the
-                # change within minutes.
-                break
-            await asyncio.sleep(0.1)
+        await _send_with_retries(client, change)
+        await _await_propagation(client)
+
+
+async def _send_with_retries(client: Client, change: Callable[[Deployment], Awaitable[None]]) -> None:
+    """Apply the change to the latest state of the deployment, and retry transient errors for a while."""
+    clock = asyncio.get_running_loop().time
+    started = clock()
+    while True:
+        try:
+            await change(await describe_deployment(client))
+            break
+        except RPCError as error:
+            # A change whose reply was lost can be repeated, because it sets absolute values.
+            timeout = _PROPAGATION_SECONDS if error.status in _RETRYABLE else PREFLIGHT_SECONDS
+            if not is_transient(error) or clock() - started > timeout:
+                raise
+        await asyncio.sleep(0.5)
+
+
+async def _await_propagation(client: Client) -> None:
+    """Wait until every task queue knows the deployment's latest change. A timeout is not an error."""
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + _PROPAGATION_SECONDS
+    while not (await retry_read(partial(describe_deployment, client))).propagated:
+        if clock() > deadline:
+            # Temporal may never report it (temporalio/temporal#11842). The remaining clusters notice the
+            # change within minutes.
+            return
+        await asyncio.sleep(0.1)
 
 
 async def _signal_clusters(client: Client) -> None:

@@ -83,9 +83,11 @@ def find_earlier_rows(
     """
     ended = {row for row in rows if row.has_ended}
     if progress.phase in (Phase.RECOVERING, Phase.DELETING, Phase.DELETED):
-        # These operations start with a new list of steps, so only stages and stack resources are left over.
+        # These operations start with a new list of steps, so every step is their own. Hide the stages of an
+        # earlier change, and the stack's resources unless their status is that of a deletion.
         return {row for row in ended if row.kind != STEP and not row.status.startswith("DELETE_")}
     if change and progress.change and progress.change.stages:
+        # Show the change's own stages, and whatever has finished since it began.
         began = progress.change.stages[0].started
         since_change = {row for row in ended if began and row.finished and row.finished > began}
         return {row for row in ended - since_change if row.kind != STAGE}

@@ -78,8 +78,11 @@ class BackupStore:
         try:
             return self._parse_entry(date, content)
         except NotUnderstoodError:
-            # Valid JSON may be from a newer wdrip. Anything else is damaged, so use the index's copy of it.
-            index = None if is_json(content) else self._read_index()[0]
+            if is_json(content):
+                # The entry may be intact, and written by a newer wdrip.
+                raise
+            # The entry is damaged, so use the index's copy of it.
+            index, _ = self._read_index()
             if index is None or (copy := index.find_entry(date)) is None:
                 raise
             return copy
@@ -121,10 +124,13 @@ class BackupStore:
         """Return the failed drills of the cluster with this UID since its last successful one, if any."""
         key = names.backup_drills_key(self._cluster)
         content = self._bucket.get(key)
-        with suppress(NotUnderstoodError):
-            failed = None if content is None else read_stored(FailedDrills, content, key)
-            return failed if failed is not None and failed.cluster_uid == uid else None
-        return None
+        if content is None:
+            return None
+        try:
+            failed = read_stored(FailedDrills, content, key)
+        except NotUnderstoodError:
+            return None
+        return failed if failed.cluster_uid == uid else None
 
     def begin_drill(self, uid: str, now: datetime) -> None:
         """Count a drill as failed until it succeeds: its machine or worker may die without reporting."""
@@ -199,7 +205,7 @@ class BackupStore:
         sizes = {info.key: info.size for info in listed}
 
         def is_used(marker: ObjectInfo, date: str) -> bool:
-            """Whether the marker is a hold on backup `date`, or its claim while it has no entry yet."""
+            """True if the marker shows that backup `date` is protected from deletion, or is being taken."""
             claimed = marker.key == names.backup_claim_key(self._cluster, date)
             has_entry = names.backup_entry_key(self._cluster, date) in sizes
             held = marker.key.startswith(names.backup_hold_key(self._cluster, date))
@@ -322,7 +328,9 @@ class BackupStore:
 def _salvage_index(text: bytes, cluster: str) -> BackupIndex:
     """Return the readable part of an index that cannot be parsed as a whole."""
     document: Any = json.loads(text) if is_json(text) else None
-    items = document.pop("entries", ()) if isinstance(document, dict) else None
+    if not isinstance(document, dict):
+        return BackupIndex()
+    items = document.pop("entries", ())
     if not isinstance(items, list | tuple):
         return BackupIndex()
     entries = {}
@@ -330,6 +338,7 @@ def _salvage_index(text: bytes, cluster: str) -> BackupIndex:
         with suppress(ValidationError):
             entry = BackupEntry.model_validate_json(json.dumps(item))
             entries[entry.date] = entry
+    # This list may be the damaged part. The other fields are preserved, since a newer wdrip may need them.
     document.pop("not_understood", None)
     cluster_entries = [entry for entry in entries.values() if entry.name == cluster]
     return BackupIndex.model_validate({**document, "entries": BackupIndex.of(cluster_entries).entries})

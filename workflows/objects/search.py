@@ -51,7 +51,7 @@ class ObjectsRun:
         workflow.upsert_search_attributes(
             [_CLUSTER.value_set(request.cluster), _OPERATION.value_set(operation)]
         )
-        self.show("the request to be checked")
+        self.show(waiting_for="the request to be checked")
         try:
             reject_if(find_missing_field(request.cluster, request))
             if request.model_extra:
@@ -67,17 +67,19 @@ class ObjectsRun:
     ) -> FoundBackup:
         """Return the newest backup that has the selected objects. If none has, close the sandbox.
 
-        undo: also try the state just before their deletion.
+        The candidates are snapshots and at most one point in time of continuous backup. That is the time
+        `request.at` or, with `undo`, the moment just before the objects were deleted.
         """
         search = await self._plan_search(request, undo)
         problems: dict[str, str] = {}
         for candidate in search.list_dumps():
             origin = describe_origin(candidate.date, candidate.point)
-            self.show(f"{origin} of {request.source_name} to be opened in a sandbox")
+            self.show(waiting_for=f"{origin} of {request.source_name} to be opened in a sandbox")
             try:
                 dump, inspection = await _inspect(request, candidate, namespace_only)
                 why_unusable = inspection.lack
             except ActivityError as error:
+                # Continue only if this backup is to blame, and the search has others.
                 if len(search.dates) <= 1 or not await _is_backup_bad(candidate, error):
                     await close_sandbox(request.cluster)
                     raise
@@ -105,7 +107,7 @@ class ObjectsRun:
         )
         if not (request.at or (undo and search.is_continuous)):
             return search
-        self.show("the recorded changes to be read")
+        self.show(waiting_for="the recorded changes to be read")
         task, summary = PointTask(request=request, search=search), "Choose the point in time"
         return await run_activity(
             ObjectPoints.choose_point_in_time, task, summary, READ_DEADLINE, Queue.BACKUPS
@@ -113,7 +115,7 @@ class ObjectsRun:
 
     async def _give_up(self, request: FindRequest, error: InvalidInput) -> ApplicationError:
         """Close the sandbox, and return the error with which the workflow fails."""
-        self.show("the sandbox to be closed")
+        self.show(waiting_for="the sandbox to be closed")
         await close_sandbox(request.cluster)
         return invalid_request(error.field, error.problem, error.remedy)
 

@@ -60,26 +60,32 @@ def update_addons(clients: Clients, record: ClusterRecord) -> list[str]:
 def _update_image(
     clients: Clients, record: ClusterRecord, api: ClusterApi, name: str, package: PackageEntry
 ) -> list[str]:
-    """Update an add-on's image. If its new pods fail, roll it back to the worker nodes' version."""
+    """Update an add-on's image, and wait for its pods. Return a note if the add-on was skipped.
+
+    Raises PermanentError if the rollout stalls. The add-on is first rolled back if the previous package is
+    known, which is the case while the worker nodes still use it.
+    """
     if note := _set_image(api, record, name, package):
         return [note]
     if name == PROXY:
         _delete_orphaned_pods(api, name)
     problem = _await_rollout(clients, record, api, _KINDS[name], name)
-    if problem and record.worker_software is not None:
-        try:
-            # In a resumed upgrade, the worker nodes that are already replaced lack the old images.
-            distribute_images(clients, record, record.worker_software)
-        except PermanentError as error:
-            raise PermanentError(f"{problem}; {name} still has its new image, because {error}") from error
-        _set_image(api, record, name, record.worker_software)
-        if name == PROXY and _list_held_nodes(clients, record, api):
-            # A held Node's pod never becomes Ready and stalls the rollback, so this call evicts the others.
-            _await_rollout(clients, record, api, _KINDS[name], name)
-        problem = f"{name} was rolled back to its previous image: {problem}"
-    if problem:
+    if not problem:
+        return []
+    previous_package = record.worker_software
+    if previous_package is None:
         raise PermanentError(problem)
-    return []
+    try:
+        # In a resumed upgrade, the worker nodes that are already replaced lack the old images.
+        distribute_images(clients, record, previous_package)
+    except PermanentError as error:
+        raise PermanentError(f"{problem}; {name} still has its new image, because {error}") from error
+    _set_image(api, record, name, previous_package)
+    if name == PROXY and _list_held_nodes(clients, record, api):
+        # The pod on a held (out of service) Node never becomes Ready, which stalls the DaemonSet's rollback.
+        # While it waits, `_await_rollout` replaces the pods on the other Nodes itself.
+        _await_rollout(clients, record, api, _KINDS[name], name)
+    raise PermanentError(f"{name} was rolled back to its previous image: {problem}")
 
 
 def _set_image(api: ClusterApi, record: ClusterRecord, name: str, package: PackageEntry) -> str:
@@ -123,27 +129,29 @@ def _await_rollout(clients: Clients, record: ClusterRecord, api: ClusterApi, kin
     watch = AddonWatch(api, partial(check_services, clients, record), {name: kind}, held_nodes)
     count_reached_at: dict[int, float] = {}
 
-    def find_problem() -> str | Pending:
-        workload = api.system_object(f"{kind.lower()}s", name)
-        rollout = describe_rollout(workload) if workload else None
-        if workload is None or rollout is None:
-            return ""
-        updated_pods, unfinished = rollout
-        # An unavailable pod on a held Node can block the rollout, so wdrip evicts the others itself.
-        if unfinished and held_nodes and kind == "DaemonSet" and daemon_set_addon(workload).observed:
-            updated_pods, unfinished = _replace_next_pod(api, workload, held_nodes)
+    def is_stalled(updated_pods: int) -> bool:
+        """True if this number of updated pods was first seen more than STALL_SECONDS ago."""
         now = monotonic()
-        # Progress means a number of updated pods that has not been seen before.
-        last_progress = count_reached_at.setdefault(updated_pods, now)
-        stalled = now - last_progress > STALL_SECONDS
-        if unfinished and not stalled:
-            return Pending(seen=unfinished)
+        return now - count_reached_at.setdefault(updated_pods, now) > STALL_SECONDS
+
+    def find_problem() -> str | Pending:
+        """Return "" if nothing is left to wait for, the problem if the rollout stalls, or else Pending."""
+        rollout = _advance_rollout(api, kind, name, held_nodes)
+        if rollout is None:
+            return ""
+        updated_pods, pending_update = rollout
+        stalled = is_stalled(updated_pods)
+        if pending_update and not stalled:
+            return Pending(seen=pending_update)
+        # Check the pods' health, either to confirm a finished update or to explain a stalled one.
         health = watch.poll()
-        waiting_for = unfinished or (health.seen if isinstance(health, Pending) else "")
-        if waiting_for and stalled:
-            problems = [describe_addon_problem(api, problem) for problem in watch.problems]
-            return "; ".join(problems) or f"{kind} {name}: {waiting_for}; {_REMEDY}"
-        return Pending(seen=waiting_for) if waiting_for else ""
+        waiting_for = pending_update or (health.seen if isinstance(health, Pending) else "")
+        if not waiting_for:
+            return ""
+        if not stalled:
+            return Pending(seen=waiting_for)
+        problems = [describe_addon_problem(api, problem) for problem in watch.problems]
+        return "; ".join(problems) or f"{kind} {name}: {waiting_for}; {_REMEDY}"
 
     return wait_for(f"{kind} {name} to be updated", find_problem, _REMEDY)
 
@@ -153,6 +161,22 @@ def _list_held_nodes(clients: Clients, record: ClusterRecord, api: ClusterApi) -
     held = read_held_machines(clients, record)
     nodes = (node["metadata"]["name"] for node in api.list_node_summaries())
     return {name for name in nodes if instance_of(name) in held}
+
+
+def _advance_rollout(api: ClusterApi, kind: str, name: str, held_nodes: set[str]) -> tuple[int, str] | None:
+    """Read an add-on's rollout, and evict its next outdated pod if Kubernetes may not do so.
+
+    Return the number of updated pods and a progress message, which is empty once all are updated. None if
+    the add-on does not exist or will not be rolled out.
+    """
+    workload = api.system_object(f"{kind.lower()}s", name)
+    if not workload or (rollout := describe_rollout(workload)) is None:
+        return None
+    _, pending_update = rollout
+    # The unavailable pod on a held (out of service) Node can block a DaemonSet's rolling update.
+    if pending_update and held_nodes and kind == "DaemonSet" and daemon_set_addon(workload).observed:
+        return _replace_next_pod(api, workload, held_nodes)
+    return rollout
 
 
 def _replace_next_pod(api: ClusterApi, daemon_set: Json, held_nodes: set[str]) -> tuple[int, str]:
@@ -185,20 +209,23 @@ def _install(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: Op
 def _remove(clients: Clients, record: ClusterRecord, api: ClusterApi, addon: OptionalAddon) -> list[str]:
     """Delete the add-on's objects that wdrip created, and return notes about what is left."""
     objects = OwnObjectsApi.sharing(api)
-    notes: list[str] = []
+    user_objects: list[str] = []
     for manifest in reversed(render_addon(clients, record, addon)):
         existing = objects.find(manifest)
         if existing is None:
             continue
-        ours = is_ours(existing)
-        # None means a ServiceAccount of unknown origin. It comes last, and stays if a user's object stayed.
-        if ours or (ours is None and not notes):
+        created_by_wdrip = is_ours(existing)
+        if created_by_wdrip is None:
+            # A ServiceAccount's creator is unknown. It comes last, and is kept if a user's object was kept.
+            if not user_objects:
+                objects.delete(manifest)
+        elif created_by_wdrip:
             objects.delete(manifest)
-        elif ours is False:
-            notes.append(f"{describe_object(manifest)} was not deleted, because wdrip did not create it")
-    if addon != NETWORK_POLICY or notes:
-        return notes
-    return _lift_network_policies(clients, record, api, addon)
+        else:
+            user_objects.append(describe_object(manifest))
+    if addon == NETWORK_POLICY and not user_objects:
+        return _lift_network_policies(clients, record, api, addon)
+    return [f"{name} was not deleted, because wdrip did not create it" for name in user_objects]
 
 
 def _lift_network_policies(

@@ -64,19 +64,22 @@ def _sort_key(loc: _Loc) -> list[tuple[int, str]]:
     return [(part, "") if isinstance(part, int) else (-1, part) for part in loc]
 
 
-def _find_part_to_drop(loc: _Loc, kind: str, memory: Collection[_Loc], notes: Collection[str]) -> _Loc:
-    """Return the path to drop because of a pydantic error of type `kind` at `loc`; empty if there is none.
+def _find_part_to_drop(
+    loc: _Loc, error_type: str, optional_paths: Collection[_Loc], list_names: Collection[str]
+) -> _Loc:
+    """Return the path to drop from the state because of a pydantic error at `loc`; empty if there is none.
 
-    An unknown field is always dropped. Otherwise the error must be below one of the optional paths in
-    `memory`. A list that is named in `notes` then loses one item, and any other field is dropped whole.
+    An unknown field is always dropped. An invalid value is dropped only below one of the `optional_paths`.
     """
-    if kind == "extra_forbidden":
+    if error_type == "extra_forbidden":
         return loc
+    # In one of the named lists, drop only the invalid item. Its path ends with the list's name and an index.
     for depth, part in enumerate(loc[:-1]):
-        is_list_item = part in notes and isinstance(loc[depth + 1], int)
-        if is_list_item and _find_enclosing_path(loc[:depth], memory) is not None:
+        is_list_item = part in list_names and isinstance(loc[depth + 1], int)
+        if is_list_item and _find_enclosing_path(loc[:depth], optional_paths) is not None:
             return loc[: depth + 2]
-    enclosing = _find_enclosing_path(loc[:-1], memory)
+    # Elsewhere, drop the whole field that is directly below the optional path.
+    enclosing = _find_enclosing_path(loc[:-1], optional_paths)
     return () if enclosing is None else loc[: len(enclosing) + 1]
 
 

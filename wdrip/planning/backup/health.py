@@ -33,8 +33,8 @@ def evaluate_backup_health(
 
     since: when the schedule was created; no backup was due before.
     failure: why the latest attempt failed, if it did.
-    exposed: the text of `find_public_access`, if any.
-    recording: see `assess_recording`.
+    exposed: the warning that the bucket is public, if it is.
+    recording: the state of continuous backup, with its problem if it has one.
     """
     recording = recording or Recording()
     last_good = next((entry for entry in index.entries if entry.good), None)
@@ -42,7 +42,7 @@ def evaluate_backup_health(
     past = [entry for entry in index.entries if entry.taken_at <= now + _GRACE]
     newest = max((entry.taken_at for entry in past), default=since)
     missed = _count_missed(policy, max(newest, since), now)
-    age = now - next((entry.taken_at for entry in past if entry.good), since)
+    good_backup_age = now - next((entry.taken_at for entry in past if entry.good), since)
     rejection = index.entries[0].rejection if index.entries and not index.entries[0].good else ""
     last_drill = _find_last_drill(index, since, now)
     max_drill_age = max(
@@ -56,7 +56,7 @@ def evaluate_backup_health(
         (paused, Reason.BACKUPS_PAUSED, "the schedule is paused"),
         (bool(rejection), Reason.BACKUP_BAD, f"the newest backup is bad: {rejection}"),
         (
-            age > _max_age(policy, now),
+            good_backup_age > _max_age(policy, now),
             Reason.BACKUP_TOO_OLD,
             f"{missed} missed" if missed else "no good backup was taken in time",
         ),
@@ -105,12 +105,14 @@ def find_due_backup(
     if attempted is None and not index.entries and not index.not_understood:
         return BackupDue.FIRST
     taken = [entry.taken_at for entry in index.entries if entry.taken_at <= now + _GRACE]
-    return BackupDue.OVERDUE if _count_missed(policy, max(since, attempted or since, *taken), now) else None
+    last_activity = max(since, attempted or since, *taken)
+    return BackupDue.OVERDUE if _count_missed(policy, last_activity, now) else None
 
 
 def uncopied_since(index: BackupIndex) -> datetime | None:
     """Return the time since which no backup was copied to the second bucket; None if no copy is pending."""
     copies = [(entry, entry.second_copy) for entry in index.entries if entry.second_copy is not None]
+    # The entries are sorted newest first, so these are the backups since the last successful copy.
     pending = list(takewhile(lambda pair: pair[1].copied_at is None, copies))
     if not pending:
         return None

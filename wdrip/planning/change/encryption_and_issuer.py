@@ -20,9 +20,12 @@ _OLDEST_WITH_ISSUERS = ("1.33.8", "1.34.4", "1.35.1")
 def plan_phases(
     record: ClusterRecord, desired: ClusterConfig, *, upgrades: bool
 ) -> list[tuple[str, ClusterConfig, Transition | None]]:
-    """Return the purpose, configuration and transition of each phase. Every phase replaces all masters.
+    """Plan the two phases that turn on Secret encryption or change the token issuer; empty for neither.
 
-    Empty if no phases are needed. Raises InvalidInput if old and new masters would be incompatible.
+    Each phase replaces all masters: first they accept the new setting, and then they use it. A phase is
+    (purpose, configuration, what the masters accept besides that configuration).
+
+    Raises InvalidInput if old and new masters would be incompatible.
     """
     present = record.config
     transition = record.transition or Transition()
@@ -45,11 +48,20 @@ def plan_phases(
         _require_ordered_issuers(record.kubernetes_version)
         first_config = with_value(first_config, _ARGUMENTS, _arguments_with_old_issuer(present, desired))
     first, second = _plan_transitions(transition, old_issuer, new_issuer, enables_encryption)
-    purposes = [("can read encrypted Secrets", "encrypt Secrets")] if enables_encryption else []
-    if old_issuer != new_issuer:
-        purposes.append(("accept the new token issuer", "sign tokens as the new issuer"))
-    to_accept, to_use = zip(*purposes, strict=True)
-    return [(" and ".join(to_accept), first_config, first), (" and ".join(to_use), desired, second)]
+    first_purpose, second_purpose = _describe_phases(enables_encryption, old_issuer != new_issuer)
+    return [(first_purpose, first_config, first), (second_purpose, desired, second)]
+
+
+def _describe_phases(enables_encryption: bool, changes_issuer: bool) -> tuple[str, str]:
+    """Return what the new masters of the first phase do, and what those of the second do."""
+    first, second = list[str](), list[str]()
+    if enables_encryption:
+        first.append("can read encrypted Secrets")
+        second.append("encrypt Secrets")
+    if changes_issuer:
+        first.append("accept the new token issuer")
+        second.append("sign tokens as the new issuer")
+    return " and ".join(first), " and ".join(second)
 
 
 def _arguments_with_old_issuer(present: ClusterConfig, desired: ClusterConfig) -> dict[str, str]:

@@ -56,19 +56,25 @@ def precedes_healing(plane: ControlPlane, decision: Decision) -> bool:
 
 
 def _may_break_joins(plane: ControlPlane, change: Change) -> bool:
-    """True if joins may fail until WriteConfig ends, since kubeadm's ConfigMaps may not match the record."""
+    """True if new machines may be unable to join until the running WriteConfig stage has finished.
+
+    That stage updates kubeadm's ConfigMaps, and a join needs them to match the cluster's record.
+    """
     stage = change.stage
     if stage is None or stage.kind is not StageKind.WRITE_CONFIG:
         return False
-    # An attempt is not recorded if the workflow was lost during it. A failed join is then the only sign.
+    # A failed attempt of the stage may have left the ConfigMaps half updated. A failed join counts too: it is
+    # the only sign of an attempt that went unrecorded because the workflow was lost.
     has_failed = any(
         attempt.outcome is Outcome.FAILED
         and (attempt.subject == change.position or attempt.step is StepKind.JOIN_CONTROL_PLANE)
         and attempt.finished >= change.stage_started
         for attempt in plane.memory.attempts
     )
-    # Without a template, as in a rollback, the record has already changed and the ConfigMaps lag behind.
-    return has_failed or stage.template is None
+    # A stage normally writes its template to the record afterwards. Without one, as in a rollback, the
+    # record has changed beforehand.
+    config_maps_lag = stage.template is None
+    return has_failed or config_maps_lag
 
 
 @dataclass(frozen=True)
@@ -100,7 +106,8 @@ class _Stage:
         if stop_request or rollout.failure:
             why = stop_request or f"{self.stage.title}: {rollout.failure}"
             # Roll back only while an old master is left: after that, etcd may have upgraded its data.
-            return self._stop(why, self.change.previous if rollout.outdated else None)
+            roll_back_to = self.change.previous if rollout.outdated else None
+            return self._stop(why, roll_back_to)
         if rollout.held:
             return self._wait(rollout.held)
         if rollout.outdated:
@@ -114,7 +121,7 @@ class _Stage:
         if not is_recording or self.stage.kind is not StageKind.ROLL_MASTERS:
             return None
         # `dead=True` allows only one short attempt: the change does not depend on this backup.
-        return backup_first(self.plane, "", "the change continues", dead=True)
+        return backup_first(self.plane, subject="", change="the change continues", dead=True)
 
     def _back_up(self) -> Act | Wait:
         """Finish the stage BackUp with a fresh backup, or stop the change after MAX_TRIES failures."""
@@ -123,7 +130,7 @@ class _Stage:
             return self._stop(f"{self.stage.title}: {attempts[-1].detail}")
         if not self.plane.nodes_readable:
             return self._wait("the API server is not responding")
-        return backup_first(self.plane, "", "the change") or self._act(StepKind.FINISH_STAGE)
+        return backup_first(self.plane, subject="", change="the change") or self._act(StepKind.FINISH_STAGE)
 
     def _run_action(self) -> Act | Wait:
         """Return the step that runs the stage, a wait if it cannot run yet, or a stop if it has failed."""

@@ -91,6 +91,7 @@ def _filter_nearest(config: ClusterConfig, packages: Sequence[PackageEntry]) -> 
     ]
     if not same_minor:
         wanted = ".".join(map(str, asked[:2]))
+        # Suggest a version to build. In the oldest minor, only OLDEST_BUILT needs no official downloads.
         build = OLDEST_BUILT if minor(OLDEST_BUILT) == asked[:2] else ".".join(map(str, asked))
         raise _no_package_error("kubernetes.version", f"no package has Kubernetes {wanted}", packages, build)
 
@@ -163,10 +164,18 @@ def choose_build(config: ClusterConfig, packages: Sequence[PackageEntry], policy
     asked = parse_version(configured)
     release = ".".join(map(str, asked))
     in_bucket = [package.versions.kubernetes for package in packages if package.architecture == ARCHITECTURE]
-    # In the oldest minor, only OLDEST_BUILT builds without the official downloads, so accept any patch.
+    # Of the oldest minor version, only the patch release OLDEST_BUILT can be built without the official
+    # downloads. For that minor, the policy `nearest` therefore accepts any patch release.
     any_patch_fits = policy == "nearest" and asked[:2] == minor(OLDEST_BUILT)
     if release in in_bucket or (any_patch_fits and asked[:2] in map(minor, in_bucket)):
         return None
+    _require_buildable(config, release, policy)
+    return OLDEST_BUILT if any_patch_fits else release
+
+
+def _require_buildable(config: ClusterConfig, release: str, policy: Policy) -> None:
+    """Raise InvalidInput unless wdrip can build Kubernetes `release`, and the policy accepts that build."""
+    configured = config.kubernetes.version.removeprefix("v")
     if release.rpartition(".")[0] not in BUILT_MINORS:
         problem = f"wdrip has no package of Kubernetes {configured}"
         raise InvalidInput("kubernetes.version", problem, f"choose a release of {', '.join(BUILT_MINORS)}")
@@ -177,7 +186,6 @@ def choose_build(config: ClusterConfig, packages: Sequence[PackageEntry], policy
         if policy == "exact" and requested != built:
             remedy = f"write {built}, or set `versionPolicy: nearest`"
             raise InvalidInput(field, f"no package can have {requested}", remedy)
-    return OLDEST_BUILT if any_patch_fits else release
 
 
 def list_addon_builds(config: ClusterConfig, packages: Collection[str]) -> list[OptionalAddon]:

@@ -32,7 +32,7 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
     """Map each Node with outdated labels or taints to (last applied, desired).
 
     A Node without the last-applied annotation is assumed to match the first spec that wdrip saw of its pool.
-    Otherwise an upgrade of wdrip would apply old edits.
+    Otherwise, upgrading wdrip would suddenly apply edits that were made to the pool long before.
     """
     if plane.memory.pause is not None:
         return {}
@@ -50,7 +50,8 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
             attempt = plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
             if node is None or node.paused or node.deleted is not None:
                 continue
-            # Skip a Node whose GrowPools step may still be running, because that step writes the annotation.
+            # A new Node gets its annotation from the step GrowPools. Skip the Node while that step may still
+            # be running: it has recorded no attempt yet, and the deadline for the join has not passed.
             joining = not node.last_applied and not attempt and plane.at < join_deadline(plane, machine)
             applied = node.last_applied or pool_memory.first_marks
             if not joining and applied != desired:
@@ -66,8 +67,9 @@ def find_outdated_taint_changes(plane: ControlPlane) -> dict[str, bool]:
     active = (rollout for rollout in rollouts if rollout.is_active)
     outdated = [machine.node_name for rollout in active for machine in rollout.replaceable]
     marked = {node.name for node in plane.nodes.values() if node.marked_outdated}
-    missing = (name for name in outdated if name in plane.nodes and name not in marked)
-    return dict.fromkeys(sorted(marked.difference(outdated)), False) | dict.fromkeys(missing, True)
+    to_untaint = sorted(marked.difference(outdated))
+    to_taint = [name for name in outdated if name in plane.nodes and name not in marked]
+    return dict.fromkeys(to_untaint, False) | dict.fromkeys(to_taint, True)
 
 
 def find_stale_exclusions(plane: ControlPlane) -> list[str]:

@@ -79,14 +79,8 @@ def plan_sizes(
         _plan_pool(pool, _choose_target(pool, stored, machines, in_place=in_place)) for pool in restored_pools
     ]
     restored_names = {pool["metadata"]["name"] for pool in restored_pools}
-    deleting = set(stored.deleted) if stored else set()
-    stored_pools = stored.node_pools if stored else ()
-    not_in_backup = tuple(pool for pool in stored_pools if pool.name not in restored_names | deleting)
-    # In a recovery onto another cluster, the target's worker nodes are deleted anyway.
-    with_machines = set(machines) if in_place or stored is None else set()
-    too_large_to_store = set(stored.left_out if stored else ())
-    known_to_exist = with_machines | too_large_to_store
-    without_spec = sorted(known_to_exist - restored_names - deleting - {pool.name for pool in not_in_backup})
+    not_in_backup = _find_pools_to_create(restored_names, stored)
+    without_spec = _find_pools_without_spec(restored_names, stored, machines, in_place=in_place)
     return SizeChanges(
         replicas=_plan_replicas(restored_set, stored, masters, in_place=in_place),
         master_set=stored.master_set if stored and restored_set is None else None,
@@ -104,6 +98,29 @@ def plan_sizes(
     )
 
 
+def _find_pools_to_create(in_backup: set[str], stored: StoredObjects | None) -> list[StoredObject]:
+    """Return the target's last known NodePools that the backup lacks, except those that a user deleted."""
+    if stored is None:
+        return []
+    return [
+        pool for pool in stored.node_pools if pool.name not in in_backup and pool.name not in stored.deleted
+    ]
+
+
+def _find_pools_without_spec(
+    in_backup: set[str], stored: StoredObjects | None, machines: Mapping[str, int], *, in_place: bool
+) -> list[str]:
+    """Return the names of pools that should exist, but whose spec is in neither the backup nor `stored`."""
+    with_machines = set(machines)
+    if stored is None:
+        return sorted(with_machines - in_backup)
+    too_large_to_store = set(stored.left_out)
+    # In a recovery onto another cluster, machines do not count: the target's worker nodes are deleted anyway.
+    expected = (too_large_to_store | with_machines) if in_place else too_large_to_store
+    with_spec = in_backup | {pool.name for pool in stored.node_pools}
+    return sorted(expected - with_spec - set(stored.deleted))
+
+
 @dataclass(frozen=True)
 class _PoolTarget:
     """The size that a restored pool must have."""
@@ -119,7 +136,12 @@ class _PoolTarget:
 def _choose_target(
     restored: Json, stored: StoredObjects | None, machines: Mapping[str, int], *, in_place: bool
 ) -> _PoolTarget:
-    """Return the size that a restored NodePool must get. machines: the current count, by pool."""
+    """Return the size that a restored NodePool must get.
+
+    stored: the target cluster's last known objects. Without them, the pool must at least keep its machines.
+    machines: the current number of machines, by pool.
+    in_place: the backup is the target's own, rather than another cluster's.
+    """
     existing = machines.get(restored["metadata"]["name"], 0)
     if stored is None:
         return _PoolTarget(at_least=existing, min_autoscaling=0 if in_place else existing)
@@ -129,8 +151,12 @@ def _choose_target(
 
 
 def _target_on_other_cluster(name: str, stored: StoredObjects) -> _PoolTarget:
-    """Return the size of a pool from another cluster's backup. stored: the target cluster's objects."""
+    """Return the minimum size of a pool from another cluster's backup: its size in the target cluster.
+
+    stored: the target cluster's last known objects.
+    """
     if name in stored.deleted:
+        # The target has deleted its pool of this name, so the backup's size applies.
         return _PoolTarget()
     desired, stored_pool = stored.desired.get(name, 0), stored.pool(name)
     bounds = stored_pool.spec.get("autoscaling") if stored_pool else None
@@ -265,5 +291,6 @@ def _plan_replicas(
         return None
     in_backup = int(restored["spec"]["replicas"])
     current = stored.replicas if stored else masters
+    # With its own backup, a cluster gets the last requested number if that is known. Else the larger wins.
     desired = current if stored and in_place else max(in_backup, current)
     return None if desired == in_backup else desired

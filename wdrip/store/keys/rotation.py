@@ -100,9 +100,10 @@ class Rotation:
         replace_file(self._path, keys.with_key(new_key))
 
         def with_new_key(latest: KeyIndex | None) -> KeyIndex:
+            """Add the new key to the latest index as pending. Raises if another rotation came first."""
             latest = latest or initial_index
             if latest.rotating_to == new_key.id:
-                # This run's own write, whose response was lost.
+                # An earlier attempt has already written it, but the response was lost.
                 return latest
             if latest.rotating_to or latest.active != initial_index.active:
                 raise self._concurrent_rotation_error()
@@ -142,6 +143,7 @@ class Rotation:
         remaining = sorted({*cluster_names(self.bucket), *(log.cluster for log in setup_logs(self.bucket))})
 
         def reencrypt_remaining() -> list[str]:
+            """Try each remaining cluster once. Return those that need a retry, each with its error."""
             reasons = []
             for cluster in list(remaining):
                 try:
@@ -162,17 +164,33 @@ class Rotation:
         return result
 
     def _reencrypt_cluster(self, cluster: str, keys: MasterKey, result: ReencryptionResult) -> None:
-        """Re-encrypt originals before their copies, so that no copy with the old key appears afterwards."""
+        """Re-encrypt a cluster's secrets, their copies in backups and second buckets, and its set-up logs.
+
+        Originals come before their copies, so that no copy with the old key appears afterwards.
+        """
         with rotation_lock(self.bucket, cluster, self._holder).hold() as lock:
             for encrypted in cluster_secrets(self.bucket, cluster):
                 self._reencrypt_object(encrypted, keys, result, lock)
+        self._reencrypt_backups(cluster, keys, result)
+        self._reencrypt_second_copies(cluster, keys, result)
+        for encrypted in setup_logs(self.bucket, cluster):
+            self._reencrypt_object(encrypted, keys, result)
+
+    def _reencrypt_backups(self, cluster: str, keys: MasterKey, result: ReencryptionResult) -> None:
+        """Re-encrypt the secrets in the cluster's backups.
+
+        A backup that may still be copying the old secrets is skipped. TemporaryError then asks for a retry.
+        """
         # Read this before listing: any backup that finishes later copies the re-encrypted secrets.
-        copying = BackupStore(self.bucket, cluster).finishing_dates(datetime.now(UTC))
+        unfinished = BackupStore(self.bucket, cluster).finishing_dates(datetime.now(UTC))
         for encrypted in backup_secrets(self.bucket, cluster):
-            if encrypted.date not in copying:
+            if encrypted.date not in unfinished:
                 self._reencrypt_object(encrypted, keys, result)
-        if copying:
-            raise TemporaryError(f"backup {copying[0]} is being finished")
+        if unfinished:
+            raise TemporaryError(f"backup {unfinished[0]} is being finished")
+
+    def _reencrypt_second_copies(self, cluster: str, keys: MasterKey, result: ReencryptionResult) -> None:
+        """Re-encrypt the secrets of backups in other buckets. A denied access is recorded in `result`."""
         for name, region in copy_locations(self.bucket, cluster):
             # Taking the lock proves that no worker is still copying a backup's old secrets.
             with rotation_lock(self.bucket, cluster, self._holder).hold():
@@ -182,8 +200,6 @@ class Rotation:
                     self._reencrypt_object(encrypted, keys, result)
             except ForbiddenError as error:
                 result.left[f"oss://{name}/{names.backup_folder(cluster)}"] = str(error)
-        for encrypted in setup_logs(self.bucket, cluster):
-            self._reencrypt_object(encrypted, keys, result)
 
     def _reencrypt_object(
         self,
@@ -316,8 +332,10 @@ def abort_rotation(bucket: Bucket, keys: Callable[[], MasterKey]) -> tuple[str, 
         # Until re-encryption (`resealing`) begins, the new key is unused and last in the list, so drop it.
         if not latest.resealing:
             return latest.model_copy(update={"keys": latest.keys[:-1]})
-        in_file, previous = keys().ids, latest.fingerprints(KeyState.RETIRED)[-1]
-        if fingerprint in in_file or previous not in in_file:
+        keys_in_file = keys().ids
+        previous = latest.fingerprints(KeyState.RETIRED)[-1]
+        only_new_key_is_lost = fingerprint not in keys_in_file and previous in keys_in_file
+        if not only_new_key_is_lost:
             problem = f"key {fingerprint} already encrypts objects"
             raise InvalidInput("--abort", problem, "finish the rotation with a file that has this key")
         return latest.with_active(previous).model_copy(update={"resealing": False})

@@ -44,37 +44,35 @@ class KeyWatch:
     def __init__(self, environment: Mapping[str, str], identity: str) -> None:
         self._environment = environment
         self._identity = identity
-        self._confirmed = set[str]()
+        self._verified_providers = set[str]()
         """The providers whose key file has matched their bucket at least once."""
         # Avoid the loop's default executor: a stopping worker must not wait for an unreachable bucket.
         self._threads = ThreadPoolExecutor(thread_name_prefix="keys")
 
     async def require(self) -> None:
-        """Check the keys at startup. Raises PermanentError for a missing key, unless another key works.
+        """Check the encryption keys at startup, and raise PermanentError if the worker must not start.
 
-        One missing key must not stop the healing of another bucket's clusters. Raises InvalidInput if
-        placeholders leave the worker without any provider.
+        A missing or wrong key is only logged if another provider's key works, so that the worker still heals
+        that provider's clusters. Raises InvalidInput if invalid settings leave no provider to check.
         """
         config = WdripConfig.load(self._environment)
         required, optional = self._providers(config)
         if not required and not optional:
             config.require_usable("providers")
-        cannot_generate = bool(required) and not required[0].generates_key
-        if cannot_generate and all(is_missing(provider.encryption_key_file) for provider in required):
-            raise _not_ready_error(
-                required[0].key, generation_disabled_error(required[0].encryption_key_file)
-            )
-        for key, error in (await self._check_all(required)).items():
+        _require_key_file_or_generation(required)
+        errors = await self._check_all(required)
+        for provider_name, error in errors.items():
             if not _is_key_error(error):
+                # For example, the bucket is unreachable. `watch` checks it again.
                 continue
-            if not self._confirmed:
-                raise _not_ready_error(key, error)
-            _log.warning("%s", _describe(key, error))
+            if not self._verified_providers:
+                raise _not_ready_error(provider_name, error)
+            _log.warning("%s", _describe(provider_name, error))
 
     async def watch(self) -> None:
-        """Check the keys periodically, and log new problems. Raises PermanentError if no key is usable.
+        """Check the encryption keys periodically, and log each new problem once.
 
-        A key file that disappears does not stop the worker: taking backups needs no key.
+        Raises PermanentError, which stops the worker, if every required provider has a fatal key error.
         """
         logged = set[str]()
         while True:
@@ -86,14 +84,17 @@ class KeyWatch:
                 # The activities report a broken configuration.
                 continue
             problems = await self._check_all([*required, *optional])
-            if required and all(
-                self._is_fatal(provider.key, problems.get(provider.key)) for provider in required
-            ):
-                raise _not_ready_error(required[0].key, problems[required[0].key])
-            current = _warnings_by_subject(problems, config)
-            for subject in current.keys() - logged:
-                _log.warning("%s", current[subject])
-            logged = set(current)
+            self._raise_if_all_fatal(required, problems)
+            warnings = _warnings_by_subject(problems, config)
+            for subject in warnings.keys() - logged:
+                _log.warning("%s", warnings[subject])
+            logged = set(warnings)
+
+    def _raise_if_all_fatal(self, providers: list[Provider], errors: Mapping[str, WdripError]) -> None:
+        """If every provider has a fatal error, raise PermanentError for the first of them."""
+        provider_names = [provider.key for provider in providers]
+        if provider_names and all(self._is_fatal(name, errors.get(name)) for name in provider_names):
+            raise _not_ready_error(provider_names[0], errors[provider_names[0]])
 
     def _providers(self, config: WdripConfig) -> tuple[list[Provider], list[Provider]]:
         """Return the providers whose key is required, and the other providers whose key file exists."""
@@ -131,7 +132,11 @@ class KeyWatch:
         return {provider.key: error for provider, error in zip(providers, errors, strict=True) if error}
 
     def _check(self, provider: Provider) -> None:
-        """Raise InvalidInput unless the key file has the active key. During a rotation, report its keys."""
+        """Raise InvalidInput unless the provider's key file has the encryption key that its bucket uses.
+
+        The bucket's key index names that key; a missing index is written after a successful check. During a
+        key rotation, this also reports which keys the file has.
+        """
         bucket, path = _bucket(provider), provider.encryption_key_file
         if not is_missing(path):
             # A damaged file is rejected even if the bucket is unreachable.
@@ -142,6 +147,7 @@ class KeyWatch:
             stored = read_index(bucket)
         index = stored or resolve_key_index(bucket)
         if index is None:
+            # The bucket has no encryption key yet.
             return
         # Read the file after the bucket: a new key is written to the file first, so it cannot seem missing.
         if is_missing(path):
@@ -151,7 +157,7 @@ class KeyWatch:
         keys = load_key(provider)
         self._report(bucket, index, keys.ids)
         require_active_key(keys, index, path, bucket.name)
-        self._confirmed.add(provider.key)
+        self._verified_providers.add(provider.key)
         if stored is None:
             record_index(bucket, index)
 
@@ -162,8 +168,21 @@ class KeyWatch:
             bucket.put(names.key_report_key(self._identity), report.model_dump_json().encode())
 
     def _is_fatal(self, provider: str, error: WdripError | None) -> bool:
-        """True if the provider has the wrong key, or has another key error and has never passed a check."""
-        return isinstance(error, WrongKeyError) or (_is_key_error(error) and provider not in self._confirmed)
+        """True if the provider's error is a reason to stop the worker."""
+        if isinstance(error, WrongKeyError):
+            return True
+        # A key file that has worked and then disappears is tolerated, because taking backups needs no key.
+        return _is_key_error(error) and provider not in self._verified_providers
+
+
+def _require_key_file_or_generation(providers: list[Provider]) -> None:
+    """Raise PermanentError if no provider has an encryption key file, and wdrip may not generate one."""
+    if not providers:
+        return
+    # Key generation is one setting for all providers, so the first one represents them.
+    first = providers[0]
+    if not first.generates_key and all(is_missing(provider.encryption_key_file) for provider in providers):
+        raise _not_ready_error(first.key, generation_disabled_error(first.encryption_key_file))
 
 
 def _is_key_error(error: WdripError | None) -> bool:

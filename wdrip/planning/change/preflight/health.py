@@ -1,7 +1,6 @@
 """Checks that health, version skew and quota allow a cluster's machines to be replaced."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 
 from wdrip import names
 from wdrip.models.base.text import abbreviate_list
@@ -24,8 +23,9 @@ def check_nodes_ready(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Find
     nodes = [node for node in nodes if not node.held]
     for role in (names.ROLE_MASTER, names.ROLE_WORKER):
         if down := [node.name for node in nodes if node.role == role and not node.node.ready]:
-            # Fail only an upgrade (it has packages): healing may need a change such as a new instance type.
-            status = failed_if(bool(scope.packages) and role == names.ROLE_MASTER)
+            # Only an upgrade is blocked. Another change, such as a new instance type, may be the repair.
+            is_upgrade = bool(scope.packages)
+            status = failed_if(is_upgrade and role == names.ROLE_MASTER)
             yield Finding(f"{role} {abbreviate_list(down)} is not Ready", _HEAL_FIRST, status)
     if paused := [node.name for node in nodes if node.replaced and node.paused]:
         text = f"Node {abbreviate_list(paused)} is paused, so the change will wait before replacing it"
@@ -52,43 +52,52 @@ def check_members(
         for master in masters
         if not any(runs_on(member, master) for member in members)
     ]
-    # Fail only an upgrade (it has packages): healing may need another change, such as a new instance type.
-    return (Finding(text, _HEAL_FIRST, failed_if(bool(scope.packages))) for text in texts)
+    # Only an upgrade is blocked. Another change, such as a new instance type, may be the repair.
+    is_upgrade = bool(scope.packages)
+    return (Finding(text, _HEAL_FIRST, failed_if(is_upgrade)) for text in texts)
 
 
 def check_skew(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
-    """Check the version skew throughout an upgrade. A master's API server has its kubelet's version."""
-    current_minor, final_minor = minor(scope.record.kubernetes_version)[1], minor(scope.version)[1]
-    # The first package may upgrade only etcd, so it does not show the next minor version.
-    next_minor = min(current_minor + 1, final_minor)
-    outdated: dict[tuple[str, str, str], list[str]] = {}
-    for node in (node for node in nodes if not node.held):
-        # A virtual kubelet may report a version that cannot be parsed.
-        with suppress(ValueError):
-            node_minor = minor(node.kubelet)[1]
-            # A Node that the upgrade replaces must work with the next minor, any other with the final one.
-            newest_api_server = next_minor if node.replaced else final_minor
-            if node.role == names.ROLE_MASTER and next_minor - node_minor > 1:
-                limit = "API servers can be at most one minor version apart"
-                remedy = "finish the earlier upgrade first"
-            elif newest_api_server - node_minor > MAX_KUBELET_SKEW:
-                limit = f"a kubelet can be at most {MAX_KUBELET_SKEW} minor versions behind"
-                remedy = "replace the Node first"
-            else:
-                continue
-            outdated.setdefault((node.kubelet, limit, remedy), []).append(node.name)
-    for (version, limit, remedy), node_names in sorted(outdated.items()):
-        text = (
-            f"Node {abbreviate_list(node_names)} runs {version}, "
-            f"too old for Kubernetes {scope.version}: {limit}"
-        )
-        yield Finding(text, remedy)
+    """Report the Nodes that are too old for an upgrade, and warn of those that it will not upgrade."""
+    yield from _check_node_versions(scope, nodes)
     if held := [node.name for node in nodes if node.held]:
         text = f"Node {abbreviate_list(held)} is held because of its local data, and is not upgraded"
         yield Finding(text, "see `wdrip status`", Status.WARNING)
     if foreign := [node.name for node in nodes if not node.role and not node.held]:
         text = f"Node {abbreviate_list(foreign)} is not managed by wdrip, and is not upgraded"
         yield Finding(text, "upgrade it yourself, and give it the new kube-proxy image", Status.WARNING)
+
+
+def _check_node_versions(scope: Scope, nodes: Sequence[NodeFacts]) -> Iterator[Finding]:
+    """Report the Nodes that would violate the version skew policy at some point of the upgrade."""
+    current_minor, final_minor = minor(scope.record.kubernetes_version)[1], minor(scope.version)[1]
+    # An upgrade advances one minor version at a time.
+    next_minor = min(current_minor + 1, final_minor)
+    outdated: dict[tuple[str, str, str], list[str]] = {}
+    for node in (node for node in nodes if not node.held):
+        try:
+            node_minor = minor(node.kubelet)[1]
+        except ValueError:
+            # A virtual kubelet may report a version that cannot be parsed.
+            continue
+        # A Node that the upgrade replaces must work with the next minor, any other with the final one.
+        newest_api_server = next_minor if node.replaced else final_minor
+        # A master's API server has the same version as its kubelet.
+        if node.role == names.ROLE_MASTER and next_minor - node_minor > 1:
+            limit = "API servers can be at most one minor version apart"
+            remedy = "finish the earlier upgrade first"
+        elif newest_api_server - node_minor > MAX_KUBELET_SKEW:
+            limit = f"a kubelet can be at most {MAX_KUBELET_SKEW} minor versions behind"
+            remedy = "replace the Node first"
+        else:
+            continue
+        outdated.setdefault((node.kubelet, limit, remedy), []).append(node.name)
+    for (version, limit, remedy), node_names in sorted(outdated.items()):
+        text = (
+            f"Node {abbreviate_list(node_names)} runs {version}, "
+            f"too old for Kubernetes {scope.version}: {limit}"
+        )
+        yield Finding(text, remedy)
 
 
 def count_master_vcpus(new: int, old: list[int]) -> int:

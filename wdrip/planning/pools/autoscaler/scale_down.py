@@ -43,7 +43,10 @@ class ScaleDown:
     now: datetime
 
     def remove_refused(self) -> ScalingDecision | None:
-        """Plan to remove machines whose join a webhook or policy refuses. No pending pod may need them."""
+        """Plan to remove machines whose join a webhook or policy refuses.
+
+        Call this only if no pending pod needs those machines.
+        """
         pool = self.pool
         above_min = max(pool.desired - pool.bounds.min, 0)
         names = pool.refused[: min(above_min, MAX_MACHINES_PER_DECISION)]
@@ -62,28 +65,35 @@ class ScaleDown:
         schedulable = [
             node for node in self.nodes if node.pool == pool.name and node.ready and not node.unschedulable
         ]
-        # A Node stays under-used until it is cordoned, so a refused removal is retried without a new wait.
-        since = {
-            node.name: min(pool.memory.under_used_since.get(node.name, self.now), self.now)
-            for node in schedulable
-            if not node.scale_down_disabled and self._utilization(node) < UNDER_USED_BELOW
-        }
+        since = self._under_used_since(schedulable)
         if pool.desired > pool.bounds.max:
             reason = f"max is {pool.bounds.max}"
             return ScalingDecision(desired=pool.bounds.max, reason=reason, under_used_since=since)
-        due = [
+        under_used_long_enough = [
             node
             for node in schedulable
             if node.name in since and since[node.name] + UNDER_USED_FOR <= self.now
         ]
-        removable = [node for node in due if node.name not in pool.unremovable]
+        removable = [node for node in under_used_long_enough if node.name not in pool.unremovable]
         blocker = self._why_blocked(pods_expected)
         if removable and not blocker:
             names, reason = self._choose(removable)
         else:
-            names, reason = [], blocker or self._why_none_is_removable(due, since)
+            names, reason = [], blocker or self._why_none_is_removable(under_used_long_enough, since)
         desired = pool.desired - len(names)
         return ScalingDecision(desired=desired, remove=tuple(names), reason=reason, under_used_since=since)
+
+    def _under_used_since(self, nodes: Sequence[NodeCapacity]) -> dict[str, datetime]:
+        """Return since when each under-used Node has been so, by name; now if it was not before.
+
+        Choosing a Node for removal does not reset its time, so a refused removal is retried without a wait.
+        """
+        remembered = self.pool.memory.under_used_since
+        return {
+            node.name: min(remembered.get(node.name, self.now), self.now)
+            for node in nodes
+            if not node.scale_down_disabled and self._utilization(node) < UNDER_USED_BELOW
+        }
 
     def _why_blocked(self, pods_expected: bool) -> str:
         """Return why no machine may be removed now, however little it is used; empty if one may."""

@@ -62,11 +62,9 @@ class Copies(ActivityGroup):
                 copies.write_entry(entry.model_copy(update={"second_copy": None}))
         elif existing_copy.cluster_uid != entry.cluster_uid:
             raise _conflict_error(second, entry)
-        # A drill may have changed the entry in the meantime.
+        # Read the entry again, because a drill may have changed it during the copy.
         entry = store.entry(task.date) or entry
-        copy = entry.second_copy
-        finished_copy = copy.model_copy(update={"copied_at": clock.now()}) if copy else None
-        store.write_entry(entry.model_copy(update={"second_copy": finished_copy}))
+        _mark_as_copied(store, entry)
         # Only the snapshots of a continuous backup have this digest.
         if entry.settings_digest:
             source, target = (TimelineStore(bucket, record.name, record.uid) for bucket in (first, second))
@@ -124,6 +122,13 @@ class Copies(ActivityGroup):
         snapshots = Snapshots(self._clients.ecs(record.provider), first, record)
         likely = snapshots.guess_source(read_memory(self._clients, record.key).memory)
         return likely or snapshots.choose_source()[0]
+
+
+def _mark_as_copied(store: BackupStore, entry: BackupEntry) -> None:
+    """Write the backup's entry with the time at which its copy in the second bucket was completed."""
+    copy = entry.second_copy
+    finished_copy = copy.model_copy(update={"copied_at": clock.now()}) if copy else None
+    store.write_entry(entry.model_copy(update={"second_copy": finished_copy}))
 
 
 def _conflict_error(second: Bucket, entry: BackupEntry) -> PermanentError:

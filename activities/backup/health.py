@@ -35,6 +35,7 @@ from wdrip.models.backup.index import BackupIndex
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.planning.backup.continuous import assess_recording, is_full, needs_snapshot
 from wdrip.planning.backup.health import evaluate_backup_health, find_due_backup, find_public_access
+from wdrip.planning.backup.timeline import Timeline
 from wdrip.store.backups import BackupStore
 
 _RPC_TIMEOUT = timedelta(seconds=10)
@@ -51,7 +52,7 @@ class BackupHealthChecks(ActivityGroup):
 
     @activity.defn(name="look_at_backups")
     async def check_backups(self, cluster: ClusterKey) -> BackupHealth:
-        """Check the backups against the policy, record metrics, and start a backup if the deltas need one.
+        """Check the backups against the policy, record metrics, and keep the continuous backup running.
 
         Raises TemporaryError if OSS is down.
         """
@@ -83,22 +84,21 @@ class BackupHealthChecks(ActivityGroup):
         )
         _record_metrics(record.name, health)
         record_range_metrics(record.name, recording)
-        action = schedule.schedule.action if schedule and not schedule.schedule.state.paused else None
+        last_attempt_failed = attempt is not None and attempt.status in _UNSUCCESSFUL
         # Start no extra backup if one is due anyway, or if the last one failed: the schedule retries that.
-        is_idle = health.due is None and (attempt is None or attempt.status not in _UNSUCCESSFUL)
-        if (
-            isinstance(action, ScheduleActionStartWorkflow)
-            and is_idle
-            and needs_snapshot(timeline, record.config.backup, clock.now())
-        ):
-            await start_recording_backup(client, record, action.task_queue)
-        if is_full(timeline):
-            # The deltas exceed their size limit. Let the recorders' credential expire, so that they stop.
-            return health
-        with suppress(TimeoutError):
-            # A slow cloud must not make this check miss its deadline.
-            await asyncio.wait_for(asyncio.to_thread(Recorders(self._clients, record).renew), COMMAND_SECONDS)
+        if health.due is None and not last_attempt_failed:
+            await _back_up_for_deltas(client, record, schedule, timeline)
+        await self._renew_recorders(record, timeline)
         return health
+
+    async def _renew_recorders(self, record: ClusterRecord, timeline: Timeline) -> None:
+        """Renew the credential with which the recorders on the masters upload etcd's changes as deltas."""
+        if is_full(timeline):
+            # The deltas exceed their size limit. Let the credential expire, so that the recorders stop.
+            return
+        with suppress(TimeoutError):
+            # A slow cloud must not make the health check miss its deadline.
+            await asyncio.wait_for(asyncio.to_thread(Recorders(self._clients, record).renew), COMMAND_SECONDS)
 
     def _describe_public_access(self, record: ClusterRecord, first: Bucket) -> str:
         """Describe public access to the first bucket or, if that is private, to the second."""
@@ -110,6 +110,17 @@ class BackupHealthChecks(ActivityGroup):
                 second = self._clients.second_bucket(record.provider, target)
                 problem = find_public_access(second.name, second.settings().acl)
         return str(problem or "")
+
+
+async def _back_up_for_deltas(
+    client: Client, record: ClusterRecord, schedule: ScheduleDescription | None, timeline: Timeline
+) -> None:
+    """Start a backup if the continuous backup needs a new snapshot, and the backup schedule is active."""
+    if schedule is None or schedule.schedule.state.paused:
+        return
+    action, policy = schedule.schedule.action, record.config.backup
+    if isinstance(action, ScheduleActionStartWorkflow) and needs_snapshot(timeline, policy, clock.now()):
+        await start_recording_backup(client, record, action.task_queue)
 
 
 async def _find_due_backup(

@@ -146,8 +146,11 @@ def parse_inventory(version: str, encoded: str) -> ApiInventory:
 
 
 def read_settings(api: ClusterApi, record: ClusterRecord, task: RehearsalTask) -> dict[str, str]:
-    """Return the files for the sandbox's machine, by path relative to `/`. The new version gets what the
-    upgrade would write into the ConfigMaps, users' edits included."""
+    """Return the configuration files with which a sandbox rehearses the old and the new Kubernetes version.
+
+    The keys are paths relative to `/`. The files are based on the cluster's live ConfigMaps, so they include
+    users' edits, as a real upgrade would.
+    """
     # Build the records that a real upgrade would have. They are never stored.
     change = Change(id="", summary="", started=record.updated, stages=[], origin=record.template)
     old = record.model_copy(update={"change": change}).with_template(Template(software=task.backup.package))
@@ -179,6 +182,7 @@ def _read_coredns(api: ClusterApi, record: ClusterRecord, task: RehearsalTask) -
     deployment = api.system_object("deployments", DNS)
     containers = deployment["spec"]["template"]["spec"]["containers"] if deployment else []
     packages = [task.backup.package, *filter(None, [record.worker_software])]
+    # `with_images_of` returns None unless a container runs the CoreDNS image of one of wdrip's packages.
     has_packaged_image = with_images_of(
         containers, DNS, image_repository(record.config), task.request.package, packages
     )

@@ -229,26 +229,32 @@ def with_stored_log(message: str, subject: str, log: str) -> str:
 def failure_reason(log: str) -> str:
     """Extract why a script failed from its log: without secrets, on one line, in at most QUOTE_BYTES.
 
-    That is the last `ERROR:` line and as many preceding lines as fit. If it comes from the ERR trap, those
-    are the output of the failed command.
+    The result is the line that reports the error, after as many of the preceding lines as fit.
     """
-    lines = [line.strip() for line in redact(log).splitlines() if line.strip()]
-    errors = [number for number, line in enumerate(lines) if line.startswith("ERROR:")]
-    # What follows is the script's cleanup.
-    lines = lines[: errors[-1] + 1] if errors else lines
-    # A failure in a subshell triggers the trap of each shell around it.
-    while len(lines) > 1 and _TRAP.match(lines[-1]) and lines[-2].startswith("ERROR:"):
-        lines.pop()
+    lines = _list_lines_until_error(log)
     if not lines:
         return ""
     reason = truncate_bytes(lines.pop(), QUOTE_BYTES)
     if lines and _TRAP.match(reason):
-        # The trap only names the command, so leave most of the space for that command's last line.
+        # The shell's ERR trap only names the failed command. The line before it is that command's last
+        # output, which says more, so it gets most of the space.
         command = f" / {truncate_bytes(reason, _TRAP_BYTES)}"
         reason = truncate_bytes(lines.pop(), QUOTE_BYTES - len(command.encode())) + command
     while lines and len(f"{lines[-1]} / {reason}".encode()) <= _CONTEXT_BYTES:
         reason = f"{lines.pop()} / {reason}"
     return reason
+
+
+def _list_lines_until_error(log: str) -> list[str]:
+    """Return the log's redacted lines up to the `ERROR:` line that ended the script; all if there is none."""
+    lines = [line.strip() for line in redact(log).splitlines() if line.strip()]
+    errors = [number for number, line in enumerate(lines) if line.startswith("ERROR:")]
+    # The lines after the last error come from the script's cleanup.
+    lines = lines[: errors[-1] + 1] if errors else lines
+    # After a failure in a subshell, the ERR trap of each enclosing shell reports it again. Drop the repeats.
+    while len(lines) > 1 and _TRAP.match(lines[-1]) and lines[-2].startswith("ERROR:"):
+        lines.pop()
+    return lines
 
 
 def log_tail(log: str) -> str:

@@ -111,8 +111,10 @@ def remove_machine(
     except TakenOverError:
         raise
     except WdripError as error:
-        # An unreachable webhook is a TemporaryError, but retrying it here would delay all other steps.
-        if not isinstance(error, PermanentError) and extract_refusal(error) is None:
+        # Report the failure of an admission webhook as a failed attempt even if it is temporary. If it were
+        # raised, Temporal's retries would delay all other steps.
+        is_final = isinstance(error, PermanentError) or extract_refusal(error) is not None
+        if not is_final:
             raise
         return make_attempt(task, Outcome.FAILED, str(error), subject=instance_id, not_deletable=True)
 
@@ -172,7 +174,7 @@ class _Removal:
             return DrainRound(DrainOutcome.GAVE_UP, message=f"it was not removed: {unsafe}")
         if self._replacement:
             carry_over(api, node.name, self._replacement)
-        # A Node with the last Ready replica must still get requests.
+        # `batch.keep` has pods that stay for now, such as a last Ready replica. They must still get requests.
         if node.is_ready and not self.batch.keep:
             self._leave_load_balancers()
         return drain(
@@ -342,6 +344,7 @@ def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: 
     target, workload = task.act.target, read_workload(api)
     by_instance = {instance_of(node.name): node for node in workload.nodes}
     nodes = {old_id: by_instance[old_id] for old_id in target.instance_ids if old_id in by_instance}
+    # `target.heirs` names the Nodes that have already joined to replace the old machines, in the same order.
     replacements = dict(zip(target.instance_ids, target.heirs, strict=False))
     for instance_id in replacements.keys() & nodes.keys():
         workload = _with_carried_labels(api, workload, nodes[instance_id].name, replacements[instance_id])
@@ -401,8 +404,12 @@ def _read_and_predict_replacement(
     types = [choice.type_id for choice in list_suitable_types(ecs, config, pool)]
     changed_type = None
     if machine is not None and machine.instance_type not in types:
-        same = (node for node in workload.nodes if node.ready and node.labels.get(INSTANCE_TYPE) == types[0])
-        measured = next((node.allocatable for node in same if node.pool == pool.name), None)
-        changed_type = types[0], measured or estimate_type(ecs, config, pool, types[0], [old]) or {}
+        new_type = types[0]
+        of_new_type = (node for node in workload.nodes if node.labels.get(INSTANCE_TYPE) == new_type)
+        measured = next(
+            (node.allocatable for node in of_new_type if node.ready and node.pool == pool.name), None
+        )
+        allocatable = measured or estimate_type(ecs, config, pool, new_type, [old]) or {}
+        changed_type = (new_type, allocatable)
     raw = api.node_object(old.name)
     return predict_replacement(workload, old, pool.spec, find_user_labels(raw) if raw else (), changed_type)

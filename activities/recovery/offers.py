@@ -1,7 +1,6 @@
 """Plans a recovery and offers it for approval, without changing the cluster."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 
 from temporalio import activity
@@ -84,7 +83,11 @@ class RecoveryOffers(ActivityGroup):
         return self._add_source_details(plan, record).model_copy(update={"sizes": sizes})
 
     def _choose_state(self, task: OfferTask, record: ClusterRecord, store: BackupStore) -> RecoveryPlan:
-        """Plan the recovery of the requested snapshot or time, or else of the newest state."""
+        """Plan the recovery of the requested snapshot or time, or else of the newest state.
+
+        The source is the cluster that was backed up, and the target is the one to recover. A recovery to a
+        point in time restores a snapshot, and then replays the deltas (recorded etcd changes) after it.
+        """
         request, index, now = task.request, store.index(), clock.now()
         provider, bucket = self._clients.provider(record.provider), self._clients.bucket(record.provider)
         uid = self._read_source_uid(task, request.source or record.name)
@@ -96,7 +99,7 @@ class RecoveryOffers(ActivityGroup):
         if request.at and index.entries:
             # Leave out the backups whose snapshot is missing or has the wrong size.
             lost = {entry.date for entry in index.entries if entry.describe_mismatch(sizes.get(entry.path))}
-            # A deleted source has no index entry, so take the uid from its backups.
+            # If the source cluster was deleted, only its backups still have its uid.
             uid = uid or index.entries[0].cluster_uid
             point = TimelineStore(bucket, source.name, uid, index.without(lost)).resolve_time(request.at, now)
             require_usable_base(point, source, target, index, sizes)
@@ -106,7 +109,7 @@ class RecoveryOffers(ActivityGroup):
             index,
             sizes,
             now,
-            date=(point or request).date,
+            date=point.date if point else request.date,
             last_revision=task.last_revision,
             sizes_choice=request.sizes,
             only_while_lost=task.only_while_lost,
@@ -119,33 +122,41 @@ class RecoveryOffers(ActivityGroup):
         return with_deltas(plan.model_copy(update={"at": request.at}), point, now, task.last_revision)
 
     def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
-        """Add the local volumes that the recovery would delete to the plan. Errors leave them unknown."""
+        """Return the plan with the local volumes that the recovery would delete with the old machines.
+
+        If ECS or the API server cannot be read, the plan says that the volumes are unknown.
+        """
         ecs = self._clients.ecs(record.provider)
-        held: list[str] = []
-        volumes = None
-        with suppress(WdripError):
+        held_ids: list[str] = []
+        try:
+            # Retired machines are out of service, but still exist. Those on hold may have a user's data.
             retired = list_by_tags(ecs, record).retired
-            held = [machine.instance_id for machine in retired if machine.hold]
-            nodes = [machine.node_name for machine in retired if machine.node_name]
-            nodes += [
-                machine.node_name
-                for machine in machines_in_service(ecs, record)
-                if machine.role == names.ROLE_MASTER or not plan.in_place
-            ]
-            if not nodes:
-                return plan
-            # `only_while_lost` means that etcd has no quorum, so each API request would only time out.
-            volumes = None if plan.only_while_lost else self._read_local_volumes(record, nodes)
-        return with_local_volumes(plan, volumes, held)
+            held_ids = [machine.instance_id for machine in retired if machine.hold]
+            in_service = machines_in_service(ecs, record)
+        except WdripError:
+            return with_local_volumes(plan, volumes=None, held=held_ids)
+        masters = [machine for machine in in_service if machine.role == names.ROLE_MASTER]
+        replaced = masters if plan.in_place else in_service
+        nodes = [machine.node_name for machine in retired if machine.node_name]
+        nodes += [machine.node_name for machine in replaced]
+        if not nodes:
+            return plan
+        return with_local_volumes(plan, self._read_local_volumes(plan, record, nodes), held_ids)
 
     def _read_local_volumes(
-        self, record: ClusterRecord, nodes: Sequence[str]
-    ) -> dict[str, tuple[LocalVolume, ...]]:
-        """Return the local volumes on these Nodes by instance id. Raises the client's errors."""
-        with cluster_api(self._clients, record) as api:
-            api.request_seconds = REACH_SECONDS
-            api.check_health()
-            by_node = assess_removal(read_workload(api), nodes).volumes if api.list_volumes() else {}
+        self, plan: RecoveryPlan, record: ClusterRecord, nodes: Sequence[str]
+    ) -> dict[str, tuple[LocalVolume, ...]] | None:
+        """Return the local volumes on these Nodes by instance id; None if the API server cannot be read."""
+        if plan.only_while_lost:
+            # The plan is for a cluster whose etcd has lost its quorum, so each request would only time out.
+            return None
+        try:
+            with cluster_api(self._clients, record) as api:
+                api.request_seconds = REACH_SECONDS
+                api.check_health()
+                by_node = assess_removal(read_workload(api), nodes).volumes if api.list_volumes() else {}
+        except WdripError:
+            return None
         return {instance_of(node): volumes for node, volumes in by_node.items()}
 
     def _add_source_details(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
@@ -167,10 +178,11 @@ class RecoveryOffers(ActivityGroup):
         settings = plan_settings(record, with_software, source, has_key=has_key, packages=packages)
         settings_matter = settings.template or settings.follow_up or settings.applied_to(record) != record
         versions = list_version_differences(record, with_software, plan.backup) if record.change else ()
-        # `plan.earlier` means that the source was deleted, and its name has been reused.
-        has_other_source = not plan.in_place and not plan.earlier
-        source_responds = has_other_source and is_responding(self._clients, source, secrets)
+        source_was_deleted = plan.earlier  # The backup is of an earlier cluster whose name has been reused.
+        source_may_run = not plan.in_place and not source_was_deleted
+        source_responds = source_may_run and is_responding(self._clients, source, secrets)
         if source_responds and plan.point and not plan.shared_resources.may_conflict:
+            # The snapshot shows no conflict with the source's cloud resources, but the deltas may add one.
             plan = self._add_new_shared_resources(plan, source, secrets)
         return plan.model_copy(
             update={
@@ -184,7 +196,10 @@ class RecoveryOffers(ActivityGroup):
     def _add_new_shared_resources(
         self, plan: RecoveryPlan, source: ClusterRecord, secrets: SecretsBundle
     ) -> RecoveryPlan:
-        """Add the load balancers and volumes that the source lists now, because the deltas may have them."""
+        """Return the plan with the load balancers and volumes that the running source cluster has now.
+
+        Those created after the snapshot are not in the backup's entry, but the deltas may restore them.
+        """
         with self._clients.cluster(names.api_server(source.endpoints.address), secrets) as api:
             api.request_seconds = REACH_SECONDS
             shared = sample_shared_resources(api, source.name)

@@ -227,6 +227,7 @@ class ClusterStreams:
         failures = 0
         while True:
             if kind is UNASSIGNED_PODS:
+                # Pods are not watched until unscheduled pods matter for this cluster.
                 await self._needs_pods.wait()
             try:
                 items, version = await stream.read(kind)
@@ -241,9 +242,10 @@ class ClusterStreams:
                 if error.problem is StreamProblem.NOT_SERVED:
                     self.fingerprint.replace(kind, ())
                 failures += 1
-                # Old resource versions expire all the time, but not one that the server has just sent.
-                routine = error.problem is StreamProblem.EXPIRED and failures == 1
-                self._record_outcome(kind, None if routine else error)
+                # It is normal for a resource version to expire. It is a problem only if that repeats, because
+                # the version then came from a new list.
+                is_routine = error.problem is StreamProblem.EXPIRED and failures == 1
+                self._record_outcome(kind, problem=None if is_routine else error)
                 await _back_off(failures, error.retry_after)
 
     async def _watch(self, stream: ClusterStream, kind: Kind, version: str) -> str:

@@ -135,7 +135,8 @@ async def observe_management(
 ) -> Mapping[str, ManagementState]:
     """Return the management state of each cluster, by name. Never raises: listing must work without Temporal.
 
-    `client` comes from `connect_or_explain`. `other_owner` is called for clusters without a workflow.
+    client: the connection to Temporal, or a message that says why there is none.
+    other_owner: names the other installation of wdrip, if any, that manages a cluster without a workflow.
     """
     relevant = [record for record in records if needs_workflow(record.phase)]
     try:

@@ -249,6 +249,7 @@ def name_and_resources(function: _Function) -> _Function:
     )
     @wraps(function)
     def command(*, name: str | None, argument: str | None, resources: tuple[str, ...], **options: Any) -> Any:
+        """Call the command. Its first argument is the cluster, or a resource if -n names another cluster."""
         argument_is_resource = name and argument and name != argument
         if not argument_is_resource:
             return function(name=resolve_name(argument, name), resources=resources, **options)
@@ -257,7 +258,7 @@ def name_and_resources(function: _Function) -> _Function:
         except InvalidInput as error:
             if error.field != "--name":
                 raise
-            # Users of kubectl write `wdrip restore prod -n shop`.
+            # The user may have meant a namespace by -n, as in kubectl: `wdrip restore prod -n shop`.
             raise InvalidInput(
                 error.field, error.problem, f"{error.remedy}; for a namespace, use --namespace"
             ) from error

@@ -89,9 +89,11 @@ class EventPublisher:
             current.append(approval)
         if current or alerts.open:
             due_before = alerts.next_due()
-            # APPROVAL_NEEDED is passed as unknown, because `close_approval` resolves that alert.
-            self._record(alerts.observe(current, (*unknown, EventKind.APPROVAL_NEEDED), workflow.now()))
-            self._changed |= alerts.next_due() != due_before
+            # Only `close_approval` may resolve a request for approval.
+            kinds_left_open = (*unknown, EventKind.APPROVAL_NEEDED)
+            self._record(alerts.observe(current, kinds_left_open, workflow.now()))
+            if alerts.next_due() != due_before:
+                self._changed = True  # Wake the publishing loop, so that it resets its timer.
 
     def observe_pass(self, task: PassTask, result: Pass, decision: Decision) -> None:
         """Record which problems have begun or ended. decision: the result of `QuorumLossHandler.handle`."""
@@ -102,10 +104,11 @@ class EventPublisher:
     def observe_failure(self, message: str, reason: Reason) -> Wait:
         """Record a failed pass as a problem, keep the other problems open, and return a wait."""
         wait = Wait(message=message, reason_code=reason)
-        # Passing every kind as unknown keeps only announced alerts open, so report the others again.
+        # The pass checked nothing, so every kind of problem is unknown. `_observe` then keeps the alerts open
+        # that users were told about. The others stay open only if their problems are passed again.
         unannounced = [alert.problem for alert in self._stream.alerts.open if not alert.announced]
         failure = Problem(kind=EventKind.UNHEALTHY, reason=reason, message=message)
-        self._observe([*unannounced, failure], tuple(EventKind), wait)
+        self._observe([*unannounced, failure], unknown=tuple(EventKind), decision=wait)
         return wait
 
     def _find_approval(self, decision: Decision, problems: Sequence[Problem]) -> Problem | None:
@@ -152,13 +155,17 @@ class EventPublisher:
             self._due, self._changed = workflow.now(), True
 
     async def _run(self) -> None:
-        """Publish queued events whenever they are due, until `finish` ends the loop."""
+        """Publish queued events whenever they are due, until `finish` ends the loop.
+
+        `_due` is the time of the next attempt, or None if nothing is queued. `_end` is the deadline for the
+        last attempt, or None until `finish` is called.
+        """
         alerts = self._stream.alerts
         while True:
             self._close_approval_if_over()
             if self._state.delete is not None:
-                alerts.open.clear()
-            if self._end is None:  # `finish` has not been called.
+                alerts.open.clear()  # The problems of a cluster that is being deleted no longer matter.
+            if self._end is None:
                 self._record(alerts.announce_due(workflow.now()))
             self._changed = False
             if self._due is not None and self._due <= workflow.now():
@@ -181,7 +188,7 @@ class EventPublisher:
     async def _publish(self) -> None:
         """Store and send the queued events, and set the time of the next attempt."""
         record, stream = self._state.record, self._stream
-        # An event that is recorded during the await sets this again.
+        # Clear the time of the next attempt now, because an event recorded during this one sets it again.
         self._due = None
         if record is None or not (stream.unstored or stream.unsent or self._erase):
             return
@@ -200,7 +207,8 @@ class EventPublisher:
         self._failures = 0 if result.stored else self._failures + 1
         self._due = self._next_due(result)
         is_out_of_time = self._end is not None and workflow.now() > self._end
-        # `task.last` is False if `finish` was called during this attempt, which then needs one more.
+        # Stop retrying after the deadline that `finish` has set, but only if this attempt began after the
+        # call of `finish` (`task.last`).
         if is_out_of_time and task.last:
             self._due = None
 

@@ -54,7 +54,7 @@ class DiffBackup:
             await run_check(ObjectSearches.check_diff, request, f"Check {request.cluster}", CHECK_DEADLINE)
             find_request = FindRequest.of(request)
             backup = await self._run.find_backup(find_request, namespace_only=True)
-            self._run.show(f"{backup.origin} to be compared with the cluster")
+            self._run.show(waiting_for=f"{backup.origin} to be compared with the cluster")
             task, summary = (
                 CompareTask(request=find_request, found=backup),
                 "Compare the backup with the cluster",

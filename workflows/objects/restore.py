@@ -111,9 +111,12 @@ class RestoreObjects:
         self._validate(decision, approved=False)
 
     def _decide(self, *, approved: bool) -> ObjectsState:
+        """Record that the plan is approved or withdrawn. Only the first decision counts."""
         if self._approved is None:
             self._approved = approved
-            self._run.show("the restore to " + ("begin" if approved else "end"), needs_approval=False)
+            self._run.show(
+                waiting_for="the restore to " + ("begin" if approved else "end"), needs_approval=False
+            )
         return self._run.state
 
     def _validate(self, decision: RestoreDecision, *, approved: bool) -> None:
@@ -129,7 +132,7 @@ class RestoreObjects:
 
     async def _plan(self, task: PlanTask) -> StoredPlan:
         """Plan the restore. If the request turns out to be invalid, close the sandbox before failing."""
-        self._run.show("the plan")
+        self._run.show(waiting_for="the plan")
         try:
             return await run_activity(
                 RestorePlans.plan_restore, task, "Plan the restore", READ_DEADLINE, Queue.BACKUPS
@@ -142,7 +145,7 @@ class RestoreObjects:
     async def _restore(self, stored: StoredPlan) -> RestoreResult:
         """Wait for approval if the plan needs it, apply the plan, and record the outcome in the history."""
         request, plan = self._request, stored.plan
-        self._run.show("the plan", plan=plan)
+        self._run.show(waiting_for="the plan", plan=plan)
         if request.dry_run:
             return RestoreResult(plan=plan)
         if not plan.changes:
@@ -162,18 +165,24 @@ class RestoreObjects:
             raise
         if result.applied:
             counts = describe_counts(result.applied.counts)
-            failure = ""
-            if result.applied.counts[Outcome.REFUSED]:
-                failure = f"{counts}: {result.applied.refusals[0]}"
-            elif request.wait_seconds and not result.is_ready:
-                failure = f"{counts}, but {result.describe_workloads()}"
-            await self._record(plan, started, failure, counts)
+            await self._record(plan, started, self._describe_incomplete(result, result.applied), counts)
         return result
+
+    def _describe_incomplete(self, result: RestoreResult, applied: AppliedPlan) -> str:
+        """Return why the history lists a finished restore as failed; empty if it succeeded."""
+        counts = describe_counts(applied.counts)
+        if applied.counts[Outcome.REFUSED]:
+            return f"{counts}: {applied.refusals[0]}"
+        if self._request.wait_seconds and not result.is_ready:
+            return f"{counts}, but {result.describe_workloads()}"
+        return ""
 
     async def _await_approval(self) -> bool:
         if self._approved is None:
             deadline = workflow.now() + APPROVAL_DEADLINE
-            self._run.show(f"the plan to be approved, until {deadline:%H:%M} UTC", needs_approval=True)
+            self._run.show(
+                waiting_for=f"the plan to be approved, until {deadline:%H:%M} UTC", needs_approval=True
+            )
             with suppress(TimeoutError):
                 await workflow.wait_condition(lambda: self._approved is not None, timeout=APPROVAL_DEADLINE)
             # After a timeout, withdraw the plan. This has no effect if the user has decided.
@@ -183,7 +192,7 @@ class RestoreObjects:
     async def _apply(self, stored: StoredPlan) -> RestoreResult:
         """Restore the objects and check the workloads. Back up first if any object will be overwritten."""
         backup_date = (await self._back_up()).date if stored.plan.counts[Action.OVERWRITE] else ""
-        self._run.show("the objects to be restored")
+        self._run.show(waiting_for="the objects to be restored")
         task = ApplyTask(request=self._request, steps=stored.steps, backup_before=backup_date)
         applied = await run_activity(Restores.restore_objects, task, "Restore the objects", _APPLY_DEADLINE)
         workloads = await self._check_workloads(stored, applied)
@@ -197,7 +206,7 @@ class RestoreObjects:
             return None
         # Do not wait if an object was rejected: report it at once, as workloads may never become Ready.
         wait_seconds = 0 if applied.counts[Outcome.REFUSED] else self._request.wait_seconds
-        self._run.show("the workloads to be " + ("Ready" if wait_seconds else "checked"))
+        self._run.show(waiting_for="the workloads to be " + ("Ready" if wait_seconds else "checked"))
         # Even without a wait, give controllers a moment to start pods, or to report why they cannot.
         seconds = wait_seconds or (GRACE_SECONDS if applied.counts[Outcome.RESTORED] else 0)
         task = ReadinessTask(
@@ -213,7 +222,7 @@ class RestoreObjects:
     async def _back_up(self) -> BackupEntry:
         """Take a new backup. A running backup may lack the latest changes, so wait for it to end first."""
         name = self._request.cluster
-        self._run.show(f"a backup of {name}, before objects are overwritten")
+        self._run.show(waiting_for=f"a backup of {name}, before objects are overwritten")
         for seconds in _BACKUP_WAITS:
             try:
                 handle = await workflow.start_child_workflow(

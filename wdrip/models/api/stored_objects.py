@@ -133,13 +133,13 @@ class StoredObjects(_Frozen):
         )
 
     def updated_with(self, new: "StoredObjects", ended: Collection[str] = ()) -> "StoredObjects":
-        """Merge the observation `new` into this stored copy. Call it only while all CRDs are established.
+        """Return the copy to store after observing `new`. Call it only while all CRDs are established.
 
-        If a pool is missing and the CRDs' UIDs have changed, it was deleted with its CRD, and the copy is
-        returned unchanged. Any other missing pool was deleted by a user.
+        Normally `new` replaces this copy. But if the CRDs have new UIDs and a pool is missing, the pool was
+        lost with its CRD and not deleted by a user. This copy is then kept, so that the pool can be restored.
 
-        ended: names of NodePools that are terminating because their CRD was deleted. Those that a user had
-        deleted before that remain deleted.
+        ended: names of NodePools that are terminating because their CRD was deleted. If a user had already
+        deleted such a pool, it stays in `deleted`.
         """
         accounted_for = {*new.deleted, *new.left_out, *(pool.name for pool in new.node_pools)}
         missing = {pool.name for pool in self.node_pools} - accounted_for

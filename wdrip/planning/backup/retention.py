@@ -33,7 +33,7 @@ def plan_retention(
     in_flight: Collection[str] = (),
     unread: Collection[str] = (),
 ) -> RetentionPlan:
-    """Plan one round of retention.
+    """Plan which backups and objects one round of retention deletes. A backup is identified by its date.
 
     keys: every object in the cluster's backup folder, listed *after* the index was read, so that a backup
         taken in between is not treated as garbage.
@@ -44,11 +44,6 @@ def plan_retention(
     Only this cluster's indexed backups and the objects of dates without an entry are deleted. Everything else
     is preserved: an entry missing from the index could not be read, an entry with another uid belongs to an
     earlier cluster with the same name, and an object without a date belongs to another version of wdrip.
-
-    Retained are the newest `policy.keep` backups that are not bad, the last of each hour, day and week of the
-    tiers, the newest good one, and the newest that passed a drill. Up to `policy.keep` bad ones stay for
-    inspection until a good one is newer. If the policy has settings of a newer version, which may retain
-    backups for longer, the last of each day is retained too.
     """
     readable = [entry for entry in index.entries if entry.date not in unread]
     lost = tuple(entry for entry in readable if entry.path not in keys and not entry.is_copied)
@@ -57,22 +52,42 @@ def plan_retention(
     removed = tuple(entry for entry in own_backups if entry.date not in retained)
     dropped = {entry.date for entry in (*lost, *removed)}
     remaining = index.without(dropped)
-    # An object is garbage unless its date is indexed, is in flight, or has an entry that was not dropped.
-    dates = {date for date in (names.backup_date(cluster, key) for key in keys) if date}
-    with_entry = {date for date in dates if names.backup_entry_key(cluster, date) in keys}
-    preserved = {entry.date for entry in remaining.entries} | set(in_flight) | (with_entry - dropped)
-    to_delete = sorted(key for key in keys if names.backup_date(cluster, key) in dates - preserved)
-    return RetentionPlan(remaining, removed, lost, tuple(to_delete))
+    in_use = {entry.date for entry in remaining.entries} | set(in_flight)
+    return RetentionPlan(remaining, removed, lost, _list_keys_to_delete(cluster, keys, in_use, dropped))
+
+
+def _list_keys_to_delete(
+    cluster: str, keys: Collection[str], in_use: Collection[str], dropped: Collection[str]
+) -> tuple[str, ...]:
+    """Return the sorted keys of the objects whose backup is dropped, or has no entry in the bucket.
+
+    in_use: the dates of the backups whose objects must stay in any case.
+    dropped: the dates of the backups that this round removes from the index.
+    """
+    to_delete = []
+    for key in sorted(keys):
+        date = names.backup_date(cluster, key)
+        if not date or date in in_use:
+            continue
+        if date in dropped or names.backup_entry_key(cluster, date) not in keys:
+            to_delete.append(key)
+    return tuple(to_delete)
 
 
 def _select_retained(entries: list[BackupEntry], policy: BackupPolicy) -> set[str]:
-    """Return the dates to keep: by count and tier, the newest good and verified, and recent bad ones."""
+    """Return the dates of the backups to keep. entries: newest first.
+
+    Retained are the newest `policy.keep` backups that are not bad, the last of each hour, day and week of the
+    tiers, the newest good one, and the newest that passed a drill. Up to `policy.keep` bad ones stay for
+    inspection until a good one is newer.
+    """
     usable = [entry for entry in entries if entry.quality is not Quality.BAD]
     retained = [*usable[: policy.keep]]
     retained += _last_per_period(usable, policy.tiers.hourly, lambda taken: f"{taken:%Y%m%d%H}")
     retained += _last_per_period(usable, policy.tiers.daily, lambda taken: f"{taken:%Y%m%d}")
     retained += _last_per_period(usable, policy.tiers.weekly, _format_week)
     if not policy.is_understood:
+        # The policy has settings of a newer wdrip, which may retain more. Keep the last backup of every day.
         retained += _last_per_period(usable, len(usable), lambda taken: f"{taken:%Y%m%d}")
     retained += [entry for entry in usable if entry.good][:1]
     retained += [entry for entry in usable if entry.quality is Quality.VERIFIED][:1]

@@ -104,7 +104,10 @@ class Timeline:
 
     @cached_property
     def chains(self) -> list[Chain]:
-        """The chains of all histories, oldest first."""
+        """The sequences of deltas that have no gap and a snapshot to be replayed on, oldest first.
+
+        Such a snapshot is called a base. The deltas before a chain's first base are left out.
+        """
         chains = []
         for spans in group_consecutive(self.spans):
             # A snapshot of the revision just before the first delta can be a base too.
@@ -161,7 +164,11 @@ def find_doubt(snapshots: Iterable[BackupEntry], history: str) -> BackupEntry | 
 
 
 def with_doubt(point: PointInTime, snapshots: Sequence[BackupEntry]) -> PointInTime:
-    """Add a warning to the point if a snapshot marks its deltas as suspect. snapshots: newest first."""
+    """Return the recovery point, with a warning if the deltas that lead to it may be wrong.
+
+    A drill checks the deltas between two snapshots, and stores the result in the later one's `delta_proof`.
+    `delta_doubt` says why the deltas may be wrong. snapshots: newest first.
+    """
     # A successful drill clears the warning only if it replayed from this point's snapshot or an older one.
     relevant = (
         entry
@@ -191,7 +198,8 @@ def place_deltas(
 ) -> list[Span]:
     """Convert deltas that no manifest lists yet into spans between `previous` and `following`.
 
-    The deltas are of one history. Each is trimmed to the revisions that no other span covers.
+    A span is a range of etcd revisions, with the period in which they were written. Deltas may overlap, so
+    each is trimmed to the revisions that no other span covers. All deltas must be of one history.
     """
     spans = []
     for delta in _order_deltas(deltas, previous.last_revision if previous else 0):
@@ -200,10 +208,13 @@ def place_deltas(
         if first > last:
             continue
         clock_ok = _is_clock_right(delta, previous, snapshots)
+        # If the recording master's clock was wrong, use the bucket's time of the upload.
         end = delta.ended_at if clock_ok else delta.uploaded_at
-        end = min(end, following.end) if following else end
-        # The first delta after a correction of the clock began while it was still wrong.
-        start = min(delta.started_at, end) if clock_ok and (previous is None or previous.timed) else end
+        if following:
+            end = min(end, following.end)
+        # A delta began with a wrong clock if the previous one ended with it. Its span then has no duration.
+        is_start_reliable = clock_ok and (previous is None or previous.timed)
+        start = min(delta.started_at, end) if is_start_reliable else end
         previous = Span(delta.key, delta.history, first, last, start, end, delta.size, clock_ok)
         spans.append(previous)
     return spans
@@ -252,13 +263,13 @@ def resolve_newest(timeline: Timeline, base: BackupEntry) -> PointInTime | None:
     chain = replace(timeline, snapshots=(base,)).find_chain(base.history, base.revision)
     revision, time = (chain.last_revision, chain.end) if chain else (base.revision, base.taken_at)
     warning = ""
-    # Spans after `revision` lie beyond a gap, so their changes are lost. Ignore a damaged span that ends
-    # before `time` and does not directly follow `revision`: it may be forged, with an invented revision.
-    lost = [
-        span
-        for span in timeline.list_after(base.history, revision)
-        if span.end >= time or span.first_revision == revision + 1 or span not in timeline.damaged
-    ]
+
+    def may_be_forged(span: Span) -> bool:
+        """True if a damaged span claims to lie beyond a gap, but ends before the recovered state's time."""
+        return span.end < time and span.first_revision != revision + 1 and span in timeline.damaged
+
+    # The spans after `revision` cannot be replayed, so their changes are lost.
+    lost = [span for span in timeline.list_after(base.history, revision) if not may_be_forged(span)]
     if lost:
         period = f"{format_time(time)} to {format_time(max(time, *(span.end for span in lost)))}"
         warning = f"the changes from {period} are lost: {timeline.describe_gap(base.history, revision)}"
@@ -270,13 +281,17 @@ def locate_revision(timeline: Timeline, history: str, revision: int) -> Chain:
     chain = timeline.find_chain(history, revision)
     if chain is not None:
         return chain
-    # For the error, find the last recoverable revision before the requested one.
-    ends = [(chain.history, chain.last_revision, chain.end) for chain in timeline.chains]
-    ends += [(entry.history, entry.revision, entry.uploaded_at) for entry in timeline.snapshots]
-    earlier = [(last, time) for other, last, time in ends if other == history and last < revision]
+    raise _unrecoverable_error(timeline, history, revision)
+
+
+def _unrecoverable_error(timeline: Timeline, history: str, revision: int) -> InvalidInput:
+    """Return the error for a revision in no chain. It describes the gap after the last recoverable one."""
+    ends = [(chain.last_revision, chain.end) for chain in timeline.chains if chain.history == history]
+    ends += [(entry.revision, entry.uploaded_at) for entry in timeline.snapshots if entry.history == history]
+    earlier = [(end_revision, time) for end_revision, time in ends if end_revision < revision]
     last_revision, end = max(earlier, default=(0, datetime.min.replace(tzinfo=UTC)))
     cause = timeline.describe_gap(history, last_revision) if earlier else "no earlier snapshot is retained"
-    raise InvalidInput("--at", f"revision {revision} cannot be recovered: {cause}", _suggest(timeline, end))
+    return InvalidInput("--at", f"revision {revision} cannot be recovered: {cause}", _suggest(timeline, end))
 
 
 def locate_time(timeline: Timeline, at: datetime, now: datetime) -> Chain:

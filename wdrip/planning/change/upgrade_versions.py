@@ -140,15 +140,22 @@ def _choose_targets(running: Versions, wanted: str, packages: Sequence[PackageEn
         for version in needed
     }
     if missing := [version for version, package in by_version.items() if package is None]:
-        problem = f"the bucket has no package of Kubernetes {' and '.join(missing)}"
-        if missing != [wanted]:
-            problem += f", and the upgrade to {wanted} cannot skip a minor version"
-        elif others := [p.versions.kubernetes for p in packages if _provides(p, f"{major}.{target_minor}")]:
-            problem += f", only of {', '.join(others)}"
-        release_by_minor = dict(zip(BUILT_MINORS, KNOWN_RELEASES, strict=True))
-        releases = (release_by_minor.get(version, version) for version in missing)
-        raise InvalidInput(_FIELD, problem, f"run {' and '.join(map(_build_command, releases))}")
+        raise _missing_packages_error(missing, wanted, f"{major}.{target_minor}", packages)
     return list(filter(None, by_version.values()))
+
+
+def _missing_packages_error(
+    missing: list[str], target: str, target_minor: str, packages: Sequence[PackageEntry]
+) -> InvalidInput:
+    """Return the error for the Kubernetes versions on the way to `target` that have no package."""
+    problem = f"the bucket has no package of Kubernetes {' and '.join(missing)}"
+    if missing != [target]:
+        problem += f", and the upgrade to {target} cannot skip a minor version"
+    elif other_patches := [package for package in packages if _provides(package, target_minor)]:
+        problem += f", only of {', '.join(package.versions.kubernetes for package in other_patches)}"
+    release_by_minor = dict(zip(BUILT_MINORS, KNOWN_RELEASES, strict=True))
+    releases = (release_by_minor.get(version, version) for version in missing)
+    return InvalidInput(_FIELD, problem, f"run {' and '.join(map(_build_command, releases))}")
 
 
 def _provides(package: PackageEntry, version: str) -> bool:

@@ -1,6 +1,6 @@
 """Circuit breakers: when many machines show a symptom at once, the cause is probably not in the machines."""
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
@@ -74,56 +74,77 @@ class GoneMachine(NamedTuple):
 def find_gone(observation: ClusterObservation, memory: Memory) -> dict[str, GoneMachine]:
     """Return the machines that disappeared within CONFIRM_GONE_AFTER without wdrip deleting them.
 
-    Spot instances never count: wdrip may have been down during ECS's five-minute notice of a reclaim.
+    Such a machine is known from the memory, or else from the Node or the etcd member that it left behind.
     """
-    spot_pools = {pool.name for pool in observation.node_pools or () if pool.spec.infra.spot is not None}
     gone: dict[str, GoneMachine] = {}
     for instance, known in memory.machines.items():
         since = symptoms.since(memory, symptoms.GONE, instance)
         if since is not None:
             gone[instance] = GoneMachine(known.node_pool, since, known.zone_id)
+    for instance, machine in _find_gone_by_node(observation, memory):
+        gone.setdefault(instance, machine)
+    for instance, machine in _find_gone_by_member(observation, memory):
+        gone.setdefault(instance, machine)
+    recent = observation.at - CONFIRM_GONE_AFTER
+    return {instance: machine for instance, machine in gone.items() if machine.since > recent}
+
+
+def _find_gone_by_node(observation: ClusterObservation, memory: Memory) -> Iterator[tuple[str, GoneMachine]]:
+    """Yield the machines that left a Node behind and that wdrip did not delete, with their instance ids.
+
+    Spot instances never count. ECS may have reclaimed them while wdrip was down and missed the notice.
+    """
+    spot_pools = {pool.name for pool in observation.node_pools or () if pool.spec.infra.spot is not None}
     for node in nodes_without_machine(observation):
-        # If the machine disappeared before the memory was created, only its Node shows that it existed.
         instance = instance_of(node.name)
         remembered = memory.machines.get(instance)
         is_spot = remembered.spot if remembered else node.node_pool in spot_pools
         if is_spot:
             continue
         since = symptoms.since(memory, symptoms.NODE_WITHOUT_MACHINE, node.name)
-        if since is not None and instance not in gone and not symptoms.was_removed_by_wdrip(memory, instance):
-            gone[instance] = GoneMachine(node.node_pool, since)
+        if since is not None and not symptoms.was_removed_by_wdrip(memory, instance):
+            yield instance, GoneMachine(node.node_pool, since)
+
+
+def _find_gone_by_member(
+    observation: ClusterObservation, memory: Memory
+) -> Iterator[tuple[str, GoneMachine]]:
+    """Yield the masters that left a voting etcd member behind and that wdrip did not delete, with ids."""
     for member in members_without_machine(observation):
         instance = instance_of(member.name) or member.id
         since = symptoms.since(memory, symptoms.MEMBER_WITHOUT_MACHINE, member.id)
         if since is not None and not member.learner and not symptoms.was_removed_by_wdrip(memory, instance):
-            gone.setdefault(instance, GoneMachine("", since))
-    recent = observation.at - CONFIRM_GONE_AFTER
-    return {instance: machine for instance, machine in gone.items() if machine.since > recent}
+            yield instance, GoneMachine(pool="", since=since)
 
 
 def disrupted_zones(
     observation: ClusterObservation, memory: Memory, gone: Mapping[str, GoneMachine]
 ) -> dict[str, str]:
-    """Return a message for each zone that is probably disrupted. gone: see `find_gone`."""
-    zones = {
+    """Return a message for each zone that is probably disrupted.
+
+    A zone is disrupted if most of its workers have failed, while those in the other zones mostly work.
+    gone: the machines that have recently disappeared, by instance id.
+    """
+    zone_of = {
         machine.instance_id: machine.zone_id
         for machine in observation.machines
         if machine.node_pool and machine.instance_id not in memory.held and not machine.is_reclaimed
     }
-    zones |= {instance: machine.zone for instance, machine in gone.items() if machine.pool}
+    zone_of |= {instance: machine.zone for instance, machine in gone.items() if machine.pool}
 
     def count_lost(instance_ids: Sequence[str]) -> int:
+        """Count those of the machines that are not Ready, are stopped or have disappeared."""
         kinds = (symptoms.UNREADY, symptoms.STOPPED)
         affected = find_affected(memory, instance_ids, kinds, observation.at)
         return len({*affected, *(gone.keys() & set(instance_ids))})
 
     disrupted = {}
-    for zone in sorted(set(zones.values()) - {""}):
-        inside = [instance for instance in zones if zones[instance] == zone]
+    for zone in sorted(set(zone_of.values()) - {""}):
+        inside = [instance for instance in zone_of if zone_of[instance] == zone]
         affected = count_lost(inside)
         if not is_tripped(affected, len(inside), ZONE_TRIP_THRESHOLD):
             continue
-        others = [instance for instance in zones if zones[instance] != zone]
+        others = [instance for instance in zone_of if zone_of[instance] != zone]
         if others and not is_tripped(count_lost(others), len(others)):
             disrupted[zone] = (
                 f"{affected} of {len(inside)} workers of zone {zone} failed or disappeared at once, and most "
@@ -137,38 +158,52 @@ def circuit_breaker_for_gone(
 ) -> Wait | None:
     """Return a wait if too many machines of the pool, of a zone, or of all pools have just disappeared.
 
-    The wait delays removing their etcd members, deleting their Nodes and launching replacements. disrupted:
-    see `disrupted_zones`. pool: empty for the masters.
+    The wait delays removing their etcd members, deleting their Nodes and launching replacements.
+    disrupted: a message for each zone in which most workers have failed.
+    pool: empty for the masters.
     """
     gone_in_pool = [machine for machine in gone.values() if machine.pool == pool]
     if not gone_in_pool:
         return None
+    if not pool:
+        return _wait_if_many_gone(
+            gone, observation, "the masters", "members and Nodes", lambda name: not name
+        )
     for machine in gone_in_pool:
-        if pool and machine.zone in disrupted:
+        if machine.zone in disrupted:
             return _tripped_wait(disrupted[machine.zone], "Nodes", machine.since)
-    # Each scope has a name for the message, and a test of whether a pool belongs to it.
-    scopes: list[tuple[str, Callable[[str], bool]]] = [
-        (f"pool {pool}" if pool else "the masters", lambda group: group == pool)
+    if wait := _wait_if_many_gone(gone, observation, f"pool {pool}", "Nodes", lambda name: name == pool):
+        return wait
+    return _wait_if_many_gone(gone, observation, "all pools", "Nodes", lambda name: name != "")
+
+
+def _wait_if_many_gone(
+    gone: Mapping[str, GoneMachine],
+    observation: ClusterObservation,
+    group: str,
+    kept_objects: str,
+    includes_pool: Callable[[str], bool],
+) -> Wait | None:
+    """Return a wait if too many machines of a group have disappeared. Call it only if at least one has.
+
+    group, kept_objects: how the message names the group, and the objects that are not deleted yet.
+    includes_pool: tells from the name of a machine's pool whether the machine belongs to the group.
+    """
+    loss_times = [machine.since for machine in gone.values() if includes_pool(machine.pool)]
+    first_loss = min(loss_times)
+    # Do not count replacements: they would lower the share of missing machines.
+    existing = [
+        machine
+        for machine in observation.machines
+        if includes_pool(machine.node_pool) and machine.created < first_loss
     ]
-    if pool:
-        scopes.append(("all pools", lambda group: group != ""))
-    for scope, in_scope in scopes:
-        loss_times = [machine.since for machine in gone.values() if in_scope(machine.pool)]
-        first_loss = min(loss_times)
-        # Do not count replacements: they would lower the share of missing machines.
-        existing = [
-            machine
-            for machine in observation.machines
-            if in_scope(machine.node_pool) and machine.created < first_loss
-        ]
-        size = len(existing) + len(loss_times)
-        if is_tripped(len(loss_times), size):
-            why = (
-                f"{len(loss_times)} of {size} machines of {scope} disappeared at once, more than "
-                f"{TRIP_THRESHOLD:.0%}"
-            )
-            return _tripped_wait(why, "Nodes" if pool else "members and Nodes", first_loss)
-    return None
+    size = len(existing) + len(loss_times)
+    if not is_tripped(len(loss_times), size):
+        return None
+    why = (
+        f"{len(loss_times)} of {size} machines of {group} disappeared at once, more than {TRIP_THRESHOLD:.0%}"
+    )
+    return _tripped_wait(why, kept_objects, first_loss)
 
 
 def _tripped_wait(why: str, what: str, since: datetime) -> Wait:
@@ -208,5 +243,6 @@ def throttled_until(
     allowed = max(REPLACEMENTS_PER_HOUR, size // 10)
     if len(replaced_at) < allowed:
         return None
-    # When this replacement is an hour old, the count falls below the limit.
-    return sorted(replaced_at.values())[-allowed] + RECENT
+    latest = sorted(replaced_at.values())[-allowed:]
+    # The count falls below the limit when the oldest of these replacements is no longer recent.
+    return latest[0] + RECENT

@@ -31,7 +31,10 @@ _MAX_TAGGED_VOLUMES = 14
 
 
 def plan_held(plane: ControlPlane) -> Iterator[Act | Wait]:
-    """Yield a notice for each master whose removal is on hold, and plan the release of former masters."""
+    """Yield a notice for each master whose removal is on hold, and plan the release of former masters.
+
+    A machine is on hold if wdrip must not delete it, because it has local volumes or a subscription.
+    """
     if not plane.nodes_readable:
         return
     ids = [master.id for master in plane.remaining_masters]
@@ -73,6 +76,7 @@ def with_tagged_volumes(data: NodeData, hold: str, volumes: Iterable[VolumeState
 
     A `hostPath` volume can be located only through its pod, and deleting the pod must not end the hold.
     """
+    # `hold` is the value of the tag: the digests of the volumes' names, separated by dots.
     missing = set(hold.split(".")) - {_digest(volume.name) for volume in data.volumes}
     tagged = (LocalVolume(name=pv.name, claim=pv.claim) for pv in volumes if _digest(pv.name) in missing)
     return data.model_copy(update={"volumes": (*data.volumes, *tagged)})
@@ -93,7 +97,8 @@ def _plan_release(plane: ControlPlane, machine: RetiredMachine) -> Act | Wait:
         cause = "it has no subscription any more"
     else:
         cause = "it has no local volumes"
-    # A missing Node counts as consent unless wdrip deleted it, as it does if ECS omits a machine for a while.
+    # A user who deletes the Node consents to the loss of its data. But wdrip also deletes a Node, if ECS does
+    # not list its machine for a while, and that is no consent.
     user_consented = not machine.has_node and plane.memory.last(instance_id, StepKind.DELETE_NODE) is None
     return Act(
         step=StepKind.DELETE_MACHINE,

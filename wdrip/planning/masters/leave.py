@@ -55,7 +55,9 @@ def leave_etcd(plane: ControlPlane, leaving: Master, why: str, group: str = "") 
     if (target := _plan_drain(plane, leaving)) is not None:
         return Act(step=StepKind.DRAIN, target=target, reason=why, group=group)
     return (
-        backup_first(plane, "", f"removing {leaving.id} from etcd", dead=is_dead(plane, leaving))
+        backup_first(
+            plane, subject="", change=f"removing {leaving.id} from etcd", dead=is_dead(plane, leaving)
+        )
         or move_leader(plane, leaving, why)
         or _remove_member(plane, leaving, why, group)
     )
@@ -96,8 +98,10 @@ def _plan_drain(plane: ControlPlane, leaving: Master) -> Target | None:
     is_planned = plane.is_replacement_planned(leaving)
     is_surplus = is_healthy and leaving.id not in plane.to_replace and not plane.is_scaling_down
     failures = len(list_failed_drains(plane.memory, leaving.id))
+    # If the Node was uncordoned after its drain, pods may have been scheduled on it again.
     may_have_new_pods = (is_healthy or is_planned) and not plane.is_left_cordoned(leaving.id)
-    must_retry = (is_planned and failures > 0) or (is_surplus and failures == 1)
+    needs_ordinary_drain = is_surplus and failures == 1
+    must_retry = (is_planned and failures > 0) or needs_ordinary_drain
     if plane.was_drained(leaving.id) and not may_have_new_pods and not must_retry:
         return None
     changes = {

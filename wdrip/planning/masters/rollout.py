@@ -53,7 +53,8 @@ def _find_spare_pods(workload: Workload, node: str, replacements: tuple[str, ...
     """Return the old master's pods that fit nowhere else, but whose workload has already replaced them.
 
     A workload with one pod on each master may have more replicas than there are masters. A replica that was
-    pending has then already started on the new master. Such a pod is older than its Node.
+    pending has then already started on the new master, and takes the place of the old master's pod. It is
+    recognized by having been created before the new master's Node.
     """
     joined_at = {new.name: new.created for new in workload.nodes if new.name in replacements and new.created}
     on_new_master = (pod for pod in workload.pods if is_serving(pod, joined_at))

@@ -124,7 +124,8 @@ def plan_drain(
     only_ignored_left = not allowed and not any(
         _covers(budget, pod) for pod in running for budget in enforced
     )
-    # Delete the pods of ignored budgets last: they often serve the volumes of the other pods.
+    # A pod whose budget the policy ignores is deleted, because its eviction would be rejected. That happens
+    # after all other pods have left, because such pods often serve the others' volumes.
     delete = tuple(running[:MAX_EVICTIONS]) if only_ignored_left and not awaits_termination else ()
     denied = [rejected[pod.full_name] for pod in (*allowed, *delete) if pod.full_name in rejected]
     blockers = _describe_blockers(terminating, blocked, denied)
@@ -150,9 +151,11 @@ def drain_start_time(node: NodeState | None, policy: DrainPolicy, scheduled: dat
     """
     if node is None or node.cordoned is None:
         return scheduled
-    # Count from the cordon, or from later if the resumed drain would get less than MIN_RESUMED_DURATION.
-    earliest = scheduled + MIN_RESUMED_DURATION - timedelta(seconds=policy.timeout_seconds)
-    return min(scheduled, max(node.cordoned, earliest))
+    # A resumed drain counts from the cordon, but must have at least MIN_RESUMED_DURATION left.
+    earliest_deadline = scheduled + MIN_RESUMED_DURATION
+    start = max(node.cordoned, earliest_deadline - timedelta(seconds=policy.timeout_seconds))
+    # It never gets more time than a new drain would.
+    return min(scheduled, start)
 
 
 def count_attached_volumes(node: NodeState | None, pods: Iterable[PodState]) -> int:

@@ -37,7 +37,10 @@ def list_unhandled(memory: Memory) -> dict[str, str]:
 
 
 def plan_during_reclaims(context: PoolContext) -> Decision | None:
-    """Return what the pool does while its reclaimed machines are being replaced; None if there are none."""
+    """Plan the pool while ECS reclaims some of its spot instances; None if it reclaims none.
+
+    Those machines are replaced separately. The pool waits for that, and grows only if it lacks others too.
+    """
     plane, pool, machines = context.plane, context.pool, context.machines
     ids = [instance for instance, name in list_unhandled(plane.memory).items() if name == pool.name]
     if not ids:
@@ -49,12 +52,20 @@ def plan_during_reclaims(context: PoolContext) -> Decision | None:
     reduced_size = pool.desired - len(ids)
     if pool.deleting or machines.failed or machines.refused or len(machines.active) >= reduced_size:
         return wait
-    # The joining machines may be the replacements, whose joins are still running. Listed as unhealthy, they
-    # count towards the size, but `plan_growth` does not resume their joins.
-    without_joins = replace(machines, joining=(), unhealthy=(*machines.unhealthy, *machines.joining))
-    breaker = plane.wait_to_confirm_gone(pool.name) or plane.circuit_breaker_for_gone(pool.name)
-    growth = breaker or grow.plan_growth(replace(context, machines=without_joins).with_size(reduced_size))
+    circuit_breaker = plane.wait_to_confirm_gone(pool.name) or plane.circuit_breaker_for_gone(pool.name)
+    growth = circuit_breaker or grow.plan_growth(_hide_joins(context).with_size(reduced_size))
     return first_of((growth, wait))
+
+
+def _hide_joins(context: PoolContext) -> PoolContext:
+    """Return the context with the joining machines listed as unhealthy, so that no join is resumed.
+
+    They may be replacements of reclaimed machines, whose joins are still running. Unhealthy machines still
+    count towards the pool's size.
+    """
+    machines = context.machines
+    unhealthy = (*machines.unhealthy, *machines.joining)
+    return replace(context, machines=replace(machines, joining=(), unhealthy=unhealthy))
 
 
 def wait_for_release(context: PoolContext) -> Wait | None:

@@ -168,12 +168,13 @@ def find_workflows_to_rescue(versions: Iterable[VersionUse], current: str) -> li
 
 
 def is_settled(deployment: Deployment, versions: Iterable[VersionUse]) -> bool:
-    """True if all clusters are on the current or the ramping version, whichever still gets a share."""
-    target_builds = {deployment.current}
-    if deployment.ramping and deployment.percentage:
-        target_builds = (
-            {deployment.ramping} if deployment.percentage >= 100 else {*target_builds, deployment.ramping}
-        )
+    """True if every cluster is on a worker version to which the deployment still routes workflows."""
+    if not deployment.ramping or not deployment.percentage:
+        target_builds = {deployment.current}
+    elif deployment.percentage >= 100:
+        target_builds = {deployment.ramping}
+    else:
+        target_builds = {deployment.current, deployment.ramping}
     return all(use.version.build_id in target_builds for use in versions if use.clusters)
 
 

@@ -55,12 +55,13 @@ def plan_evictions(
     ready_nodes = list_ready_nodes(workload)
     replicas = count_replicas(workload.pods)
     with_volumes = cost.pods_with_volumes
+    # The drain must bring the protected pods back to Ready elsewhere. Unprotected pods may stay down.
     unprotected = _find_unprotected(cost, replicas, loss_accepted=loss_accepted, replicated=replicated)
-    stranded = list(cost.stranded)
+    stranded = list(cost.stranded)  # The pods that fit on no other Node.
     if loss_accepted:
         stranded = [entry for entry in stranded if entry.pod.full_name not in unprotected]
     if stranded:
-        return EvictionPlan(stranded[0].describe())
+        return EvictionPlan(blocker=stranded[0].describe())
     protected = [
         pod
         for pod in cost.evicted
@@ -73,29 +74,51 @@ def plan_evictions(
     required_ready = {pod.workload: ready_now[pod.workload] for pod in protected}
     losing_data = [pod for pod in protected if pod.full_name in with_volumes]
     if why := _why_volume_is_needed(losing_data, ready_now, replicas):
-        return EvictionPlan(why)
+        return EvictionPlan(blocker=why)
     # Simulate again for the time in which the drained Nodes still exist, and `coming` does not yet.
     while_cordoned = assess_removal(workload, nodes, _as_drained(workload, nodes))
     waits_for_room = [
         entry.pod for entry in while_cordoned.stranded if entry.pod.full_name not in unprotected
     ]
     delayed = frozenset(pod.workload for pod in (*losing_data, *waits_for_room))
-    after_deletion = bool(coming or delayed)
+    plan = EvictionPlan(ready=required_ready, after_deletion=bool(coming or delayed), delayed=delayed)
     last_replicas = {pod.workload: pod for pod in cost.last_replicas if pod.full_name not in unprotected}
     if not last_replicas:
-        return EvictionPlan(ready=required_ready, after_deletion=after_deletion, delayed=delayed)
-    # These workloads have all their Ready replicas here. One of each stays until another has moved.
-    siblings = [
-        pod for pod in protected if pod.workload in last_replicas and pod is not last_replicas[pod.workload]
-    ]
-    movable = _select_movable(siblings, while_cordoned, resumed=resumed)
-    for name, pod in last_replicas.items():
-        if all(sibling.workload != name for sibling in movable):
-            return EvictionPlan(f"pod {pod.full_name} would be the last Ready replica of {_describe(name)}")
-    # If some pods can start only after the machine's deletion, evict nothing but the movable replicas now.
-    staying = cost.evicted if after_deletion else (*last_replicas.values(), *siblings)
-    keep = {pod.full_name for pod in staying}
-    return EvictionPlan(keep=frozenset(keep - {pod.full_name for pod in movable}), ready=required_ready)
+        return plan
+    movable = _select_movable(protected, while_cordoned, resumed=resumed)
+    return _spare_last_replicas(plan, last_replicas, cost.evicted, protected, movable)
+
+
+def _spare_last_replicas(
+    plan: EvictionPlan,
+    last_replicas: Mapping[str, PodState],
+    evicted: Sequence[PodState],
+    protected: Sequence[PodState],
+    movable: Sequence[PodState],
+) -> EvictionPlan:
+    """Restrict the plan for the workloads whose Ready replicas are all on the drained Nodes.
+
+    One replica of each stays until another has moved. If no other can move, the drain is blocked.
+
+    last_replicas: the pod that stays, by workload.
+    evicted: all pods that a complete drain would evict.
+    protected: those of them that must become Ready again.
+    movable: the protected pods that can move to another Node now.
+    """
+    moving = set[str]()
+    for name, last in last_replicas.items():
+        siblings = {pod.full_name for pod in movable if pod.workload == name and pod is not last}
+        if not siblings:
+            return EvictionPlan(
+                blocker=f"pod {last.full_name} would be the last Ready replica of {_describe(name)}"
+            )
+        moving |= siblings
+    if plan.after_deletion:
+        # Some pods can start only after the machine's deletion, so evict only the moving replicas for now.
+        staying = evicted
+    else:
+        staying = [*last_replicas.values(), *(pod for pod in protected if pod.workload in last_replicas)]
+    return EvictionPlan(keep=frozenset({pod.full_name for pod in staying} - moving), ready=plan.ready)
 
 
 def _find_unprotected(

@@ -101,13 +101,13 @@ class Shape:
     @cached_property
     def item(self) -> "Shape":
         """The shape of a list's items, or of the values of a mapping with free keys."""
-        return Shape.of(
-            *(
-                arguments[-1] if issubclass(candidate, Mapping) else arguments[0]
-                for candidate, arguments in self.types
-                if arguments
-            )
-        )
+        # Take V from Mapping[K, V], and T from list[T] or tuple[T, ...].
+        item_types = [
+            arguments[-1] if issubclass(container, Mapping) else arguments[0]
+            for container, arguments in self.types
+            if arguments
+        ]
+        return Shape.of(*item_types)
 
     def below(self, key: str | int) -> "Shape":
         """Return the shape of the value at a key or a list index."""
@@ -160,7 +160,11 @@ def find_public_keys(model: type[BaseModel]) -> IsPublic:
     seen = set[type]()
 
     def visit(shape: Shape) -> None:
-        """Add the keys of this shape, and of all shapes below it, to the sets above."""
+        """Sort the keys of this shape and of all nested shapes into `secrets` and ordinary `fields`.
+
+        Also collect the keys that hold a mapping without secrets (`mappings`) or a list of plain values
+        (`lists`). Each model is visited once.
+        """
         models = {candidate for candidate, _ in shape.types if issubclass(candidate, BaseModel)}
         if models and models <= seen:
             return

@@ -44,8 +44,11 @@ def find_newest_schedulable(
 ) -> datetime:
     """Return the creation time of the pool's newest Node that has ever been schedulable.
 
-    previous: the last result. Without one, the result is at most STARTUP_DEADLINE ago, so that the taints of
-    older Nodes are never mistaken for startup taints.
+    Only Nodes created after that time can count as stuck with a startup taint.
+
+    declared: the taints in the pool's spec, which do not make a Node unschedulable in this sense.
+    previous: the last result, which remembers Nodes that have been tainted since. On the first call, all
+        Nodes older than STARTUP_DEADLINE are assumed to have been schedulable.
     """
     created = [
         node.created for node in nodes if node.created and node.ready and not _extra_taints(node, declared)

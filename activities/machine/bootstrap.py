@@ -65,8 +65,11 @@ def prepare_disks(
 ) -> None:
     """Format and mount the data disks with which the machine was launched, whatever its spec says now.
 
-    were_used: the machine has run pods before, so unknown content of an encrypted disk may be users' data.
-    expected: the machine's pool specifies data disks, so look for them even if no tag counts them.
+    `machine.data_disks` is their number according to an instance tag. That tag can be lost, so with either
+    of these options ECS is asked for the disks even if the number is 0.
+
+    were_used: the machine has run pods before, so its disks may hold users' data.
+    expected: the machine's pool specifies data disks.
     """
     machine = task.machine
     has_etcd_disk = machine.role == names.ROLE_MASTER and task.record.config.iaas.etcd_disk is not None
@@ -80,8 +83,11 @@ def prepare_disks(
         # Restore the tag that counts the disks. Mount them even if the instance has too many tags for that.
         with suppress(PermanentError):
             ecs.tag_instances([machine.instance_id], {names.TAG_DATA_DISKS: str(len(disks))})
-    # The third value marks a new encrypted disk, which is blank although it does not read as zeros.
-    listed = [(disk.disk_id, disk.use, disk.encrypted and not were_used) for disk in disks]
+    listed = []
+    for disk in disks:
+        # The script cannot see that a new encrypted disk is blank, because it does not read as zeros.
+        assume_blank = disk.encrypted and not were_used
+        listed.append((disk.disk_id, disk.use, assume_blank))
     run(clients, task, operations.prepare_disks(listed))
 
 

@@ -73,15 +73,16 @@ def _read_wait(
 def _read_groups(
     api: ClusterApi, plane: ControlPlane, groups: Sequence[Sequence[MachineState]]
 ) -> dict[str, NodeData]:
-    """Read each Node's data. In each group, stop listing pods once enough Nodes are safe to remove."""
+    """Return the local volumes and the pods that are unsafe to evict of each machine, by Node name.
+
+    Listing pods takes a request for each Node. Each group is in order of removal, so its pods are listed only
+    until enough removable Nodes for one step are found.
+    """
     deadline = monotonic() + MAX_SECONDS
     volumes = locate_volumes(api)  # None if the cluster has no PersistentVolumes.
     locations = volumes or VolumeLocations((), ())
     # Without volumes, the pods matter only for the order of a rollout.
-    pools_in_rollout = {
-        pool.name for pool in plane.observation.node_pools or () if find_rollout(plane, pool).is_active
-    }
-    groups_to_read = [group for group in groups if volumes or group[0].node_pool in pools_in_rollout]
+    groups_to_read = groups if volumes else _select_in_rollout(plane, groups)
     mounted = plane.memory.mounted_claims
     data: dict[str, NodeData] = {}
     for group in groups_to_read:
@@ -97,6 +98,14 @@ def _read_groups(
     # For the remaining Nodes, use only node affinity and the claims that were seen mounted earlier.
     unread = {machine.node_name for group in groups for machine in group} - data.keys()
     return data | {name: locations.find_data(name, (), mounted.get(name, ())) for name in sorted(unread)}
+
+
+def _select_in_rollout(
+    plane: ControlPlane, groups: Sequence[Sequence[MachineState]]
+) -> Sequence[Sequence[MachineState]]:
+    """Return the groups whose pool has an active rollout. No group mixes machines of several pools."""
+    pools = {pool.name for pool in plane.observation.node_pools or () if find_rollout(plane, pool).is_active}
+    return [group for group in groups if group[0].node_pool in pools]
 
 
 def with_held_data(

@@ -42,8 +42,9 @@ class RecoveryWorkers(ActivityGroup):
     def restart_worker_services(self, task: StageCall) -> tuple[str, ...]:
         """Restart kubelet and kube-proxy on the worker nodes, and CoreDNS. Return the first few failures.
 
-        Their watches have seen later revisions than the backup's, and would get no events until etcd reaches
-        those again. A kubelet whose Node is not in the backup registers again. Healing handles the failures.
+        These components have seen later etcd revisions than the backup's, so their watches would get no
+        events until etcd reaches those again. A restarted kubelet also registers its Node if the backup lacks
+        it. A node on which the restart fails is left to healing.
         """
         running = [worker for worker in self._list_workers(task) if worker.status == "Running"]
         # Restart first: this also connects the workers' pods, including webhooks, to the new master.
@@ -51,6 +52,7 @@ class RecoveryWorkers(ActivityGroup):
         if not self._replace_pods(task):
             # The pods cannot be recreated, so restart their containers on the machines instead.
             reached = [worker for worker in running if worker.instance_id not in failures]
+            # CoreDNS needs no restart if the restore raised etcd's revision: it then lists again by itself.
             components = (PROXY,) if _bumps_revision(task.record) else (PROXY, DNS)
             failures |= self._run_on(task, reached, restart_watchers(components))
         problems = tuple(f"{instance_id}: {error_text}" for instance_id, error_text in failures.items())
@@ -63,10 +65,12 @@ class RecoveryWorkers(ActivityGroup):
             if would_refuse_pods(api, PROXY):
                 return False
             try:
+                # If the restore raised etcd's revision, CoreDNS renews its watches without a restart.
                 if not _bumps_revision(task.record):
                     _restart_dns(api)
-                # Keep the new master's pod: CoreDNS waits ten seconds if it starts without kube-proxy.
-                api.delete_pods(SYSTEM, _PROXY_LABEL, task.machine.node_name if task.machine else "")
+                # Spare kube-proxy on the new master: CoreDNS waits ten seconds if it starts without it.
+                spared_node = task.machine.node_name if task.machine else ""
+                api.delete_pods(SYSTEM, _PROXY_LABEL, spared_node)
             except WdripError as error:
                 if not extract_refusal(error):
                     raise

@@ -83,6 +83,7 @@ async def request_rehearsal(client: Client, request: RehearsalRequest) -> Rehear
     job = _job("Rehearse", workflow_id, summary, RehearsalReport, "rehearsal")
     while True:
         report = await _run(client, job, request)
+        # A rehearsal that was already running may have tested another version. If so, start a new one.
         if report.new_version == version:
             return report
 

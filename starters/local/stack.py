@@ -17,7 +17,7 @@ from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
 from starters.client.temporal import retry_read, translate_rpc_errors
-from starters.client.worker_versions import promote, read_worker_versions
+from starters.client.worker_versions import WorkerVersions, promote, read_worker_versions
 from starters.local.access import remove_access, temporal_address, write_access
 from starters.local.processes import BackgroundProcess, is_listening, load_or_assign_ports, ports_file
 from wdrip import names
@@ -283,21 +283,12 @@ def describe_disk_shortage(state_dir: Path) -> str:
 
 
 async def _deploy_version(address: str, pid: int | None) -> list[str]:
-    """Make the version of the stack's only worker current, and return the lines to print.
-
-    The very first version makes itself current. A later one is promoted here: the stack has no other worker.
-    """
-    client, deadline = await _connect(address), None
-    while True:
-        state = await read_worker_versions(client)
-        # Count from the first answer, which a busy server may delay.
-        deadline = deadline or asyncio.get_running_loop().time() + _VERSION_SECONDS
-        own_version = next((use for use in state.versions if _has_worker(use, pid)), None)
-        if state.deployment.current and own_version is not None:
-            break
-        if asyncio.get_running_loop().time() > deadline:
-            return ["the worker is not polling for tasks yet; see its log"]
-        await asyncio.sleep(0.2)
+    """Make the version of the stack's only worker Temporal's current one, and return the lines to print."""
+    client = await _connect(address)
+    registered = await _await_registration(client, pid)
+    if registered is None:
+        return ["the worker is not polling for tasks yet; see its log"]
+    state, own_version = registered
     lines = list[str]()
     build = own_version.version.build_id
     if state.deployment.current != build:
@@ -306,6 +297,24 @@ async def _deploy_version(address: str, pid: int | None) -> list[str]:
     # Any worker of another version has stopped, although Temporal still lists it for a while.
     others = [replace(use, workers=()) for use in state.versions if use is not own_version]
     return lines + describe_stranded(others)
+
+
+async def _await_registration(client: Client, pid: int | None) -> tuple[WorkerVersions, VersionUse] | None:
+    """Wait until Temporal lists this worker and has a current version, which the very first worker sets.
+
+    Return all versions and the worker's own, or None after a timeout.
+    """
+    deadline: float | None = None
+    while True:
+        state = await read_worker_versions(client)
+        # Count from the first answer, which a busy server may delay.
+        deadline = deadline or asyncio.get_running_loop().time() + _VERSION_SECONDS
+        own_version = next((use for use in state.versions if _has_worker(use, pid)), None)
+        if state.deployment.current and own_version is not None:
+            return state, own_version
+        if asyncio.get_running_loop().time() > deadline:
+            return None
+        await asyncio.sleep(0.2)
 
 
 def _has_worker(use: VersionUse, pid: int | None) -> bool:

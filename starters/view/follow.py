@@ -46,6 +46,21 @@ _PAUSE_SECONDS = 1.0
 _SLOW = timedelta(seconds=30)
 
 
+class _RowFilter:
+    """Hides the rows that earlier operations left in the progress."""
+
+    def __init__(self, *, show_all: bool) -> None:
+        self._hidden: set[Row] | None = set() if show_all else None
+
+    def select(self, progress: Progress, rows: list[Row], *, change: bool, scale: bool) -> list[Row]:
+        """Return the rows to show. The first call determines which rows belong to earlier operations."""
+        if self._hidden is None:
+            self._hidden = find_earlier_rows(progress, rows, change=change, scale=scale)
+        # Forget rows that have changed or gone, so that they are shown if they appear again.
+        self._hidden &= set(rows)
+        return [row for row in rows if row not in self._hidden]
+
+
 async def follow(
     client: Client,
     cluster: str,
@@ -74,8 +89,7 @@ async def follow(
     operation = ""
     follows_change = change
     read_stack_rows = StackResources(provider)
-    # Rows of earlier operations are hidden, except in JSON. None until the first answer.
-    hidden_rows: set[Row] | None = set() if documents else None
+    row_filter = _RowFilter(show_all=documents)
     stream = sys.stderr if on_stderr else sys.stdout
     with Documents(cluster, stream) if documents else _choose_display(stream) as display:
         while True:
@@ -86,18 +100,14 @@ async def follow(
                 # Stay with this cluster, even if another one later takes its name.
                 wanted = wanted.model_copy(update={"uid": progress.uid})
             if progress.phase is not Phase.RUNNING:
-                # Once the cluster is Running, the workflow soon reports reconciling as its operation.
+                # Remember e.g. "create": once the cluster is Running, the workflow soon reports reconciling.
                 operation = progress.operation
             if progress.change is not None and progress.change.is_active:
                 follows_change = True
             is_final = workflow_ended or (is_over(progress) and not forever)
             stack_rows = await asyncio.to_thread(read_stack_rows, progress.stack_id, is_final)
             rows = [*stack_rows, *step_rows(progress)]
-            if hidden_rows is None:
-                hidden_rows = find_earlier_rows(progress, rows, change=follows_change, scale=scale)
-            # Forget rows that have changed or gone, so that they are shown if they appear again.
-            hidden_rows &= set(rows)
-            display.show(progress, [row for row in rows if row not in hidden_rows])
+            display.show(progress, row_filter.select(progress, rows, change=follows_change, scale=scale))
             if is_final:
                 break
             await asyncio.sleep(_PAUSE_SECONDS)

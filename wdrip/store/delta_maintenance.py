@@ -22,7 +22,7 @@ from wdrip.models.backup.timeline import DeltaManifest, Span, timeline_prefix
 from wdrip.planning.backup.continuous import DeltaRetention
 from wdrip.planning.backup.timeline import group_consecutive, place_deltas
 from wdrip.store.deltas import DamagedDeltaError, decode_delta
-from wdrip.store.timeline import PARALLEL_REQUESTS, TimelineStore, require_unchanged
+from wdrip.store.timeline import PARALLEL_REQUESTS, TimelineStore, Unrecorded, require_unchanged
 
 _log = getLogger(__name__)
 
@@ -44,14 +44,20 @@ def record_hashes(store: TimelineStore, seconds: float) -> None:
         except PermanentError as error:
             _log.warning("the deltas in %s cannot be verified: %s", store.deltas_folder, error)
             continue
-        previous = unrecorded.previous
-        verified = _verify(store, unrecorded.deltas, password, deadline)
-        while batch := dict(islice(verified, MANIFEST_DELTAS)):
-            hash_by_key = {delta.key: sha256 for delta, sha256 in batch.items()}
-            spans = place_deltas(batch, previous, unrecorded.following, store.index.entries)
-            _write_manifests(store, [replace(span, sha256=hash_by_key[span.key]) for span in spans])
-            previous = spans[-1] if spans else previous
+        _record_in_batches(store, unrecorded, _verify(store, unrecorded.deltas, password, deadline))
         store.refresh()
+
+
+def _record_in_batches(store: TimelineStore, gap: Unrecorded, verified: Iterator[tuple[Delta, str]]) -> None:
+    """Write manifests for a gap in the timeline. `verified` yields the gap's deltas, each with its hash."""
+    previous = gap.previous
+    while batch := dict(islice(verified, MANIFEST_DELTAS)):
+        hash_by_key = {delta.key: sha256 for delta, sha256 in batch.items()}
+        # A span is a delta that is trimmed to the revisions which its neighbours do not cover.
+        spans = place_deltas(batch, previous, gap.following, store.index.entries)
+        _write_manifests(store, [replace(span, sha256=hash_by_key[span.key]) for span in spans])
+        if spans:
+            previous = spans[-1]
 
 
 def _verify(
@@ -150,7 +156,8 @@ def delete_expired_deltas(store: TimelineStore, plan: DeltaRetention, *, only_ol
         for span in timeline.damaged:
             known = (*timeline.spans, *store.list_manifests())
             last_revisions = [other.last_revision for other in known if other.history == span.history]
-            if span.end < plan.cutoff and span.last_revision > max([0, *last_revisions]):
+            is_beyond_known = span.last_revision > max([0, *last_revisions])
+            if is_beyond_known and span.end < plan.cutoff:
                 store.bucket.delete(span.key)
                 store.bucket.delete(store.mark_key(span.key))
 
@@ -162,20 +169,30 @@ def delete_all_deltas(bucket: Bucket, cluster: str) -> None:
 
 
 def _list_expired(bucket: Bucket, folder: str, plan: DeltaRetention, only_old: bool) -> Iterator[str]:
-    """Yield the expired keys. They come first in each history, so the rest of it is never listed."""
+    """Yield the keys of the folder's expired deltas or manifests.
+
+    Keys are sorted by etcd history and then by revision, so the retained rest of each history is skipped
+    without listing it. With `only_old`, everything that was uploaded since `plan.cutoff` is retained.
+    """
     listing = bucket.list_after(folder, "")
     while (info := next(listing, None)) is not None:
         match = _REVISIONS.match(info.key.removeprefix(folder))
         if match is None:
             continue
         history, first_revision, last_revision = match[1], int(match[2]), int(match[3])
-        # A history that the plan does not name expires by upload time instead of by revision.
-        last_expired = plan.expired.get(history)
-        is_too_new = (last_expired is None or only_old) and info.modified >= plan.cutoff
-        if is_too_new or (last_expired is not None and first_revision > last_expired):
+        is_recent = info.modified >= plan.cutoff
+        expired_up_to = plan.expired.get(history)
+        if expired_up_to is None:
+            # The plan has no revision for this history, so only the upload time decides.
+            retain_rest = is_recent
+            is_expired = not is_recent
+        else:
+            retain_rest = first_revision > expired_up_to or (only_old and is_recent)
+            is_expired = last_revision <= expired_up_to
+        if retain_rest:
             # Skip to the next history: `~` sorts after every revision.
             listing = bucket.list_after(folder, f"{folder}{history}/~")
-        elif last_expired is None or last_revision <= last_expired:
+        elif is_expired:
             yield info.key
 
 

@@ -78,7 +78,10 @@ class Sandbox:
 
     @workflow.run
     async def run(self, cluster: str) -> None:
-        """Serve requests, then delete the machine. If that fails, so does the run; ECS deletes it later."""
+        """Serve requests, then delete the sandbox's machine, even if the workflow is cancelled.
+
+        If the deletion fails, the workflow fails too, and ECS deletes the machine when its lifetime ends.
+        """
         show_operation(cluster, "sandbox")
         try:
             failure = await self._serve()
@@ -89,7 +92,11 @@ class Sandbox:
         await run_shielded(self._close([failure] if failure else []), on_cancellation=lambda: None)
 
     async def _serve(self) -> ApplicationError | None:
-        """Answer requests until the sandbox must close. Return the last request's error, if it failed."""
+        """Answer the queued requests in order, until one fails or the sandbox must close.
+
+        Return the error to report for the first request that is still queued. With None, all queued requests
+        get SandboxClosed, which makes their clients send them to a new sandbox.
+        """
         closes_at = workflow.now() + machine.MAX_AGE
         while await self._await_request() and workflow.now() < closes_at:
             job = self._jobs[0]
@@ -149,7 +156,10 @@ class Sandbox:
         return self._dumps[cache_key]
 
     async def _close(self, failures: list[ApplicationError]) -> None:
-        """Clean up, then fail the waiting requests with `failures`, and any others with SandboxClosed."""
+        """Delete the machine, clean up the bucket, and fail every request that is still queued.
+
+        failures: the errors for the first requests in the queue, in order. The others get SandboxClosed.
+        """
         self._closing = True
         problem = None
         show_text("Closing")

@@ -107,10 +107,10 @@ def _add_missing_bindings(api: ClusterApi, record: ClusterRecord) -> None:
 def desired_cluster_configuration(record: ClusterRecord, live: Document) -> Document:
     """Return the live ClusterConfiguration, updated for the record's masters."""
     # The merge needs what wdrip wrote earlier, to distinguish those values from users' edits.
-    former = [render_shared(state)[0] for state in list_former_records(record)]
+    former = [configuration for configuration, _kubelet in map(render_shared, list_former_records(record))]
     dns_tag = addon_tags(record.software).get(DNS) if record.software else None
     packaged_tags = [addon_tags(package).get(DNS, "") for package in list_known_packages(record)]
-    desired = render_shared(record)[0]
+    desired, _kubelet = render_shared(record)
     try:
         merged = merge_cluster_configuration(live, desired, former)
         return with_dns_tag(merged, dns_tag, packaged_tags) if dns_tag else merged

@@ -129,15 +129,19 @@ def unpack_manifests(content: bytes) -> list[Manifest]:
 
 def _objects(document: Any) -> Iterator[Any]:
     """Yield the document's Kubernetes objects: the items if it is a list, and otherwise the document."""
-    kind = document.get("kind") if isinstance(document, dict) else None
-    has_list_kind = isinstance(kind, str) and kind.endswith("List")
-    # False stands for a missing key. None cannot, because `items: null` in a List means an empty list.
-    items = document.get("items", False) if isinstance(document, dict) else False
-    if not (isinstance(items, list) or (has_list_kind and items is None)):
-        if document is not None:
-            yield document
+    if document is None:
         return
-    for item in items or ():
+    if not isinstance(document, dict) or "items" not in document:
+        yield document
+        return
+    kind, items = document.get("kind"), document["items"]
+    has_list_kind = isinstance(kind, str) and kind.endswith("List")
+    if has_list_kind and items is None:
+        return  # `items: null` is an empty list.
+    if not isinstance(items, list):
+        yield document
+        return
+    for item in items:
         # The API server leaves the type out of the items of a typed list.
         if has_list_kind and isinstance(item, dict) and not item.get("kind") and not item.get("apiVersion"):
             yield item | {"apiVersion": document.get("apiVersion"), "kind": str(kind).removesuffix("List")}

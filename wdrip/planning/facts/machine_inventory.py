@@ -101,7 +101,11 @@ class MachineInventory:
         return {instance: facts for instance, facts in known.items() if instance}
 
     def _list_known_facts(self) -> Iterator[tuple[str, _Facts]]:
-        """Yield (instance id, facts) from etcd, the record, Nodes and memory; the most reliable last."""
+        """Yield (instance id, facts) from etcd's members, the record, Nodes, recent launches and the memory.
+
+        A machine can appear several times. The later sources are the more reliable ones.
+        """
+        # For machines known from etcd or the record, the cluster's creation time stands in for their own.
         times = {"created": self.record.created, "seen": self.at}
         referenced = set()
         for member in self.members if self.members is not None else self.memory.last_members:
@@ -116,6 +120,7 @@ class MachineInventory:
             yield instance_of(node.name), _facts_of_node(node, node.created or self.record.created, self.at)
             referenced.add(instance_of(node.name))
         yield from self._list_launched()
+        # A remembered machine matters if it may still exist, or if etcd, the record or a Node refers to it.
         for instance, machine in self.memory.machines.items():
             recent = machine.seen > self.at - LOOKUP_PERIOD
             may_exist = recent and not symptoms.was_removed_by_wdrip(self.memory, instance)

@@ -32,7 +32,7 @@ def digest(resource: str, cleaned: Json) -> str:
     if resource in (kinds.CLAIMS, kinds.VOLUMES):
         del content["spec"]
     elif resource == kinds.SERVICES:
-        content = give_up(content, list_cluster_ips(content))
+        content = give_up(content, list_cluster_ips(content))  # Leave out the cluster IPs.
     return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:32]
 
 
@@ -59,17 +59,29 @@ class Comparison:
         for item in filter(self._is_in_scope, live):
             key = kinds.key_of(item)
             unseen.discard(key)
-            # Leases and generated objects have the fingerprint None, so `old` can be None for a known key.
-            old, new = self._old.get(key), self._fingerprint(item)
-            if kinds.is_terminating(item):
-                if old:
-                    yield self._describe(key, Change.DELETED, message="still terminating")
-            elif new and not old:
-                yield self._describe(key, Change.CHANGED if key in self._old else Change.ADDED)
-            elif old and old != new:
-                fields = _list_different_fields(old, new or self._digest_fields(item))
-                yield self._describe(key, Change.CHANGED, fields)
+            if (change := self._compare_object(key, item)) is not None:
+                yield change
+        # Leases and generated objects have no fingerprint, and their deletion is not reported.
         yield from (self._describe(key, Change.DELETED) for key in unseen if self._old[key])
+
+    def _compare_object(self, key: Key, item: Json) -> ChangedObject | None:
+        """Return how a live object differs from the backup's; None if there is nothing to report.
+
+        An object that a controller generates has no fingerprint. It is reported only if the controller has
+        adopted or released it since the backup.
+        """
+        old, new = self._old.get(key), self._fingerprint(item)
+        if kinds.is_terminating(item):
+            return self._describe(key, Change.DELETED, message="still terminating") if old else None
+        if old == new:
+            return None
+        if key not in self._old:
+            return self._describe(key, Change.ADDED)
+        if old is None:  # Released: without the old fingerprint, the changed fields are unknown.
+            return self._describe(key, Change.CHANGED)
+        if new is None:  # Adopted: compute the fingerprint after all, to name the changed fields.
+            new = self._digest_fields(item)
+        return self._describe(key, Change.CHANGED, _list_different_fields(old, new))
 
     def _is_in_scope(self, item: Json) -> bool:
         """False for the other Namespace objects when only one namespace is compared."""
@@ -83,6 +95,7 @@ class Comparison:
         return None if is_noise else self._digest_fields(item)
 
     def _digest_fields(self, item: Json) -> Fingerprint:
+        """Return the sorted paths of the object's fields, and the concatenated hashes of their values."""
         content = without_last_applied(clean(self._resource.name, item))
         # Compare owners by name, because a restored owner has a new uid.
         if owners := kinds.owners_of(item):

@@ -108,16 +108,21 @@ def read_deletion_timestamp(value: bytes) -> datetime | None:
 
 
 def _find_field(message: memoryview, number: int) -> memoryview:
-    """Return a field of a protobuf message with only varints and byte strings. Raises LookupError."""
-    while message:
-        tag, field = _read_varint(message)
+    """Return the content of a protobuf field, or for a varint the bytes that start with it.
+
+    The message must have only varints and byte strings. Raises LookupError if it lacks the field.
+    """
+    rest = message
+    while rest:
+        tag, value = _read_varint(rest)
         field_number, wire_type = divmod(tag, 8)
-        # The next varint is the length of a byte string, or else the value itself.
-        length, message = _read_varint(field)
         if wire_type == _LENGTH_DELIMITED:
-            field, message = message[:length], message[length:]
+            length, rest = _read_varint(value)
+            value, rest = rest[:length], rest[length:]
+        else:
+            _, rest = _read_varint(value)
         if field_number == number:
-            return field
+            return value
     raise LookupError(number)
 
 

@@ -1,6 +1,6 @@
 """Which Nodes of a pool are drained together, and how long the pool waits for their evicted workloads."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
@@ -75,26 +75,50 @@ def plan_batch(
             resumed=bool(draining),
         )
 
-    chosen: list[str] = []
-    blocked = {}
-    chosen_plan = EvictionPlan()
-    # Finish an interrupted drain before starting another. A further Node joins the batch only if all pods of
-    # the batch can still be evicted at once: `keep` lists the pods that would have to wait for others.
-    for name in draining or nodes:
-        trial = plan([*chosen, name])
-        if trial.blocker and not chosen:
-            blocked[name] = f"{trial.blocker}; see drain.workloadTimeoutSeconds"
-        elif not chosen or not (trial.blocker or trial.keep):
-            chosen.append(name)
-            chosen_plan = trial
-    ready, after_deletion = dict(chosen_plan.ready), chosen_plan.after_deletion
-    if earlier and draining and chosen:
-        # A resumed drain must also wait for the workloads that it evicted before the interruption.
-        ready = merge_ready_counts(ready, earlier.ready)
-        after_deletion |= earlier.after_deletion and not chosen_plan.keep
-    evicted = EvictedWorkloads(since=now, nodes=tuple(chosen), ready=ready, after_deletion=after_deletion)
+    # Finish an interrupted drain before starting another.
+    chosen, chosen_plan, blocked = _choose_nodes(draining or nodes, plan)
     postponed = frozenset(nodes) - {*chosen, *blocked}
-    return Batch(blocked, postponed, chosen_plan.keep, evicted if ready else None)
+    evicted = _workloads_to_await(chosen, chosen_plan, now, resumed=earlier if draining and chosen else None)
+    return Batch(blocked, postponed, chosen_plan.keep, evicted)
+
+
+def _choose_nodes(
+    candidates: Sequence[str], plan: Callable[[Sequence[str]], EvictionPlan]
+) -> tuple[list[str], EvictionPlan, dict[str, str]]:
+    """Choose the first Node that can be drained, and each later one that can be drained at the same time.
+
+    Return the chosen Nodes, their eviction plan, and why each Node before the first one is blocked.
+    """
+    chosen: list[str] = []
+    chosen_plan = EvictionPlan()
+    blocked: dict[str, str] = {}
+    for name in candidates:
+        trial = plan([*chosen, name])
+        if chosen and (trial.blocker or trial.keep):
+            continue  # With this Node added, the pods could not all be evicted at once.
+        if trial.blocker:
+            blocked[name] = f"{trial.blocker}; see drain.workloadTimeoutSeconds"
+            continue
+        chosen.append(name)
+        chosen_plan = trial
+    return chosen, chosen_plan, blocked
+
+
+def _workloads_to_await(
+    nodes: Sequence[str], plan: EvictionPlan, now: datetime, resumed: EvictedWorkloads | None
+) -> EvictedWorkloads | None:
+    """Return the workloads that must be Ready again after the drain of `nodes`; None if there are none.
+
+    resumed: if the drain was interrupted, the workloads that it evicted before. They are included.
+    """
+    ready, after_deletion = dict(plan.ready), plan.after_deletion
+    if resumed:
+        ready = merge_ready_counts(ready, resumed.ready)
+        # `after_deletion` postpones the wait until the machines are deleted. Carry that over, unless the plan
+        # keeps some pods on these machines until the wait is over.
+        after_deletion |= resumed.after_deletion and not plan.keep
+    evicted = EvictedWorkloads(since=now, nodes=tuple(nodes), ready=ready, after_deletion=after_deletion)
+    return evicted if ready else None
 
 
 def can_grow_back(workload: Workload, pool: NodePoolState) -> bool:
@@ -160,16 +184,21 @@ def must_read_workloads(plane: ControlPlane, pool: NodePoolState, evicted: Evict
 def with_deadline(
     plane: ControlPlane, pool: NodePoolState, evicted: EvictedWorkloads, unready: UnreadyWorkload
 ) -> WorkloadWait:
-    """Return the wait for an unready workload. The timeout starts once its new pod and machine both exist."""
+    """Return the wait for a workload that is not Ready after a drain, with the time at which it times out.
+
+    The timeout counts from the latest of these: the drain, the workload becoming unready, the creation of its
+    new pod, and the launch of the replacement machines if the pod may need them.
+    """
     policy = pool.spec.drain
     pool_memory = (plane.memory.pools or {}).get(pool.name, PoolMemory())
-    # A replica that fails late in a long drain also gets the full timeout.
-    timeout_starts = [evicted.since, pool_memory.unready_since or plane.at]
-    # A pod that is recreated again and again must not extend the deadline forever.
     drain_deadline = evicted.since + timedelta(seconds=policy.timeout_seconds)
-    timeout_starts.append(
-        drain_deadline if unready.terminating else min(unready.pod_created or evicted.since, drain_deadline)
-    )
+    if unready.terminating:
+        # The new pod is created only when the old one has ended, so assume the latest time.
+        pod_created = drain_deadline
+    else:
+        # A pod that is recreated again and again must not extend the wait forever.
+        pod_created = min(unready.pod_created or evicted.since, drain_deadline)
+    timeout_starts = [evicted.since, pool_memory.unready_since or plane.at, pod_created]
     if evicted.after_deletion:
         # The pods may need the replacement machines, so there is no deadline until those are launched.
         launch_times = _list_launch_times(plane, pool.name, evicted.since)[: len(evicted.nodes)]

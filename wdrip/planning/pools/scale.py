@@ -147,10 +147,10 @@ def wait_if_protected(pool: NodePoolState) -> Wait | None:
 
 
 def _plan_size(context: PoolContext) -> tuple[int, Act | Wait | Settled]:
-    """Return the size to work towards, and the step that writes the autoscaler's new size if that is due.
+    """Return the size to work towards now, and what to do about the NodePool's `desiredCapacity`.
 
-    The write does not wait for the pool to reach its current size, which may never happen. If the autoscaler
-    names machines to remove, the step that removes them writes the size.
+    The second value is a step that writes the autoscaler's new size there, a wait after a failed write, or
+    Settled. A new size is written even if the pool has not reached the current one, which may never happen.
     """
     plane, pool, scaling = context.plane, context.pool, context.scaling
     current, bounds = effective_size(plane, pool), pool.spec.autoscaling
@@ -159,6 +159,7 @@ def _plan_size(context: PoolContext) -> tuple[int, Act | Wait | Settled]:
     if scaling is None:
         # The autoscaler made no decision. Do not grow above max: it would remove those machines again.
         return min(current, max(bounds.max, len(context.machines.active))), Settled()
+    # If the autoscaler names machines to remove, the size is lowered later, by the step that removes them.
     new_size = current if scaling.remove else scaling.desired
     # If another writer keeps resetting `desiredCapacity`, work towards the size without writing it.
     if contested_until(plane, pool) is not None:
@@ -195,25 +196,30 @@ def _plan_machines(context: PoolContext) -> Decision:
 def _plan_rollout(context: PoolContext) -> Decision | None:
     """Return the rollout's next step; None if the pool must first shrink to a lower size."""
     machines = context.machines
-    max_surge, _ = context.limits
     if context.is_shrink_requested:
         return None
     if (check := rollout.check_new_machines(context)) is not None:
         return check
-    # After a failed launch, even a pool with `maxSurge: 0` has launched a surge machine.
-    max_surge = max(max_surge, len(find_replacements(context.plane, machines)))
-    # Only up-to-date machines count as surge machines: one of an earlier spec may never have been checked.
-    up_to_date = rollout.select_staying(context, machines.active)
-    if context.surplus > min(max_surge, len(up_to_date)):
+    if context.surplus > _count_allowed_surge(context):
         return None
     if machines.joining or machines.refused or context.surplus < 0:
-        # Count the surge machines as wanted while their joins finish.
+        # First finish the joins and launch missing machines. For that, the size includes the surge machines.
         return _plan_without_excess(context.with_size(max(context.pool.desired, len(machines.active))))
     return (
         wait_for_uncertain(context.plane, machines.active)
         or shrink.remove_unneeded(context)
         or rollout.replace_next(context)
     )
+
+
+def _count_allowed_surge(context: PoolContext) -> int:
+    """Return how many machines the pool may now have above its size because of the rollout."""
+    max_surge, _ = context.limits
+    # More than maxSurge may exist: after a failed launch, even a pool with `maxSurge: 0` launches one.
+    launched = len(find_replacements(context.plane, context.machines))
+    # Only up-to-date machines can be surge machines: one of an earlier spec may never have been checked.
+    up_to_date = len(rollout.select_staying(context, context.machines.active))
+    return min(max(max_surge, launched), up_to_date)
 
 
 def _plan_without_excess(context: PoolContext) -> Decision:
@@ -331,9 +337,11 @@ def why_drain_is_preempted(plane: ControlPlane, running: Act, chosen: Decision) 
     if len(nodes) < len(draining):
         # The step has deleted a machine, and must end normally to record that: a preempted step cannot.
         return ""
-    # Let the drain run for MIN_DRAIN_TIME after each cordon. A user's earlier cordon has no timestamp.
-    cordons = [node.cordoned for node in nodes if node is not None and node.unschedulable]
-    if not cordons or any(since is not None and plane.at < since + MIN_DRAIN_TIME for since in cordons):
+    cordon_times = [node.cordoned for node in nodes if node is not None and node.unschedulable]
+    if not cordon_times:
+        return ""  # The drain has not begun.
+    # Let the drain run for MIN_DRAIN_TIME after each cordon. The time is None if a user cordoned the Node.
+    if any(since is not None and plane.at < since + MIN_DRAIN_TIME for since in cordon_times):
         return ""
     return f"the drain continues later, since other work is waiting: {chosen.reason}"
 

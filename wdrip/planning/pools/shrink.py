@@ -46,54 +46,65 @@ def plan_shrinking(context: PoolContext) -> Decision:
     """Remove the machines above the desired size."""
     plane, pool, machines = context.plane, context.pool, context.machines
     excess = len(machines.confirmed) - pool.desired
-    autoscaling = pool.spec.autoscaling
     reason = f"pool {pool.name} scales down from {len(machines.active)} to {pool.desired}"
-    draining = [machine for machine in machines.confirmed if is_being_removed(plane, machine)]
-    draining = draining[: min(excess, MAX_REMOVALS)]
-    awaits_evicted_pods = pool.evicted is not None and any(
-        machine.node_name in pool.evicted.nodes for machine in draining
-    )
-    is_within_max = autoscaling is not None and len(machines.confirmed) <= autoscaling.max
-    if draining and is_within_max and not awaits_evicted_pods:
+    if draining := _find_autoscaler_drains(context, min(excess, MAX_REMOVALS)):
         # Resume the autoscaler's scale-down. Passing a size makes the step recheck the autoscaler's rules.
         return _wait_if_unreadable(context, draining) or _remove(context, draining, reason, pool.desired)
     candidates = _sort_for_removal(context)
+    requested_removals = context.memory.ordered_removals  # Those that a user asked for; None if unknown.
     if context.is_shrink_requested:
-        return _remove_requested(
-            context, candidates, min(excess, context.memory.ordered_removals or 0), reason
-        )
+        return _remove_requested(context, candidates, min(excess, requested_removals or 0), reason)
     removable = [machine for machine in candidates if not plane.why_held(machine)]
     if not removable:
         return report_held(plane, candidates[0])
-    decision = remove_some(context, removable, excess, reason)
-    # `ordered_removals` counts the removals that a user requested. None, unlike 0, means unknown.
-    is_unrequested = context.memory.ordered_removals == 0
-    return watch_workloads(context, decision) if is_unrequested else decision
+    removal = remove_some(context, removable, excess, reason)
+    # Wait for evicted pods between drains only if it is certain that no user asked for the removal.
+    return watch_workloads(context, removal) if requested_removals == 0 else removal
+
+
+def _find_autoscaler_drains(context: PoolContext, limit: int) -> list[MachineState]:
+    """Return up to `limit` machines that the autoscaler has begun to remove."""
+    pool, confirmed = context.pool, context.machines.confirmed
+    draining = [machine for machine in confirmed if is_being_removed(context.plane, machine)][:limit]
+    if pool.spec.autoscaling is None or len(confirmed) > pool.spec.autoscaling.max:
+        return []
+    # A drain that waits for its evicted pods, as in a rollout, is not one of the autoscaler's.
+    if pool.evicted is not None and any(machine.node_name in pool.evicted.nodes for machine in draining):
+        return []
+    return draining
 
 
 def _remove_requested(
     context: PoolContext, candidates: Sequence[MachineState], count: int, reason: str
 ) -> Decision:
-    """Remove machines after a user lowered the size.
+    """Remove the first `count` candidates after a user lowered the size, even if they have local volumes.
 
-    If a drain is blocked, another machine is chosen, but never a machine that is held for its local data.
+    If the drain of one is blocked, a later candidate is removed instead, unless it is held for its volumes.
     """
     plane = context.plane
-    until = (context.memory.limit_changed or plane.at) + UNREADABLE_VOLUMES_GRACE
-    read_errors = (plane.node_data(machine).unknown for machine in candidates if plane.why_held(machine))
-    error = next(filter(None, read_errors), "")
-    # If some machines stay, their volumes decide which ones, so wait a while for a successful read.
-    if error and count < len(candidates) and plane.at < until:
-        prefix = f"pool {context.pool.name} shrinks once volumes are readable, or at {until:%H:%M:%S} UTC: "
-        return Wait(
-            message=describe_failure(prefix, error), until=until, reason_code=Reason.WORKLOAD_UNREADABLE
-        )
+    # If some machines stay, it should be those with local volumes, so the volumes must be known.
+    if count < len(candidates) and (wait := _wait_for_volumes(context, candidates)) is not None:
+        return wait
     fallbacks = [
         machine
         for machine in candidates[count:]
         if not (plane.node_data(machine).volumes and plane.why_held(machine))
     ]
-    return with_target(remove_some(context, [*candidates[:count], *fallbacks], count, reason), ordered=True)
+    removal = remove_some(context, [*candidates[:count], *fallbacks], count, reason)
+    # `ordered` tells the step that a user asked for the removal, so that it may delete local volumes.
+    return with_target(removal, ordered=True)
+
+
+def _wait_for_volumes(context: PoolContext, machines: Sequence[MachineState]) -> Wait | None:
+    """Return a wait if a held machine's volumes cannot be read, and the size was lowered only recently."""
+    plane = context.plane
+    until = (context.memory.limit_changed or plane.at) + UNREADABLE_VOLUMES_GRACE
+    read_errors = (plane.node_data(machine).unknown for machine in machines if plane.why_held(machine))
+    error = next(filter(None, read_errors), "")
+    if not error or plane.at >= until:
+        return None
+    prefix = f"pool {context.pool.name} shrinks once volumes are readable, or at {until:%H:%M:%S} UTC: "
+    return Wait(message=describe_failure(prefix, error), until=until, reason_code=Reason.WORKLOAD_UNREADABLE)
 
 
 def watch_workloads(context: PoolContext, decision: Decision) -> Decision:
@@ -144,8 +155,20 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
         for machine in machines.failed
         if removal_backoff(plane, machine, context.facts) is None and not plane.why_held(machine)
     ]
-    # If too many machines that had joined fail at once, a circuit breaker stops their removal. It ignores
-    # failed set-ups, and a rollout's new machines, which fail together while the old ones still run.
+    protected = _find_protected_by_breaker(context, failed)
+    if removable := [machine for machine in failed if machine not in protected][:MAX_LAUNCHES]:
+        problem = _describe_failed_launch(plane, removable[0])
+        return _remove(context, removable, f"{describe_machines(removable)} {problem}")
+    return _report_circuit_breaker(context, protected) if protected else None
+
+
+def _find_protected_by_breaker(context: PoolContext, failed: Sequence[MachineState]) -> list[MachineState]:
+    """Return the failed machines that had a Node, if they are so many that the circuit breaker keeps them.
+
+    Failures in the set-up do not count. Neither do a rollout's new machines, which fail together while the
+    old ones still run.
+    """
+    plane, machines = context.plane, context.machines
     had_node = [
         machine
         for machine in failed
@@ -153,19 +176,16 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
         and not has_failed_rollout(plane, machine)
         and not find_failed_setup(plane, machine)
     ]
-    tripped = is_tripped(len(had_node), len(machines.all) - len(machines.held))
-    protected = had_node if tripped else []
-    if removable := [machine for machine in failed if machine not in protected][:MAX_LAUNCHES]:
-        problem = _describe_failed_launch(plane, removable[0])
-        return _remove(context, removable, f"{describe_machines(removable)} {problem}")
-    if not tripped:
-        return None
-    state = singular_or_plural(had_node, "had a Node and is", "had Nodes and are")
+    return had_node if is_tripped(len(had_node), len(machines.all) - len(machines.held)) else []
+
+
+def _report_circuit_breaker(context: PoolContext, protected: Sequence[MachineState]) -> Wait:
+    state = singular_or_plural(protected, "had a Node and is", "had Nodes and are")
     return Wait(
-        message=f"{len(had_node)} of {len(machines.all)} machines failed at once, more than "
-        f"{TRIP_THRESHOLD:.0%}: {describe_machines(had_node)} {state} not replaced; "
+        message=f"{len(protected)} of {len(context.machines.all)} machines failed at once, more than "
+        f"{TRIP_THRESHOLD:.0%}: {describe_machines(protected)} {state} not replaced; "
         "`kubectl delete node` replaces one machine",
-        until=plane.at + timedelta(minutes=1),
+        until=context.plane.at + timedelta(minutes=1),
         reason_code=Reason.CIRCUIT_BREAKER,
     )
 
@@ -203,26 +223,33 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
     if state is None or plane.observation.nodes is None or describe_crd_problem(plane, state):
         return ()
     machines = classify_machines(plane, pool)
-    broken = [machine.instance_id for machine in machines.failed]
-    active = {machine.instance_id for machine in machines.active}
     size = effective_size(plane, state, removing=planned)
     if state.spec.autoscaling is not None:
         # A size above max may stay in the spec: another writer resets it, or wdrip's write is refused.
         size = min(size, state.spec.autoscaling.max)
-    if state.deleting or not size:
-        broken += [machine.instance_id for machine in machines.held]
-    rollout = find_rollout(plane, state)
-    outdated = {machine.instance_id for machine in rollout.due}
-    if rollout.is_active and outdated.issuperset(active.intersection(planned)):
-        # A rollout may take the pool below its size.
-        _, max_unavailable = (state.spec.strategy or Strategy()).limits(size)
-        size -= max_unavailable
-    excess = len(active) if state.deleting else max(0, len(machines.confirmed) - size)
     # A user may have paused the Node by annotation during the drain, after the removal was planned.
     paused = {instance_of(node.name) for node in plane.observation.nodes if node.paused}
-    planned = [instance_id for instance_id in planned if instance_id not in paused]
-    above_size = [instance_id for instance_id in planned if instance_id in active][:excess]
-    return tuple(instance_id for instance_id in planned if instance_id in broken or instance_id in above_size)
+    unpaused = [instance_id for instance_id in planned if instance_id not in paused]
+    # Failed machines are always removed. Machines held for their data are removed if the pool is emptied.
+    removable = {machine.instance_id for machine in machines.failed}
+    if state.deleting or size == 0:
+        removable.update(machine.instance_id for machine in machines.held)
+    # Active machines are removed only as far as the pool still has too many.
+    active = {machine.instance_id for machine in machines.active}
+    min_size = _lowest_allowed_size(plane, state, size, removing=active.intersection(planned))
+    excess = len(active) if state.deleting else max(0, len(machines.confirmed) - min_size)
+    removable.update([instance_id for instance_id in unpaused if instance_id in active][:excess])
+    return tuple(instance_id for instance_id in unpaused if instance_id in removable)
+
+
+def _lowest_allowed_size(plane: ControlPlane, pool: NodePoolState, size: int, removing: set[str]) -> int:
+    """Return `size`, minus maxUnavailable if a rollout replaces all the instances in `removing`."""
+    rollout = find_rollout(plane, pool)
+    outdated = {machine.instance_id for machine in rollout.due}
+    if rollout.is_active and removing <= outdated:
+        _, max_unavailable = (pool.spec.strategy or Strategy()).limits(size)
+        return size - max_unavailable
+    return size
 
 
 def with_target(decision: Decision, **fields: object) -> Decision:
@@ -303,10 +330,10 @@ def _remove_first(
     backoffs = [(removal_backoff(plane, machine, facts), machine) for machine in confirmed]
     if chosen := [machine for backoff, machine in backoffs if backoff is None][:limit]:
         return _wait_if_unreadable(context, chosen) or _remove(context, chosen, reason)
-    until, failure, machine = min(
-        ((*backoff, machine) for backoff, machine in backoffs if backoff), key=lambda entry: entry[0]
-    )
-    return _wait_for_retry(context, machine, failure, until, reason)
+    # Nothing can be removed now, so report the machine whose retry comes first.
+    retries = [(*backoff, machine) for backoff, machine in backoffs if backoff]
+    retry_at, failure, machine = min(retries, key=lambda retry: retry[0])
+    return _wait_for_retry(context, machine, failure, retry_at, reason)
 
 
 def _wait_for_retry(

@@ -43,29 +43,45 @@ def pair_replacements(context: PoolContext) -> list[tuple[MachineState, MachineS
 
 def remove_unused_surge(context: PoolContext) -> Decision | None:
     """Undo an abandoned replacement: uncordon the old machine, then remove its surge machine."""
-    plane, pool = context.plane, context.pool
+    plane = context.plane
     if context.surplus <= 0 or context.is_shrink_requested:
         return None
     # The surge machines, by the instance id of the old machine that each was going to replace.
     unused = {old: new for old, new in _find_unused(context).items() if not plane.is_paused(new.instance_id)}
-    for machine in context.machines.ready:
-        old = machine.instance_id
-        if old in unused and plane.nodes[machine.node_name].cordoned_by_wdrip and not plane.is_paused(old):
-            target = Target(instance_id=old, node_name=machine.node_name, node_pool=pool.name)
-            return context.act(StepKind.UNCORDON, target, f"{machine.node_name} is no longer being replaced")
+    if (uncordon := _uncordon_first(context, instance_ids=set(unused))) is not None:
+        return uncordon
     if removable := [machine for machine in unused.values() if not plane.why_held(machine)]:
-        reason = f"pool {pool.name} no longer needs the surge machine {describe_machines(removable)}"
-        removal = shrink.remove_some(context, removable, context.surplus, reason)
-        if pool.evicted and any(machine.node_name in pool.evicted.nodes for machine in removable):
-            # The surge machine's own drain has begun, so wait for the pods that it evicted.
-            return shrink.watch_workloads(context, removal)
-        # Do not wait for the pods evicted from the old machine: they may be failing on the surge machine.
-        watched = bool(pool.spec.drain.workload_timeout_seconds)
-        return shrink.with_target(removal, watched=watched)
-    # If the rollout continues, a surge machine that now has local data replaces another machine instead.
+        return _remove_surge(context, removable)
+    # Any that remain are held, e.g. for local data. An active rollout uses them to replace other machines.
     if unused and not context.rollout.is_active:
         return report_held(plane, next(iter(unused.values())))
     return None
+
+
+def _uncordon_first(context: PoolContext, instance_ids: set[str]) -> Decision | None:
+    """Uncordon the first of these machines that is Ready, was cordoned by wdrip, and is not paused."""
+    plane = context.plane
+    for machine in context.machines.ready:
+        instance_id, node_name = machine.instance_id, machine.node_name
+        if instance_id not in instance_ids:
+            continue
+        if plane.nodes[node_name].cordoned_by_wdrip and not plane.is_paused(instance_id):
+            target = Target(instance_id=instance_id, node_name=node_name, node_pool=context.pool.name)
+            return context.act(StepKind.UNCORDON, target, f"{node_name} is no longer being replaced")
+    return None
+
+
+def _remove_surge(context: PoolContext, machines: list[MachineState]) -> Decision:
+    """Remove surge machines that are no longer needed."""
+    pool = context.pool
+    reason = f"pool {pool.name} no longer needs the surge machine {describe_machines(machines)}"
+    removal = shrink.remove_some(context, machines, context.surplus, reason)
+    if pool.evicted and any(machine.node_name in pool.evicted.nodes for machine in machines):
+        # The last drain was of one of these machines, so first wait until the pods that it evicted are Ready.
+        return shrink.watch_workloads(context, removal)
+    # Start at once: pods evicted from the old machine may never become Ready on the surge machine.
+    # With `watched`, the removal still checks that the pods which it evicts itself become Ready elsewhere.
+    return shrink.with_target(removal, watched=bool(pool.spec.drain.workload_timeout_seconds))
 
 
 def _find_unused(context: PoolContext) -> dict[str, MachineState]:
@@ -90,18 +106,22 @@ def _find_unused(context: PoolContext) -> dict[str, MachineState]:
 
 
 def _guess_replacements(context: PoolContext) -> dict[str, MachineState]:
-    """Guess which machine each surge machine of a stopped rollout replaces: cordoned first, then oldest."""
+    """Guess the surge machines of a failed or stopped rollout, by the id of the machine that each replaces.
+
+    The pool must be above its size. Its newest machines are taken to be the surge machines.
+    """
     plane = context.plane
     change = plane.record.change if plane.record else None
     ready = sorted(context.machines.ready, key=lambda machine: (machine.created, machine.instance_id))
-    # The surge machines are the newest ones above the size, if the stopped rollout can have launched them.
-    new = ready[-context.surplus :]
+    older, newest = ready[: -context.surplus], ready[-context.surplus :]
     if context.rollout.failure:
-        new = [machine for machine in new if machine not in context.rollout.due]
+        # An outdated machine cannot have been launched by the rollout.
+        surge = [machine for machine in newest if machine not in context.rollout.due]
     elif change and change.phase in (ChangePhase.STOPPING, ChangePhase.STOPPED):
-        new = [machine for machine in new if change.started <= machine.created <= (change.ended or plane.at)]
+        ended = change.ended or plane.at
+        surge = [machine for machine in newest if change.started <= machine.created <= ended]
     else:
         return {}
-    old = ready[: -context.surplus]
-    old.sort(key=lambda machine: not plane.nodes[machine.node_name].cordoned_by_wdrip)
-    return {machine.instance_id: surge for machine, surge in zip(old, new, strict=False)}
+    # Pair them with the machines that wdrip has cordoned, and then with the oldest.
+    older.sort(key=lambda machine: not plane.nodes[machine.node_name].cordoned_by_wdrip)
+    return {old.instance_id: new for old, new in zip(older, surge, strict=False)}

@@ -1,6 +1,6 @@
 """Which machines may be removed soon. Only their volumes and pods are read, so an idle cluster reads none."""
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 from wdrip.models.change.change import StageKind
 from wdrip.models.observation.cluster import MachineState, NodePoolState, Observed
@@ -15,9 +15,10 @@ from wdrip.planning.pools.size import effective_size
 
 
 def list_candidates(plane: ControlPlane, observed: Observed) -> list[Sequence[MachineState]]:
-    """Return the machines that may be removed soon, in groups that are sorted by likely order of removal.
+    """Return groups of machines that may be removed soon, each in its likely order of removal.
 
-    `plane.memory` is still that of the previous reconcile pass.
+    The caller lists pods only for the first machines of each group. `plane.memory` is still that of the
+    previous reconcile pass.
     """
     ids = [machine.instance_id for machine in plane.observation.machines]
     near_maintenance = {event.instance_id for event in find_near(plane.memory, ids, plane.at)}
@@ -29,16 +30,36 @@ def list_candidates(plane: ControlPlane, observed: Observed) -> list[Sequence[Ma
     failed_removals = find_failed_removals(plane.memory)
     scaled_down = _find_scaled_down(plane, observed)
     for pool in plane.observation.node_pools or ():
-        machines = classify_machines(plane, pool.name)
-        stable = {machine.instance_id for machine in machines.ready if _is_stable(plane, machine)} - at_risk
-        surplus = _list_surplus(plane, pool, machines.active, scaled_down=pool.name in scaled_down)
-        rollout = find_rollout(plane, pool)
-        urgent = [machine for machine in machines.all if machine.instance_id not in stable]
-        urgent += [machine for machine in (*surplus, *rollout.due) if machine.instance_id in failed_removals]
-        # Each of these may be removed at any time, so it is a group of its own.
-        groups += [[machine] for machine in urgent]
-        groups += [() if rollout.failure else rollout.replaceable, surplus]
-    # A machine that never joined has neither pods nor volumes.
+        groups += _list_pool_groups(
+            plane, pool, at_risk, failed_removals, scaled_down=pool.name in scaled_down
+        )
+    return _only_joined(plane, groups)
+
+
+def _list_pool_groups(
+    plane: ControlPlane,
+    pool: NodePoolState,
+    at_risk: set[str],
+    failed_removals: Container[str],
+    *,
+    scaled_down: bool,
+) -> list[Sequence[MachineState]]:
+    """Return a pool's candidates for removal: a group of one for each machine that may be removed at any
+    time, then the group that a rollout replaces, then the group from which a scale-down chooses."""
+    machines = classify_machines(plane, pool.name)
+    stable = {machine.instance_id for machine in machines.ready if _is_stable(plane, machine)} - at_risk
+    surplus = _list_surplus(plane, pool, machines.active, scaled_down=scaled_down)
+    rollout = find_rollout(plane, pool)
+    unstable = [machine for machine in machines.all if machine.instance_id not in stable]
+    to_retry = [machine for machine in (*surplus, *rollout.due) if machine.instance_id in failed_removals]
+    groups: list[Sequence[MachineState]] = [[machine] for machine in (*unstable, *to_retry)]
+    if not rollout.failure:
+        groups.append(rollout.replaceable)
+    return [*groups, surplus]
+
+
+def _only_joined(plane: ControlPlane, groups: list[Sequence[MachineState]]) -> list[Sequence[MachineState]]:
+    """Leave out the machines that never joined, which have neither pods nor volumes, and empty groups."""
     with_node = (machine for machine in plane.observation.machines if machine.node_name in plane.nodes)
     joined = {*plane.memory.joined, *(machine.instance_id for machine in with_node)}
     groups = [[machine for machine in group if machine.instance_id in joined] for group in groups]

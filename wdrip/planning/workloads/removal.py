@@ -79,29 +79,31 @@ def assess_removal(
     ]
     evicted.sort(key=placement_order)
     ready_nodes = list_ready_nodes(workload)
-    volume_users = _list_volume_users(volumes)
-    running = [pod for pod in evicted if is_serving(pod, ready_nodes) and must_move(pod)]
+    moving = [pod for pod in evicted if is_serving(pod, ready_nodes) and must_move(pod)]
+    last_replicas = _find_last_replicas(workload, moving, other_nodes=ready_nodes - removed)
     staying = [node for node in workload.nodes if node.ready and node.name not in removed]
-    # A pod that loses a local volume is assumed to get new volumes, so the old ones do not restrict it.
-    moving = [
-        pod.model_copy(update={"volumes": ()}) if pod.full_name in volume_users else pod for pod in running
-    ]
-    ready_elsewhere = count_ready(workload.pods, ready_nodes - removed)
-    replicas = count_replicas(workload.pods)
-    # One pod of each replicated workload whose Ready replicas are all on the removed Nodes.
-    last_replicas = {
-        pod.workload: pod
-        for pod in running
-        if replicas[pod.workload] > 1 and not ready_elsewhere[pod.workload]
-    }
     replacements = {name: new.name for name, new in zip(nodes, coming, strict=False)}
-    stranded = _find_stranded(moving, [*staying, *coming], on_node, replacements) if moving else ()
-    return RemovalCost(
-        volumes,
-        tuple(evicted),
-        tuple(entry for entry in stranded if not (entry.pinned and entry.pod.full_name in volume_users)),
-        tuple(last_replicas.values()),
-    )
+    volume_users = _list_volume_users(volumes)
+    # A pod that loses a local volume is assumed to get new volumes, so the old ones do not restrict it.
+    recreated = [
+        pod.model_copy(update={"volumes": ()}) if pod.full_name in volume_users else pod for pod in moving
+    ]
+    unplaced = _find_stranded(recreated, [*staying, *coming], on_node, replacements) if recreated else ()
+    # A pod that is pinned to the Node of its local volume is reported with that volume, and not as stranded.
+    stranded = [entry for entry in unplaced if not (entry.pinned and entry.pod.full_name in volume_users)]
+    return RemovalCost(volumes, tuple(evicted), tuple(stranded), last_replicas)
+
+
+def _find_last_replicas(
+    workload: Workload, pods: Iterable[PodState], other_nodes: Collection[str]
+) -> tuple[PodState, ...]:
+    """Return one of `pods` for each workload that has several replicas, but none Ready on `other_nodes`."""
+    ready_elsewhere = count_ready(workload.pods, other_nodes)
+    replicas = count_replicas(workload.pods)
+    by_workload = {
+        pod.workload: pod for pod in pods if replicas[pod.workload] > 1 and not ready_elsewhere[pod.workload]
+    }
+    return tuple(by_workload.values())
 
 
 def must_move(pod: PodState) -> bool:
@@ -156,14 +158,10 @@ def _find_stranded(
     constrained_first = sorted(
         pods, key=lambda pod: not (pod.volumes or pod.node_selector or pod.node_affinity or pod.rules)
     )
-    # Try the replacement of the pod's Node first: that keeps the packing, and saves a search of all Nodes.
-    targets = {target.node.name: [target] for target in layout.nodes}
-    not_on_replacement = [
-        pod
-        for pod in constrained_first
-        if pod.pinned or layout.place(pod, targets.get(replacements.get(pod.node, ""), [])) is None
-    ]
-    unplaced = [pod for pod in not_on_replacement if pod.pinned or layout.place(pod) is None]
+    # Try the replacement of each pod's Node first: that keeps the packing, and saves a search of all Nodes.
+    remaining = _place_on_replacements(layout, constrained_first, replacements)
+    # Then try every Node. `place` adds the pod to the layout, or returns None if it does not fit.
+    unplaced = [pod for pod in remaining if pod.pinned or layout.place(pod) is None]
     for pod in unplaced:
         if pod.pinned:
             yield StrandedPod(pod, "its template sets nodeName", pinned=True)
@@ -171,6 +169,19 @@ def _find_stranded(
         elif layout.place(pod) is None:
             matches_no_node = not any(matches_node(pod, node) for node in nodes)
             yield StrandedPod(pod, _why_stranded(layout, pod), pinned=matches_no_node)
+
+
+def _place_on_replacements(
+    layout: Layout, pods: Iterable[PodState], replacements: Mapping[str, str]
+) -> list[PodState]:
+    """Place each pod on the Node that replaces its current one. Return the pods that were not placed."""
+    by_name = {target.node.name: target for target in layout.nodes}
+    unplaced = []
+    for pod in pods:
+        replacement = by_name.get(replacements.get(pod.node, ""))
+        if pod.pinned or layout.place(pod, among=[] if replacement is None else [replacement]) is None:
+            unplaced.append(pod)
+    return unplaced
 
 
 def _why_stranded(layout: Layout, pod: PodState) -> str:

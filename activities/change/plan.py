@@ -21,7 +21,9 @@ from wdrip.clients.ecs import EcsClient, is_image_family
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest, PlanTask
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.node_setup import NodeSetup
+from wdrip.models.config.provider import Provider
 from wdrip.models.observation.cluster import MachineState
 from wdrip.planning.change.differences import with_value
 from wdrip.planning.change.machines import (
@@ -84,10 +86,7 @@ def _plan_forward(
     provider, bucket = clients.provider(record.provider), clients.bucket(record.provider)
     notes: list[str] = []
     if (config := request.config) is not None:
-        require_size(config)
-        _require_setups(clients, record, config.node_setup, has_upload=bool(request.setup_reference))
-        if target := config.backup.copy_to:
-            second_bucket(provider, target.bucket, target.region)  # Raises if it is the primary bucket.
+        _require_valid_config(clients, provider, record, config, has_upload=bool(request.setup_reference))
         image, notes = _resolve_image(
             clients.ecs(record.provider), record.config.iaas.image, config.iaas.image
         )
@@ -114,6 +113,16 @@ def _plan_forward(
         )
         plan = plan.model_copy(update={"notes": [*plan.notes, *notes]})
     return with_findings(plan, run_preflight(clients, record, plan.stages), request.ignored_checks)
+
+
+def _require_valid_config(
+    clients: Clients, provider: Provider, record: ClusterRecord, config: ClusterConfig, *, has_upload: bool
+) -> None:
+    """Raise InvalidInput for a problem with the configuration's size, set-ups or second backup bucket."""
+    require_size(config)
+    _require_setups(clients, record, config.node_setup, has_upload=has_upload)
+    if target := config.backup.copy_to:
+        second_bucket(provider, target.bucket, target.region)  # Raises if it is the primary bucket.
 
 
 def _resolve_image(ecs: EcsClient, current_id: str, requested: str) -> tuple[str, list[str]]:

@@ -40,6 +40,7 @@ from activities.tasks import NodeTask, StepResult
 from wdrip import names
 from wdrip.clients.ecs import EcsClient
 from wdrip.clients.errors import extract_refusal
+from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.api.node_pool import DrainPolicy, NodePoolSpec
@@ -77,12 +78,9 @@ class MachineSteps:
         if not name:
             return StepResult(attempts=(make_attempt(task, Outcome.DONE, "it has no Node"),))
         with cluster_api(self._clients, task.record) as api:
-            machine = self._find_machine(task)
-            pool = api.node_pool(machine.node_pool) if machine and machine.node_pool else None
-            policy = node_pool_state(pool).spec.drain if pool else MASTER_DRAIN
-            timeout = min(policy.timeout_seconds, HEALING_DRAIN_SECONDS)
-            policy = policy.model_copy(update={"timeout_seconds": timeout})
+            policy = self._read_drain_policy(task, api)
             try:
+                # A Node that replaces this one inherits the labels that users have set.
                 for replacement in task.act.target.heirs:
                     carry_over(api, name, replacement)
                 # On another Node, a pod would not start, or would start on an empty hostPath directory.
@@ -93,7 +91,8 @@ class MachineSteps:
             except WdripError as error:
                 if extract_refusal(error) is None:
                     raise
-                # If this raised, Temporal would retry until the deadline and block all other steps.
+                # A webhook or policy rejected a request. Return that as a failed attempt: if it were raised,
+                # Temporal would retry until the deadline and block all other steps.
                 return StepResult(attempts=(make_attempt(task, Outcome.FAILED, str(error)),))
         outcome = Outcome.DONE if result.outcome is DrainOutcome.EMPTY else Outcome.FAILED
         blocked_by = result.blocked[0].budget if result.blocked else ""
@@ -267,13 +266,22 @@ class MachineSteps:
         ecs.tag_instances([instance_id], {**cluster_tags(record), **tags})
         return f"tagged as a {role}"
 
+    def _read_drain_policy(self, task: StepCall, api: ClusterApi) -> DrainPolicy:
+        """Return the drain policy of the machine's pool, or else the masters', with its timeout capped."""
+        machine = self._find_machine(task)
+        pool = api.node_pool(machine.node_pool) if machine and machine.node_pool else None
+        policy = node_pool_state(pool).spec.drain if pool else MASTER_DRAIN
+        timeout = min(policy.timeout_seconds, HEALING_DRAIN_SECONDS)
+        return policy.model_copy(update={"timeout_seconds": timeout})
+
     def _drain_working_master(self, task: StepCall) -> None:
         machine = self._require_machine(task)
         with cluster_api(self._clients, task.record) as api:
             try:
                 drain_working_master(api, machine, task.act.target, MASTER_DRAIN)
             except TemporaryError as error:
-                # Let Temporal retry only if the API server is down, because retries delay all healing.
+                # If the API server is down, this check raises, and Temporal retries the activity. Any other
+                # error is made permanent, because retries delay all healing.
                 api.check_health()
                 raise PermanentError(str(error)) from error
 

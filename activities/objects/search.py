@@ -12,7 +12,7 @@ from activities.store.records import find_backup_bucket
 from activities.support.clients import ActivityGroup
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
-from wdrip.models.backup.index import Quality
+from wdrip.models.backup.index import BackupIndex, Quality
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.cluster.record import ClusterRecord
@@ -84,26 +84,10 @@ class ObjectSearches(ActivityGroup):
         record = bucket.get(names.cluster_key(source))
         index = store.index()
         uid = parse_uid(record) if record else ""
-        if request.at:
-            # `choose_point_in_time` selects the backup.
-            dates, skipped = list[str](), dict[str, str]()
-        elif request.date:
-            dates, skipped = [choose_backup(index, source, uid, request.date).date], {}
-        else:
-            keys = store.sizes()
-            entries = (index.of_cluster(uid) if uid else index).entries
-            before_overwrite = [
-                entry for entry in entries if names.backup_hold_key(source, entry.date, OVERWRITTEN) in keys
-            ]
-            dates, skipped = choose_dates(source, entries, before_overwrite)
-        # Snapshots that are retained only as a base for deltas do not count towards the limit, or they
-        # would displace the regular backups.
-        bases = {entry.date for entry in index.entries if entry.base_only}
-        over_limit = [date for date in dates if date not in bases][MAX_SEARCHED_BACKUPS:]
-        cutoff = dates.index(over_limit[0]) if over_limit else len(dates)
-        older = dates[cutoff:]
+        dates, skipped = _list_candidates(request, store, index, uid)
+        searched, older = _split_at_limit(dates, index)
         return BackupSearch(
-            dates=tuple(dates[:cutoff]),
+            dates=tuple(searched),
             passed_over=dict(islice(skipped.items(), MAX_SEARCHED_BACKUPS)),
             # Only the first and the last date, to show the range.
             unsearched=tuple(sorted({*older[:1], *older[-1:]})),
@@ -157,6 +141,40 @@ class ObjectSearches(ActivityGroup):
         if not request.namespace and selection.resources == {kinds.NAMESPACES}:
             notes.append("only the Namespace itself is selected; for the objects in it, use --namespace")
         return Inspection(lack=describe_missing_objects(selection, scan, dump.unreadable), notes=tuple(notes))
+
+
+def _list_candidates(
+    request: FindRequest, store: BackupStore, index: BackupIndex, uid: str
+) -> tuple[list[str], dict[str, str]]:
+    """Return the dates of the backups that the request may use, and why others are skipped, by date.
+
+    uid: the source cluster's; empty if it is unknown, e.g. because the cluster was deleted.
+    """
+    source = request.source_name
+    if request.at:
+        return [], {}  # `choose_point_in_time` selects the backup.
+    if request.date:
+        return [choose_backup(index, source, uid, request.date).date], {}
+    keys = store.sizes()
+    entries = (index.of_cluster(uid) if uid else index).entries
+    # A backup that was taken just before a restore overwrote objects has a marker in the bucket.
+    before_overwrite = [
+        entry for entry in entries if names.backup_hold_key(source, entry.date, OVERWRITTEN) in keys
+    ]
+    return choose_dates(source, entries, before_overwrite)
+
+
+def _split_at_limit(dates: list[str], index: BackupIndex) -> tuple[list[str], list[str]]:
+    """Split the dates, newest first, into those to search and those beyond `MAX_SEARCHED_BACKUPS`.
+
+    Snapshots that are retained only as a base for deltas do not count, or they would displace the others.
+    """
+    bases = {entry.date for entry in index.entries if entry.base_only}
+    regular = [date for date in dates if date not in bases]
+    if len(regular) <= MAX_SEARCHED_BACKUPS:
+        return dates, []
+    cutoff = dates.index(regular[MAX_SEARCHED_BACKUPS])
+    return dates[:cutoff], dates[cutoff:]
 
 
 def _is_continuous(cluster: str, record: bytes | None) -> bool:

@@ -77,10 +77,9 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
     # The inventory already has the listed machines. Look up the other known ones, which may have lost tags.
     looked_up = replace(listed, found=()).merge(look_up(ecs, record, inventory.unlisted_ids()))
     machines = inventory.machines(looked_up)
-    (api, view, failure, _), at, etcd, members_read = _observe_api_and_etcd(
-        clients, ecs, record, memory, machines, stack
-    )
-    # Nodes and etcd members may name machines that no other source knows.
+    answer, at, etcd, members_read = _observe_api_and_etcd(clients, ecs, record, memory, machines, stack)
+    api, view = answer.health, answer.view
+    # Nodes and etcd members may name machines that no other source knows, so look those up too.
     asked_ids = looked_up.foreign.union(inventory.unlisted_ids())
     nodes = view.nodes if view else None
     inventory = replace(inventory, at=at, nodes=nodes, members=etcd.members)
@@ -93,7 +92,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         # When the API server responded, not the masters: the age of the Node leases is measured from it.
         at=at,
         api=api,
-        api_failure=failure,
+        api_failure=answer.failure,
         machines=inventory.machines(looked_up),
         nodes=nodes,
         members=etcd.members,
@@ -155,15 +154,16 @@ def _observe_api_and_etcd(
         (api, at), etcd = run_both(query_api, query_etcd)
         return api, at, etcd, True
     api, at = query_api()
-    view, confirmed = api.view, None
-    if view:
+    if view := api.view:
         ready = view.ready_api_servers
-        confirmed = confirmed_members(memory, at, machines, view.nodes or (), view.master_set, ready)
-    if confirmed:
-        etcd = MasterReports(confirmed)
+        remembered = confirmed_members(memory, at, machines, view.nodes or (), view.master_set, ready)
     else:
-        etcd = query_etcd(at_once=_is_backend_unlisted(view, stack, machines))
-    return api, at, etcd, confirmed is None
+        remembered = None
+    if remembered:
+        return api, at, MasterReports(remembered), False
+    # A master whose API server has left the Service `kubernetes` may be down, so do not wait for it first.
+    etcd = query_etcd(at_once=_is_backend_unlisted(view, stack, machines))
+    return api, at, etcd, remembered is None
 
 
 def _is_backend_unlisted(view: ApiView | None, stack: Stack | None, machines: Sequence[MachineState]) -> bool:

@@ -135,9 +135,11 @@ def _check_preemption(access: Access, task: StepWatchTask) -> str:
     step = task.step
     plane = ControlPlane(context.observed.observation, context.memory, context.record.config, context.record)
     reason = why_preempted(plane, step)
-    # `task.unwritten`: the pools still have a restored backup's sizes, which must not decide anything.
+    # A drain may also be preempted by the step that the planners would choose now. That does not apply while
+    # the pools still have a restored backup's sizes (`task.unwritten`), which would mislead the planners.
     may_preempt_drain = step.step is StepKind.SHRINK_POOL and not task.unwritten
-    if reason or not (may_preempt_drain or task.report):
+    needs_plan = may_preempt_drain or task.report  # A progress report in the status needs a plan too.
+    if reason or not needs_plan:
         # Skip the planners, but update the autoscaler's memory: a Node may have stopped being under-used.
         context.save_memory(plan_autoscaling(context.observed, context.previous, plane.config, plane.record))
         return reason
@@ -221,10 +223,17 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
     must_write = status.done or status.events or draining or failed_writes
     if status_digest == memory.reported and not must_write:
         return True
+    # A write that a webhook or policy denied fails at once. Any other failed write may hang.
     may_time_out = any(not blocker.denied for blocker in failed_writes)
     if isinstance(task, PassTask) and isinstance(plan.chosen, Act) and may_time_out:
         # Do not delay the step with writes that are likely to time out again.
         return False
+    return _write_status(context, status, status_digest)
+
+
+def _write_status(context: PassContext, status: StatusTask, status_digest: str) -> bool:
+    """Write the status, and remember its digest or else the writes that failed. Return True on success."""
+    memory = context.memory
     errors: list[FailedWrite] = []
     try:
         context.access.write_status(status)
@@ -233,7 +242,8 @@ def _report(context: PassContext, plan: Plan, draining: tuple[str, ...] = ()) ->
         # No status has this digest, so the next pass writes again.
         status_digest = ""
         errors = error.errors if isinstance(error, IncompleteStatusError) else []
-    other_blockers = [blocker for blocker in memory.obstacles if blocker not in failed_writes]
+    earlier_failures = select_write_blockers(memory.obstacles)
+    other_blockers = [blocker for blocker in memory.obstacles if blocker not in earlier_failures]
     blockers = (*other_blockers, *write_blockers(errors))
     context.memory = memory.model_copy(update={"reported": status_digest, "obstacles": blockers})
     return bool(status_digest)

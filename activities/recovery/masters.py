@@ -130,8 +130,7 @@ class RecoveryMasters(ActivityGroup):
     def remove_stale_nodes(self, task: StageCall) -> tuple[str, ...]:
         """Delete the restored Nodes whose machines are gone, with their objects. Return their names.
 
-        With another cluster's backup, all Nodes but the new one are deleted, and no names are returned. An
-        automatic recovery preserves the Nodes that may show where local volumes are.
+        With another cluster's backup, all Nodes but the new one are deleted, and no names are returned.
         """
         machine = task.node.machine
         endpoint, network = names.endpoint_name(task.record.name), task.record.config.network
@@ -139,13 +138,8 @@ class RecoveryMasters(ActivityGroup):
         if not task.plan.in_place:
             self._run(task, clean(all_others=True))
             return ()
-        nodes = operations.parse_node_names(self._run(task, operations.list_nodes()))
-        live = {machine.instance_id: machine.private_ip} | self._find_live_machines(task, nodes)
-        retired = self._find_retired(task, nodes) if task.automatic else {}
-        stopped_ids = {instance_id for instance_id, old in retired.items() if not old.hold}
-        # The Nodes of these retired machines are deleted only if the cluster has no PersistentVolumes.
-        stopped = [node for node in nodes if instance_of(node) in stopped_ids]
-        gone = sorted(node for node in nodes if is_orphaned(node, live) and instance_of(node) not in retired)
+        # The `stopped` Nodes are deleted only if the cluster has no PersistentVolumes.
+        gone, stopped = self._find_stale_nodes(task)
         # The cleanup runs at least once, even if no Node is gone.
         for start in range(0, max(len(gone), 1), _NODES_PER_COMMAND):
             self._run(task, clean(gone[start : start + _NODES_PER_COMMAND], stopped=stopped))
@@ -205,10 +199,29 @@ class RecoveryMasters(ActivityGroup):
                 reasons.append(str(error))
         raise PermanentError("; ".join(reasons))
 
+    def _find_stale_nodes(self, task: StageCall) -> tuple[list[str], list[str]]:
+        """Return the restored Nodes whose machines are gone, and those whose machines are only stopped.
+
+        If a user approved the recovery, the retired (out of service) machines count as gone. In an automatic
+        recovery they count as stopped, because their Nodes may show where local volumes are, and those that
+        are held for their data are in neither list.
+        """
+        new_master = task.node.machine
+        nodes = operations.parse_node_names(self._run(task, operations.list_nodes()))
+        live = {new_master.instance_id: new_master.private_ip} | self._find_live_machines(task, nodes)
+        orphaned = sorted(node for node in nodes if is_orphaned(node, live))
+        if not task.automatic:
+            return orphaned, []
+        retired = self._find_retired(task, nodes)
+        gone = [node for node in orphaned if instance_of(node) not in retired]
+        stopped_ids = {instance_id for instance_id, machine in retired.items() if not machine.hold}
+        return gone, [node for node in nodes if instance_of(node) in stopped_ids]
+
     def _find_retired(self, task: StageCall, nodes: Sequence[str]) -> dict[str, RetiredMachine]:
         """Return the retired machines by instance id, and tag the held ones whose Node is not in the backup.
 
-        Deleting a held machine's Node is consent to delete its local data. The tag records that no user did.
+        A held machine is preserved for its local data until a user consents by deleting its Node. A Node
+        that the backup lacks would look like that consent, so the tag records that it was only lost.
         """
         ecs = self._ecs(task)
         ids_with_node = sorted(set(map(instance_of, nodes)) - {""})

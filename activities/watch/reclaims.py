@@ -61,6 +61,8 @@ class ReclaimWatch:
 
     async def _read(self, cluster: ClusterKey) -> dict[str, str]:
         """Return the pool of each machine with a reclaim notice, by instance id. Polls ECS when due."""
+        # Each provider caches the poll that it shares with other providers, because finding that shared poll
+        # needs a read of the configuration.
         poll = self._polls[cluster.provider]
         async with poll.lock:
             if monotonic() >= poll.next_at:

@@ -80,9 +80,11 @@ class Throttling:
     def record_throttled(self, api: str, requested_delay: float | None) -> float:
         """Record that the cloud rejected a call, and return the seconds to wait, about a minute at most."""
         usage, now = self._apis[api], time.time()
+        # Unless the cloud names a delay, wait for the next minute, in which its limit is reset.
         seconds = _MINUTE - now % _MINUTE if requested_delay is None else min(requested_delay, _MINUTE)
         usage.blocked_until = now + seconds
         usage.throttled_minute = usage.minute
+        # The calls of this minute are the best estimate of the limit, which the clusters then share.
         usage.limit = usage.calls.total()
         return _add_jitter(seconds)
 

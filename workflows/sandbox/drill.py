@@ -69,11 +69,11 @@ class FullDrill:
             result = await self._drill(backup)
         except (FailureError, asyncio.CancelledError) as error:
             why = describe_failure(error) if isinstance(error, FailureError) else "it was cancelled"
-            await run_shielded(self._finish(request, date, None, why), lambda: None)
+            await run_shielded(self._finish(request, date, result=None, problem=why), lambda: None)
             if isinstance(error, FailureError):
                 raise unwrap(error) from error
             raise
-        await run_shielded(self._finish(request, date, result, ""), lambda: None)
+        await run_shielded(self._finish(request, date, result, problem=""), lambda: None)
         return result
 
     async def _drill(self, backup: ChosenBackup) -> FullDrillResult:

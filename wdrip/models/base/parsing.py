@@ -22,6 +22,7 @@ from pydantic_core import CoreSchema, ErrorDetails, PydanticCustomError, Pydanti
 from wdrip.errors import InvalidInput, SeveralInvalid
 from wdrip.models.base.files.characters import (
     OR_QUOTE,
+    Cause,
     find_lookalike,
     find_variable,
     hide_secret,
@@ -162,7 +163,7 @@ def read_with_warnings(
 
     Raises InvalidInput that names the field by its YAML key and shows its line, or SeveralInvalid.
     """
-    is_public = find_public_keys(model)
+    is_public = find_public_keys(model)  # Tells which values an error may quote.
     root, reader = parse_document(source, is_public), TypedReader(variables, source.text)
     if root is None or root.kind is not MAPPING:
         remedy = "write `key: value` lines as in docs/get-started/install.md"
@@ -177,32 +178,40 @@ def read_with_warnings(
     warnings = {warning.location: warning for warning in reader.warnings}
     if result is not None and not reader.problems:
         return result, tuple(_to_warning(warning, source) for warning in warnings.values())
-    causes = _find_reader_causes(reader.problems[:_MAX_PROBLEMS], model_problems, warnings)
-    others = [
-        _add_cause(problem, root, model) for problem in model_problems if problem.location not in causes
-    ]
+    # Both the YAML reader and the model can reject a field. Report each mistake once, with its line.
+    problems = _merge_problems(reader.problems[:_MAX_PROBLEMS], model_problems, warnings, root, model)
     lines = Lines.of(source, is_public)
-    located = [_locate(problem, root, lines) for problem in (*causes.values(), *others)]
-    raise _to_invalid_input([_hide_stray_text(problem, root, source) for problem in located]) from None
+    located = [_locate(problem, root, lines) for problem in problems]
+    raise _to_invalid_input([_hide_secret_fragment(problem, root, source) for problem in located]) from None
 
 
-def _find_reader_causes(
+def _merge_problems(
     reader_problems: Sequence[FieldProblem],
     model_problems: Sequence[FieldProblem],
     warnings: Mapping[Location, FieldProblem],
-) -> dict[Location, FieldProblem]:
-    """Return the YAML reader's problems, and its warnings about rejected values, by location.
+    root: Node,
+    model: type[BaseModel],
+) -> list[FieldProblem]:
+    """Return the most helpful message for each field that the YAML reader or the model has rejected.
 
-    They are reported instead of the model's problem with the same value, because they name the cause.
+    The reader sees how a value was typed, so it can name the cause. The first choice is therefore its
+    warning about the rejected value, the second is its problem, and the last is the model's problem.
     """
-    causes = {problem.location: problem for problem in reader_problems}
-    for problem in (*causes.values(), *model_problems):
-        # Skip problems of keys: unknown keys, and duplicate ones (the only problems with a line so far).
-        is_about_value = problem.line is None and problem.problem != "is unknown"
-        if is_about_value and (warning := warnings.get(problem.location)):
+    from_reader = {problem.location: problem for problem in reader_problems}
+    for problem in (*from_reader.values(), *model_problems):
+        if not _is_about_key(problem) and (warning := warnings.get(problem.location)):
             # Drop the advice to add quotes: that would silence the warning, but not make the value valid.
-            causes[problem.location] = replace(warning, remedy=warning.remedy.removesuffix(OR_QUOTE))
-    return causes
+            from_reader[problem.location] = replace(warning, remedy=warning.remedy.removesuffix(OR_QUOTE))
+    from_model = [
+        _add_cause(problem, root, model) for problem in model_problems if problem.location not in from_reader
+    ]
+    return [*from_reader.values(), *from_model]
+
+
+def _is_about_key(problem: FieldProblem) -> bool:
+    """True for a duplicate or an unknown key; False if the problem is about a value."""
+    is_duplicate = problem.line is not None  # Only a duplicate key has a line number at this point.
+    return is_duplicate or problem.problem == "is unknown"
 
 
 def read_document(model: type[Model], document: Mapping[str, Any]) -> Model:
@@ -297,26 +306,38 @@ def _add_cause(problem: FieldProblem, root: Node, model: type[BaseModel]) -> Fie
     node, _ = find_node(root, problem.location)
     if node is None:
         return problem
-    is_unknown_key = problem.problem == "is unknown"
-    text = str(problem.location[-1]) if is_unknown_key else node.text
     shape = _shape_at(model, problem.location)
-    expects_mapping = node.kind is SCALAR and problem.problem == _KEYS[0]
-    # Do not blame the punctuation in a Chinese name: the name would still be invalid without it.
-    is_foreign_name = is_other_script(text) and not is_unknown_key and not expects_mapping
-    cause = (None if is_foreign_name else find_lookalike(text)) or find_variable(text)
-    # YAML reads `key:value` as one string, which is then an unknown key or stands in place of a section.
-    if cause is None and (entry := re.match(r"([\w-]+):(?!//)\S", text)):
-        is_expected_key = expects_mapping and (not shape.keys or entry[1] in shape.keys)
-        if is_unknown_key or is_expected_key:
-            cause = "lacks the space after a colon", "write `key: value`"
-    if cause is None and shape.is_list and node.plain and re.match(r"-\S", text or _first_key(node)):
-        cause = DASH_WITHOUT_SPACE
+    cause = _find_typing_mistake(problem, node, shape)
     if cause is None:
         return problem
-    cause = hide_secret(cause) if shape.allows(SecretStr) else cause
-    return FieldProblem(
-        problem.location, f"{problem.problem}: it {cause[0]}", cause[1], None if is_unknown_key else node.line
-    )
+    mistake, remedy = hide_secret(cause) if shape.allows(SecretStr) else cause
+    # `node` is the value, whose line does not apply if the key is what is wrong.
+    line = None if problem.problem == "is unknown" else node.line
+    return FieldProblem(problem.location, f"{problem.problem}: it {mistake}", remedy, line)
+
+
+def _find_typing_mistake(problem: FieldProblem, node: Node, shape: Shape) -> Cause | None:
+    """Find a lookalike character, an unexpanded variable or a missing space in a rejected key or value.
+
+    `node` is the value in the YAML file, and `shape` is what the model expects there.
+    """
+    is_unknown_key = problem.problem == "is unknown"
+    expects_mapping = node.kind is SCALAR and problem.problem == _KEYS[0]
+    text = str(problem.location[-1]) if is_unknown_key else node.text
+    # Do not blame the punctuation in a Chinese name: the name would still be invalid without it.
+    is_foreign_name = is_other_script(text) and not is_unknown_key and not expects_mapping
+    if not is_foreign_name and (lookalike := find_lookalike(text)):
+        return lookalike
+    if variable := find_variable(text):
+        return variable
+    # YAML reads `key:value` as one string, which is then an unknown key or stands in place of a section.
+    if entry := re.match(r"([\w-]+):(?!//)\S", text):
+        is_expected_key = expects_mapping and (not shape.keys or entry[1] in shape.keys)
+        if is_unknown_key or is_expected_key:
+            return "lacks the space after a colon", "write `key: value`"
+    if shape.is_list and node.plain and re.match(r"-\S", text or _first_key(node)):
+        return DASH_WITHOUT_SPACE
+    return None
 
 
 def _first_key(node: Node) -> str:
@@ -331,13 +352,14 @@ def _locate(problem: FieldProblem, root: Node, lines: Lines) -> FieldProblem:
     return replace(problem, remedy=f"{problem.remedy} ({place})")
 
 
-def _hide_stray_text(problem: FieldProblem, root: Node, source: Source) -> FieldProblem:
+def _hide_secret_fragment(problem: FieldProblem, root: Node, source: Source) -> FieldProblem:
     """Hide an unknown key that may be part of a secret: YAML reads `b` in `{secret: a,b}` as a key."""
     node, _ = find_node(root, problem.location)
-    if problem.problem != "is unknown" or node is None or node.start != node.end:
+    if problem.problem != "is unknown" or node is None:
         return problem
-    # The value is empty. With a colon before it, the user did mean a key.
-    if source.text[: node.start].rstrip().endswith(":"):
+    # If a value or a colon follows the text, the user did mean it as a key.
+    has_value = node.start != node.end
+    if has_value or source.text[: node.start].rstrip().endswith(":"):
         return problem
     remedy = f"write `key: value`, and put a value that has a comma in quotes; {problem.remedy}"
     return FieldProblem(problem.location[:-1], "has an entry without a key", remedy)

@@ -56,27 +56,17 @@ def list_stages(
             config = with_differences(config, desired, differences, effect)
             stages.append(ChangeStage(kind=kind, title=title, template=Template(config=config)))
     config = with_differences(config, desired, differences, Effect.MASTERS, Effect.MACHINES, Effect.POOLS)
-    master_rollouts = plan_phases(record, config, upgrades=bool(chain))
+    # Called for an upgrade too, because it rejects settings that cannot change together with a version.
+    phases = plan_phases(record, config, upgrades=bool(chain))
     if chain:
         config = with_fields(config, desired, *VERSIONS)
-        upgrade = [FINISH_CONTROL_PLANE] if StageKind.FINISH_CONTROL_PLANE in pending else []
-        upgrade += _list_upgrade(record, config, chain, rehearse)
-        stages = _append_upgrade(stages, upgrade)
-    elif effects & {Effect.MASTERS, Effect.MACHINES} or has_outdated_masters:
-        stages.append(_BACK_UP)
-        for purpose, phase, transition in master_rollouts or [("", config, None)]:
-            stages += _roll_masters(purpose, phase, transition)
-    elif Effect.POOLS in effects:
-        title, template = "Switch to the new set-ups", Template(config=config)
-        stages.append(ChangeStage(kind=StageKind.WRITE_CONFIG, title=title, template=template))
-    if not chain:
-        package = record.software if upgrades_workers else None
-        stages += _list_after_masters(
-            package, pending, replaces_workers=bool(effects & {Effect.MACHINES, Effect.POOLS})
-        )
-    elif _STRATEGY_POOLS.kind in pending:
-        # Carry the stage over, so that it stays pending if this upgrade stops before it reaches the pools.
-        stages.append(_STRATEGY_POOLS)
+        upgrade = list(_list_upgrade(record, config, chain, rehearse))
+        stages = _append_upgrade(stages, _add_pending_stages(upgrade, pending))
+    else:
+        stages += _reconfigure_masters(config, effects, phases, has_outdated_masters=has_outdated_masters)
+        worker_package = record.software if upgrades_workers else None
+        replaces_workers = bool(effects & {Effect.MACHINES, Effect.POOLS})
+        stages += _list_after_masters(worker_package, pending, replaces_workers=replaces_workers)
     if Effect.ADDONS in effects:
         stages += _switch_addons(record, with_differences(config, desired, differences, Effect.ADDONS))
     # This stage comes last: a Secret that an admission policy protects would block all later stages.
@@ -101,23 +91,35 @@ def list_pending_stages(record: ClusterRecord) -> list[ChangeStage]:
 def has_pending_worker_upgrade(record: ClusterRecord) -> bool:
     """True if the worker nodes run an older package because an upgrade stopped, not because of a rollback."""
     # `record.worker_software` is set only while the worker nodes' package differs from the masters'.
-    remaining = record.change.remaining if record.change and record.worker_software else []
+    if not record.change or not record.worker_software:
+        return False
+    # An unfinished upgrade still has a stage that would give the worker nodes another package.
     return any(
         stage.template.worker_software != record.worker_software
-        for stage in remaining
+        for stage in record.change.remaining
         if stage.kind is StageKind.ROLL_POOLS and stage.template
     )
 
 
 def _find_pending_kinds(record: ClusterRecord) -> set[StageKind]:
-    """Return the kinds of stages that a stopped change left pending and that a config diff cannot show."""
-    change = record.change
-    remaining = change.remaining if change and change.phase is ChangePhase.STOPPED else []
-    # These two stages are pending only if the change stopped at them, after it replaced the masters.
-    stopped_at = takewhile(
-        lambda stage: stage.kind in (FINISH_CONTROL_PLANE.kind, UPDATE_ADDONS.kind), remaining
-    )
-    return {stage.kind for stage in (*stopped_at, *list_pending_stages(record)) if stage.template is None}
+    """Return the kinds of stages that the last change left unfinished, and that the next one must run.
+
+    Only stages without a template count. They change no setting, so comparing configurations misses them.
+    """
+    unfinished = list_pending_stages(record)
+    if record.change and record.change.phase is ChangePhase.STOPPED:
+        # These two stages complete a replacement of the masters, so they count only if they were next.
+        completing_kinds = FINISH_CONTROL_PLANE.kind, UPDATE_ADDONS.kind
+        unfinished += takewhile(lambda stage: stage.kind in completing_kinds, record.change.remaining)
+    return {stage.kind for stage in unfinished if stage.template is None}
+
+
+def _add_pending_stages(upgrade: list[ChangeStage], pending: set[StageKind]) -> list[ChangeStage]:
+    """Return the stages of an upgrade, with those that an earlier change left pending around them."""
+    before = [FINISH_CONTROL_PLANE] if StageKind.FINISH_CONTROL_PLANE in pending else []
+    # Carry the pools' rollout over, so that it stays pending if this upgrade stops before it reaches them.
+    after = [_STRATEGY_POOLS] if _STRATEGY_POOLS.kind in pending else []
+    return [*before, *upgrade, *after]
 
 
 def _append_upgrade(stages: list[ChangeStage], upgrade: list[ChangeStage]) -> list[ChangeStage]:
@@ -137,13 +139,15 @@ def _list_upgrade(
     if (master_package := record.software) is None:
         raise ValueError("the record names no package")
     worker_package = record.worker_software or master_package
-    for package, next_package in zip(chain, (*chain[1:], None), strict=True):
+    for number, package in enumerate(chain, start=1):
+        is_last = number == len(chain)
         old, new = master_package.versions, package.versions
-        step_config = with_value(config, "kubernetes.version", new.kubernetes) if next_package else config
+        # `config` names the final version, so an intermediate upgrade needs a copy with its own.
+        step_config = config if is_last else with_value(config, "kubernetes.version", new.kubernetes)
         changes_minor = minor(old.kubernetes) != minor(new.kubernetes)
         rehearses = rehearse and (changes_minor or minor(old.etcd) != minor(new.etcd))
         yield from _upgrade_masters(step_config, worker_package, package, rehearses)
-        if changes_minor or next_package is None:
+        if changes_minor or is_last:
             yield from (FINISH_CONTROL_PLANE, UPDATE_ADDONS, _upgrade_pools(package))
             worker_package = package
         else:
@@ -175,6 +179,30 @@ def _upgrade_pools(new: PackageEntry) -> ChangeStage:
     return ChangeStage(kind=StageKind.ROLL_POOLS, title=title, template=Template(worker_software=new))
 
 
+def _reconfigure_masters(
+    config: ClusterConfig,
+    effects: set[Effect],
+    phases: Sequence[tuple[str, ClusterConfig, Transition | None]],
+    *,
+    has_outdated_masters: bool,
+) -> list[ChangeStage]:
+    """Return the stages that write `config` and, if necessary, replace the masters. Their version stays.
+
+    phases: the rollouts that enable encryption or change the token issuer; empty if one rollout is enough.
+    """
+    if effects & {Effect.MASTERS, Effect.MACHINES} or has_outdated_masters:
+        if not phases:
+            return [_BACK_UP, *_roll_masters(purpose="", config=config, transition=None)]
+        stages = [_BACK_UP]
+        for purpose, phase_config, transition in phases:
+            stages += _roll_masters(purpose, phase_config, transition)
+        return stages
+    if Effect.POOLS in effects:
+        title, template = "Switch to the new set-ups", Template(config=config)
+        return [ChangeStage(kind=StageKind.WRITE_CONFIG, title=title, template=template)]
+    return []
+
+
 def _roll_masters(purpose: str, config: ClusterConfig, transition: Transition | None) -> list[ChangeStage]:
     template = Template(config=config, transition=transition)
     title = f"Replace the masters with ones that {purpose}" if purpose else "Replace the outdated masters"
@@ -201,16 +229,19 @@ def _list_after_masters(
 def _switch_addons(record: ClusterRecord, config: ClusterConfig) -> list[ChangeStage]:
     """Return the stages that install and remove add-ons. An add-on that stays enabled keeps its version."""
     before, after = enabled_addons(record.config.addons), enabled_addons(config.addons)
-    disabled_prefixes = tuple(f"{addon.name}-v" for addon in OPTIONAL_ADDONS if addon not in after)
     added = [addon for addon in after if addon not in before]
-    packages = [name for name in record.addon_packages if not name.startswith(disabled_prefixes)]
-    packages = list(dict.fromkeys((*packages, *(addon.package for addon in added))))
+    # An add-on's package is named `<add-on>-v<version>`.
+    disabled_prefixes = tuple(f"{addon.name}-v" for addon in OPTIONAL_ADDONS if addon not in after)
+    still_enabled = [name for name in record.addon_packages if not name.startswith(disabled_prefixes)]
+    packages = list(dict.fromkeys(still_enabled + [addon.package for addon in added]))
     actions = [f"install {addon.name}" for addon in added]
     actions += [f"remove {addon.name}" for addon in before if addon not in after]
-    title = f"Give every machine the image of {' and '.join(addon.name for addon in added)}"
-    load = ChangeStage(kind=StageKind.LOAD_IMAGES, title=title, template=Template(addon_packages=packages))
     template = Template(config=config, addon_packages=packages)
     update = ChangeStage(
         kind=StageKind.UPDATE_ADDONS, title=" and ".join(actions).capitalize(), template=template
     )
-    return [load, update] if added else [update]
+    if not added:
+        return [update]
+    title = f"Give every machine the image of {' and '.join(addon.name for addon in added)}"
+    load = ChangeStage(kind=StageKind.LOAD_IMAGES, title=title, template=Template(addon_packages=packages))
+    return [load, update]

@@ -34,6 +34,7 @@ class PlannedMessage:
         """Return the receiver's state after `events`, if any, were sent."""
         if self.held_until:  # The events were postponed, so nothing was sent.
             return self.before
+        # Remember when messages about operations were sent, so that a burst of them can be detected.
         send_times = [time for time in self.before.recent if time > now - STORM_WINDOW]
         if any(event.kind.is_operation for event in self.events):
             send_times.append(now)
@@ -89,7 +90,12 @@ def _is_superseded(notice: Notice, task: PublishTask) -> bool:
 
 
 def _find_due_time(notices: list[Notice], delivery: Delivery, *, is_final: bool) -> datetime | None:
-    """Return when the notices may be sent, after a failure or many recent messages; None means now."""
+    """Return when the notices may be sent; None means now.
+
+    They wait for the retry after a failed message, or for the end of a burst of messages.
+
+    is_final: the workflow is about to end, so it cannot send them later.
+    """
     if delivery.retry_at is not None:
         # An urgent notice skips the backoff, but only for its first attempt.
         untried = (notice.event for notice in notices if notice.number > delivery.tried)

@@ -75,16 +75,20 @@ def mark_stopped(observation: ClusterObservation, first_seen: _FirstSeen) -> Clu
 
 
 def stalls_at(name: str, observation: ClusterObservation, memory: Memory) -> datetime | None:
-    """Return when the component begins to count as stalled; None if its leader lease does not look old."""
+    """Return when the component counts as stalled if its leader lease is not renewed until then.
+
+    Returns None if the lease is fresh or still being renewed, or the component runs without leader election.
+    """
     renewed = (observation.leaders or {}).get(name)
     renewal_seen_at = memory.first_seen.get(_key(LEADER_AS_OF, name, renewed))
     if renewal_seen_at is None or name in memory.unelected:
         return None
     due = renewal_seen_at + STALLED_AFTER
-    # If the lease was renewed after it first looked old, its leader is alive and only has a slow clock.
-    # Report no deadline then, unless this renewal has also stayed unchanged for too long.
-    clock_is_behind = renewal_seen_at > memory.first_seen.get(f"{LEADER_OLD}/{name}", renewal_seen_at)
-    return None if clock_is_behind and observation.at < due else due
+    looks_old_since = memory.first_seen.get(f"{LEADER_OLD}/{name}", renewal_seen_at)
+    if renewal_seen_at > looks_old_since and observation.at < due:
+        # The lease has just been renewed. It looks old only because its leader's clock is behind.
+        return None
+    return due
 
 
 def find_stalled(observation: ClusterObservation, memory: Memory) -> tuple[str, ...]:
@@ -115,6 +119,7 @@ def find_unelected(
         since = first_seen.get(f"{LEADER_OLD}/{name}")
         if since is None:
             return False
+        # The step that restarts stalled components reports those that have leader election turned off.
         return name in memory.unelected or any(
             name in attempt.known_cause.unelected
             for attempt in memory.attempts

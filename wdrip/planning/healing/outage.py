@@ -134,24 +134,28 @@ class _Outage:
         for master in self._masters:
             if self._plane.is_paused(master.id) or master.id in locked:
                 continue
-            if master.machine.status in ("Pending", "Starting", "Stopping"):
-                message = f"{master.id} is {master.machine.status}"
-                wait = wait or Wait(message=message, until=self._at + timedelta(seconds=30))
-            if master.machine.status != "Stopped" or self._cannot_start(master):
-                continue
-            stopped_since = self._plane.since(symptoms.STOPPED, master.id) or self._at
-            retry_at = self._plane.pause_until(master.id, StepKind.START_MACHINE)
-            if self._at - stopped_since < CONFIRM_AFTER:
-                wait = wait or Wait(message=f"{master.id} is stopped", until=stopped_since + CONFIRM_AFTER)
-            elif retry_at is not None:
-                why = self._plane.last_error(master.id, StepKind.START_MACHINE)
-                message = f"{master.id} could not be started and will be retried: {why}"
-                wait = wait or Wait(message=message, until=retry_at)
-            else:
-                return master.act(
-                    StepKind.START_MACHINE, f"{master.id} is stopped and {self._describe_outage()}"
-                )
+            decision = self._plan_start(master)
+            if isinstance(decision, Act):
+                return decision
+            wait = wait or decision
         return wait
+
+    def _plan_start(self, master: Master) -> Act | Wait | None:
+        """Return the step that starts the master, or a wait; None if it is running or cannot be started."""
+        if master.machine.status in ("Pending", "Starting", "Stopping"):
+            message = f"{master.id} is {master.machine.status}"
+            return Wait(message=message, until=self._at + timedelta(seconds=30))
+        if master.machine.status != "Stopped" or self._cannot_start(master):
+            return None
+        stopped_since = self._plane.since(symptoms.STOPPED, master.id) or self._at
+        retry_at = self._plane.pause_until(master.id, StepKind.START_MACHINE)
+        if self._at - stopped_since < CONFIRM_AFTER:
+            return Wait(message=f"{master.id} is stopped", until=stopped_since + CONFIRM_AFTER)
+        if retry_at is not None:
+            why = self._plane.last_error(master.id, StepKind.START_MACHINE)
+            message = f"{master.id} could not be started and will be retried: {why}"
+            return Wait(message=message, until=retry_at)
+        return master.act(StepKind.START_MACHINE, f"{master.id} is stopped and {self._describe_outage()}")
 
     def wait_for_members(self) -> Wait:
         """Return the wait for etcd members that cannot be queried although the API server is healthy."""
@@ -314,15 +318,20 @@ class _Outage:
         )
 
     def _lost_after_remediations(self) -> QuorumLost | None:
-        """Return QuorumLost if too few voters are left after the recorded remediations."""
-        votes = voters(self._plane.members)
+        """Return QuorumLost if too few voters are left; otherwise None.
+
+        A voter is lost if it cannot come back, or if it is still unhealthy after a restart and a reboot.
+        """
+        members = voters(self._plane.members)
         exhausted = [
             master
             for master in self._possible_voters()
             if not master.etcd_healthy and self._has_tried_everything(master)
         ]
         # A machine that has only just disappeared does not count: ECS may list it again.
-        lost_count = sum(bool(self._why_lost(member)) for member in votes if not self._has_just_gone(member))
+        lost_count = sum(
+            bool(self._why_lost(member)) for member in members if not self._has_just_gone(member)
+        )
         lost_count += len(exhausted)
         remaining = self._voter_count - lost_count
         if remaining >= quorum(self._voter_count):
@@ -365,21 +374,28 @@ class _Outage:
         """True if the master's etcd reports its own status, so that it only lacks peers."""
         return self._members_listed and master.member is not None and master.member.revision is not None
 
+    def _is_only_master_down(self) -> bool:
+        """True if the cluster has a single master, and its API server is unhealthy.
+
+        False if the cloud rejects commands for the master, because wdrip could not query its etcd then.
+        """
+        observation = self._plane.observation
+        if not voters(self._plane.members) and observation.lookup_failure:
+            # While no voter is known, a machine that could not be looked up may be another master.
+            return False
+        has_one_voter = len(self._possible_voters()) == 1 and self._voter_count == 1
+        return has_one_voter and observation.api is Health.UNHEALTHY and not self._command_error
+
     def _may_have_quorum(self) -> bool:
         """True if etcd may have a quorum, counting every voter that is not known to be unhealthy.
 
         An isolated member reports all others as unhealthy, so only a master's report about itself is trusted.
-        A single master counts as down if it responds on no channel, unless the cloud rejected the query.
         """
         if self._quorum_holds:
             return True
-        all_voters = voters(self._plane.members)
-        # While no voter is known, a machine that could not be looked up may be another master.
-        may_have_unknown_masters = not all_voters and self._plane.observation.lookup_failure
-        has_one_voter = len(self._possible_voters()) == 1 and self._voter_count == 1
-        is_only_master = has_one_voter and not may_have_unknown_masters
-        if self._plane.observation.api is Health.UNHEALTHY and is_only_master and not self._command_error:
+        if self._is_only_master_down():
             return False
+        all_voters = voters(self._plane.members)
         unhealthy = [master for master in self._possible_voters() if self._is_confirmed_unhealthy(master)]
         lost_count = sum(bool(self._why_lost(member)) for member in all_voters)
         return self._voter_count - lost_count - len(unhealthy) >= quorum(self._voter_count)

@@ -141,20 +141,27 @@ class Planner:
             return _omit(resource, key, Action.SKIP, reason) if is_selected else None
         if unknown or key[0] in self._cluster.terminating_namespaces:
             return _omit(resource, key, Action.REFUSE, unknown or "its namespace is still Terminating")
+        step = self._plan_restorable(resource, item, live, is_selected=is_selected)
+        # Add the state that `--wait` waits for. A workload that already exists gets it too, so that a
+        # repeated restore does not succeed too early. So far, only a step that writes has a path.
+        will_exist = bool(live or step.path)
+        if will_exist and (expected := rule_for(resource.name).expect(item, self._scan.backup)):
+            return step.model_copy(update={"expected": expected, "path": kinds.object_path(resource, key)})
+        return step
+
+    def _plan_restorable(
+        self, resource: ApiResource, item: Json, live: LiveObject | None, *, is_selected: bool
+    ) -> RestoreStep:
+        """Plan an object that is not excluded. `item` is the backup's version, and `live` the cluster's."""
         content = clean(resource.name, item)
         if self._request.to_namespace:
             content = move(resource.name, content, self._request.namespace, self._request.to_namespace)
         is_named = self._selection.is_named(resource.name, item)
         draft = Draft(resource.name, item, content, is_selected=is_selected, is_named=is_named)
+        # A controller's default object, or one that an interrupted restore left, counts as missing.
         if live is None or live.is_placeholder or self._is_unfinished(draft, live):
-            step = self._plan_write(resource, draft)
-        else:
-            step = self._decide_existing(resource, draft, live)
-        # A workload that exists is checked too, so that a repeated `--wait` does not succeed too early.
-        will_exist = bool(live or step.path)
-        if will_exist and (expected := rule_for(resource.name).expect(item, self._scan.backup)):
-            return step.model_copy(update={"expected": expected, "path": kinds.object_path(resource, key)})
-        return step
+            return self._plan_write(resource, draft)
+        return self._decide_existing(resource, draft, live)
 
     def _decide_existing(self, resource: ApiResource, draft: Draft, live: LiveObject) -> RestoreStep:
         """Plan an object that exists in the cluster: skip it, overwrite it, or add its missing owners."""
@@ -162,17 +169,9 @@ class Planner:
         if live.terminating:
             return _omit(resource, key, Action.REFUSE, TERMINATING)
         volume = item["spec"].get("volumeName") if resource.name == kinds.CLAIMS else None
-        # For a claim, record whether its namespace (`key[0]`) still has a volume with the original data.
-        if volume and volume == live.spec.get("volumeName"):
-            self._context.has_data[key[0]] = True
-        elif volume and live.restored_owners is not None:
-            # An earlier restore gave the claim an empty volume, so keep skipping state that needs the data.
-            self._context.has_data.setdefault(key[0], False)
-        # Keep the autoscaler's replica count, unless it is zero: an autoscaler does not scale up from there.
-        if (resource.kind, key) in self._cluster.autoscaled and (replicas := live.spec.get("replicas")):
-            draft.content = kinds.with_replicas(draft.content, replicas)
-            draft.step["is_autoscaled"] = True
-            draft.notes.append("its replica count is left to its HorizontalPodAutoscaler")
+        if volume:
+            self._record_claim_data(key[0], volume, live)
+        self._preserve_autoscaled_replicas(resource, key, draft, live)
         differs = digest(resource.name, draft.content) != live.digest
         if differs and self._request.overwrite:
             return self._plan_write(resource, draft, live)
@@ -183,6 +182,29 @@ class Planner:
         if differs:
             return _omit(resource, key, Action.SKIP, "it exists and differs; --overwrite replaces it")
         return _omit(resource, key, Action.SKIP, "it exists", routine=True)
+
+    def _record_claim_data(self, namespace: str, original_volume: str, claim: LiveObject) -> None:
+        """Record whether an existing claim still gives its namespace the data that it had at the backup.
+
+        In a namespace without that data, the restore leaves out the state that depends on it.
+        """
+        if original_volume == claim.spec.get("volumeName"):
+            self._context.has_data[namespace] = True
+        elif claim.restored_owners is not None:
+            # An earlier restore created the claim, and gave it an empty volume.
+            self._context.has_data.setdefault(namespace, False)
+
+    def _preserve_autoscaled_replicas(
+        self, resource: ApiResource, key: Key, draft: Draft, live: LiveObject
+    ) -> None:
+        """Copy the live replica count into the draft if a HorizontalPodAutoscaler manages the object.
+
+        A count of zero is not copied, because an autoscaler does not scale up from there.
+        """
+        if (resource.kind, key) in self._cluster.autoscaled and (replicas := live.spec.get("replicas")):
+            draft.content = kinds.with_replicas(draft.content, replicas)
+            draft.step["is_autoscaled"] = True
+            draft.notes.append("its replica count is left to its HorizontalPodAutoscaler")
 
     def _plan_owner_repair(self, resource: ApiResource, draft: Draft) -> RestoreStep:
         message = "an earlier restore left it without its owners"

@@ -4,7 +4,7 @@ A pool with a `strategy` replaces all outdated machines. Any other pool replaces
 version, and only in an upgrade. A rollout has no state of its own: it is derived from tags and attempts.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TypeVar
@@ -67,9 +67,10 @@ def select_outdated(
     desired_digest = pool_digest(spec)
 
     def is_outdated(machine: MachineState | KnownMachine) -> bool:
-        # The pool's digest follows the dot in the machine's tag. A machine without the tag is assumed to have
-        # the first spec that wdrip saw.
-        digest = machine.spec.partition(".")[2] or pool_memory.first_spec or desired_digest
+        # `machine.spec` is a tag that has, after a dot, the digest of the pool's spec at the launch.
+        tagged_digest = machine.spec.partition(".")[2]
+        # A machine without the tag is assumed to have the first spec that wdrip saw for the pool.
+        digest = tagged_digest or pool_memory.first_spec or desired_digest
         is_in_removed_zone = spec.infra.zones and machine.zone_id not in spec.infra.zones
         if digest != desired_digest or is_in_removed_zone:
             return True
@@ -125,33 +126,14 @@ def count_outdated(record: ClusterRecord, memory: Memory, pool: StoredObject) ->
 def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
     """Return the state of the pool's rollout. Requires an observation whose Nodes could be read."""
     due = [machine for machine in _find_due(plane, pool) if machine.instance_id not in plane.memory.held]
-    lacks_last = _lacks_last_machine(plane, pool)
-    if not due and not lacks_last:
+    awaits_replacements = _lacks_last_machine(plane, pool)
+    if not due and not awaits_replacements:
         return Rollout()
     attempts = _list_attempts(plane, pool)
-    failed: dict[str, list[Attempt]] = {machine.instance_id: [] for machine in due}
-    for attempt in filter(_is_failed_removal, attempts):
-        if attempt.subject in failed:
-            failed[attempt.subject].append(attempt)
-    final_failures = [tries[-1] for tries in failed.values() if len(tries) >= MAX_FAILED_REMOVALS]
-
-    def order(machine: MachineState) -> tuple[bool, bool, bool, int, datetime, str]:
-        """Sort broken and cordoned Nodes first, then those that are easiest to drain, then the oldest."""
-        node = plane.nodes.get(machine.node_name)
-        ready, cordoned = (node.is_ready, node.unschedulable) if node else (False, False)
-        unsafe = plane.node_data(machine).unsafe_to_evict
-        failures = len(failed[machine.instance_id])
-        return ready, not cordoned, unsafe, failures, machine.created, machine.instance_id
-
-    # A machine with unreadable volumes is not skipped, so the rollout waits and keeps its surge machines.
-    may_be_held = filter(plane.has_cause_for_hold, due)
-    held = tuple(machine for machine in may_be_held if plane.why_held(machine, planned=True))
-    skipped = {*plane.memory.paused_machines, *(machine.instance_id for machine in held)}
-    replaceable = tuple(
-        machine
-        for machine in sorted(due, key=order)
-        if len(failed[machine.instance_id]) < MAX_FAILED_REMOVALS and machine.instance_id not in skipped
-    )
+    failed_removals = _group_failed_removals(due, attempts)
+    final_failures = [tries[-1] for tries in failed_removals.values() if len(tries) >= MAX_FAILED_REMOVALS]
+    held = _select_held(plane, due)
+    replaceable = _list_replaceable(plane, due, held, failed_removals)
     failure = str(
         why_no_spec_tag(pool)
         or _why_launches_fail(attempts)
@@ -159,7 +141,59 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
         or why_stalled(plane, pool)
         or _why_removals_fail(final_failures, replaceable)
     )
-    return Rollout(tuple(due), replaceable, lacks_last, failure, _has_last_launch_failed(attempts), held)
+    return Rollout(
+        due=tuple(due),
+        replaceable=replaceable,
+        lacks_last=awaits_replacements,
+        failure=failure,
+        launch_failed=_has_last_launch_failed(attempts),
+        held=held,
+    )
+
+
+def _group_failed_removals(
+    machines: Sequence[MachineState], attempts: Sequence[Attempt]
+) -> dict[str, list[Attempt]]:
+    """Return each machine's failed drains and deletions, by instance id."""
+    failed: dict[str, list[Attempt]] = {machine.instance_id: [] for machine in machines}
+    for attempt in filter(_is_failed_removal, attempts):
+        if attempt.subject in failed:
+            failed[attempt.subject].append(attempt)
+    return failed
+
+
+def _select_held(plane: ControlPlane, machines: Sequence[MachineState]) -> tuple[MachineState, ...]:
+    """Return the machines that a rollout skips because they have a subscription or local volumes.
+
+    A machine whose volumes cannot be read is not skipped: the rollout waits and keeps its surge machines.
+    """
+    may_be_held = filter(plane.has_cause_for_hold, machines)
+    return tuple(machine for machine in may_be_held if plane.why_held(machine, planned=True))
+
+
+def _list_replaceable(
+    plane: ControlPlane,
+    outdated: Sequence[MachineState],
+    held: Sequence[MachineState],
+    failed_removals: Mapping[str, Sequence[Attempt]],
+) -> tuple[MachineState, ...]:
+    """Return the outdated machines that are not paused, held or out of retries, the next to replace first."""
+
+    def order(machine: MachineState) -> tuple[bool, bool, bool, int, datetime, str]:
+        """Sort broken and cordoned Nodes first, then those that are easiest to drain, then the oldest."""
+        node = plane.nodes.get(machine.node_name)
+        ready, cordoned = (node.is_ready, node.unschedulable) if node else (False, False)
+        unsafe = plane.node_data(machine).unsafe_to_evict
+        failures = len(failed_removals[machine.instance_id])
+        return ready, not cordoned, unsafe, failures, machine.created, machine.instance_id
+
+    skipped = {*plane.memory.paused_machines, *(machine.instance_id for machine in held)}
+    return tuple(
+        machine
+        for machine in sorted(outdated, key=order)
+        if len(failed_removals[machine.instance_id]) < MAX_FAILED_REMOVALS
+        and machine.instance_id not in skipped
+    )
 
 
 def why_stalled(plane: ControlPlane, pool: NodePoolState) -> str:
@@ -231,6 +265,18 @@ def _has_last_launch_failed(attempts: Sequence[Attempt]) -> bool:
 
 def _why_launches_fail(attempts: Sequence[Attempt]) -> str:
     """Return why the rollout must stop after repeated launch failures; empty if it may continue."""
+    failures = _list_failed_launches(attempts)
+    # A lower limit applies to launches that failed after they had created a machine (`i-…`).
+    with_machine = [launch for launch in failures if launch.subject.startswith("i-")]
+    for failed, limit in ((with_machine, MAX_FAILED_BATCHES), (failures, MAX_EMPTY_BATCHES)):
+        batch_count = len({launch.started for launch in failed})  # A batch's launches start together.
+        if batch_count >= limit:
+            return f"{limit} launches failed in a row: {failed[-1].detail or 'no reason was given'}"
+    return ""
+
+
+def _list_failed_launches(attempts: Sequence[Attempt]) -> list[Attempt]:
+    """Return the rollout's launches since its last successful one, except those that Kubernetes rejected."""
     # Also count steps that failed as a whole: their attempts have neither a subject nor the rollout flag.
     launches = [
         attempt
@@ -240,18 +286,11 @@ def _why_launches_fail(attempts: Sequence[Attempt]) -> str:
     last_success = max(
         (launch.started for launch in launches if launch.outcome is Outcome.DONE), default=None
     )
-    failures = [
+    return [
         launch
         for launch in launches
         if (last_success is None or launch.started > last_success) and launch.refusal is None
     ]
-    # A launch that created a machine has its instance id as the subject, and a lower limit applies. The
-    # limits count batches: the launches of one batch share their start time.
-    with_machine = [launch for launch in failures if launch.subject.startswith("i-")]
-    for failed, limit in ((with_machine, MAX_FAILED_BATCHES), (failures, MAX_EMPTY_BATCHES)):
-        if len({launch.started for launch in failed}) >= limit:
-            return f"{limit} launches failed in a row: {failed[-1].detail or 'no reason was given'}"
-    return ""
 
 
 def _why_machines_fail(attempts: Sequence[Attempt]) -> str:
@@ -273,8 +312,11 @@ def _why_removals_fail(final_failures: Sequence[Attempt], replaceable: Sequence[
 
     final_failures: the last attempt for each machine that has reached `MAX_FAILED_REMOVALS`.
     """
+    if not final_failures:
+        return ""
+    # Continue with the other machines, unless too many drains have failed on pods that cannot move.
     with_unmovable_pods = sum(attempt.known_cause.workloads for attempt in final_failures)
-    if not final_failures or (replaceable and with_unmovable_pods < MAX_UNMOVABLE):
+    if replaceable and with_unmovable_pods < MAX_UNMOVABLE:
         return ""
     first = final_failures[0]
     detail = f": {first.detail}" if first.detail else ""

@@ -29,7 +29,11 @@ from wdrip.planning.pools.surge import pair_replacements
 
 
 def pools_rollout(plane: ControlPlane, pools: Mapping[str, PoolObservation]) -> RolloutStatus:
-    """Return the state of the stage that replaces the worker nodes. pools: by name."""
+    """Sum up the rollouts of all pools, for the stage of a change that replaces the worker nodes.
+
+    The result's `failure` says why a rollout has stopped, and `held` why an outdated machine cannot be
+    deleted. Each comes from the first pool that has such a reason. `pools` has the observations by name.
+    """
     if not plane.nodes_readable or plane.observation.node_pools is None:
         return RolloutStatus(outdated=(), total=0, done=False)
     outdated: list[str] = []
@@ -100,26 +104,38 @@ def _plan_batch(context: PoolContext, reason: str) -> Decision:
     if max_surge and not context.surplus:
         wait = wait_for_workloads(plane, context.pool, facts)
         return wait or grow.launch_replacements(context, context.rollout.replaceable[:max_surge], reason)
+    return _plan_removals(context, max_unavailable, reason)
+
+
+def _plan_removals(context: PoolContext, max_unavailable: int, reason: str) -> Decision:
+    """Remove the outdated machines that have a replacement, and up to `max_unavailable` that have none."""
     pairs = pair_replacements(context)
     new_nodes = {old.instance_id: new.node_name for old, new in pairs}
+    paired = [old for old, _ in pairs]
     unpaired = [machine for machine in context.rollout.replaceable if machine.instance_id not in new_nodes]
-    # Each surge machine allows one removal, unless it is reserved for an old machine whose drain is in
-    # backoff. An undeletable machine is counted anyway, because `remove_some` subtracts it again.
-    usable_surge = sum(
-        not removal_backoff(plane, old, facts) or is_undeletable(plane, old, facts) for old, _ in pairs
-    )
-    decision = shrink.remove_some(
-        context, [*(old for old, _ in pairs), *unpaired], usable_surge + max_unavailable, reason
-    )
+    limit = _count_usable_surge(context, paired) + max_unavailable
+    decision = shrink.remove_some(context, [*paired, *unpaired], limit, reason)
     if not isinstance(decision, Act):
         return decision
     replacements = tuple(new_nodes[old] for old in decision.target.instance_ids if old in new_nodes)
     # `heirs` are the new Nodes, which inherit the labels and taints that users set on the old ones.
     # `ordered` lets the step delete local volumes without further consent.
     decision = shrink.with_target(
-        decision, heirs=replacements, rollout=True, ordered=plane.change_ignores_nodes
+        decision, heirs=replacements, rollout=True, ordered=context.plane.change_ignores_nodes
     )
     return shrink.watch_workloads(context, decision)
+
+
+def _count_usable_surge(context: PoolContext, replaced: Iterable[MachineState]) -> int:
+    """Count how many removals the surge machines allow. `replaced` has the old machine of each.
+
+    While an old machine's removal is in backoff, its surge machine stays reserved for it and allows none.
+    A machine that cannot be deleted is counted anyway, because `shrink.remove_some` subtracts it itself.
+    """
+    plane, facts = context.plane, context.facts
+    return sum(
+        not removal_backoff(plane, old, facts) or is_undeletable(plane, old, facts) for old in replaced
+    )
 
 
 def _wait_for_volumes(context: PoolContext) -> Wait | None:
@@ -173,7 +189,8 @@ def replace_for_maintenance(context: PoolContext) -> Act | None:
     """
     plane, pool, machines = context.plane, context.pool, context.machines
     ready = {machine.instance_id: machine for machine in machines.ready if machine.is_confirmed}
-    # An autoscaled pool that is above its `desiredCapacity` would keep the additional machine.
+    # The pool must have exactly its `desiredCapacity`. An autoscaled pool that is already larger would keep
+    # the additional machine instead of removing the old one.
     desired = next(
         (state.desired for state in plane.observation.node_pools or () if state.name == pool.name), None
     )

@@ -24,9 +24,11 @@ CONTESTED_FOR = timedelta(hours=6)
 
 
 def effective_size(plane: ControlPlane, pool: NodePoolState, removing: Collection[str] = ()) -> int:
-    """Return how many machines the pool should have. removing: instance ids that a running step removes.
+    """Return how many machines the pool should have.
 
-    An autoscaled pool keeps its machines above `desiredCapacity`, up to `max`, except for temporary ones.
+    That is `desiredCapacity`, but an autoscaled pool that has more machines keeps them, up to `max`.
+
+    removing: the instance ids of the machines that a running step removes.
     """
     bounds = pool.spec.autoscaling
     if bounds is None:
@@ -38,6 +40,11 @@ def effective_size(plane: ControlPlane, pool: NodePoolState, removing: Collectio
     if len(plane.machines_by_pool.get(pool.name, ())) <= pool.desired:
         # This is the usual case, and classifying the machines of a large pool takes time.
         return pool.desired
+    return max(pool.desired, min(_count_permanent_machines(plane, pool, removing), bounds.max))
+
+
+def _count_permanent_machines(plane: ControlPlane, pool: NodePoolState, removing: Collection[str]) -> int:
+    """Count the pool's machines, except those being removed and the extra ones that replace another."""
     classified = classify_machines(plane, pool.name)
     machines = classified.confirmed
     staying = sum(
@@ -52,7 +59,7 @@ def effective_size(plane: ControlPlane, pool: NodePoolState, removing: Collectio
         plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL) is None
         for machine in find_replacements(plane, classified).values()
     )
-    return max(pool.desired, min(staying - surge, bounds.max))
+    return staying - surge
 
 
 def with_effective_size(plane: ControlPlane, pool: NodePoolState) -> NodePoolState:
@@ -66,28 +73,41 @@ def is_being_removed(plane: ControlPlane, machine: MachineState) -> bool:
     if node is None or node.deleted is not None:
         # ECS still lists a deleted machine for a moment.
         return last_removal is not None and last_removal.outcome is Outcome.DONE
-    if not (node.is_ready and node.cordoned_by_wdrip) or plane.is_left_cordoned(machine.instance_id):
+    if not node.is_ready or not node.cordoned_by_wdrip:
         return False
-    # A cordon that is older than the end of the last attempt only means that its uncordon was refused.
-    return last_removal is None or (node.cordoned is not None and node.cordoned > last_removal.finished)
+    if plane.is_left_cordoned(machine.instance_id):
+        return False  # The cordon comes from a Drain step, not from shrinking the pool.
+    if last_removal is None:
+        return True
+    # An earlier removal may have failed to uncordon the Node, so only a newer cordon shows a new removal.
+    return node.cordoned is not None and node.cordoned > last_removal.finished
 
 
 def contested_until(plane: ControlPlane, pool: NodePoolState) -> datetime | None:
     """If another writer has reset `desiredCapacity`, return when wdrip may write it again; otherwise None."""
     if pool.spec.autoscaling is None:
         return None
+    written_at = _find_reverted_write(plane, pool)
+    if written_at is None or plane.at >= written_at + CONTESTED_FOR:
+        return None
+    return written_at + CONTESTED_FOR
+
+
+def _find_reverted_write(plane: ControlPlane, pool: NodePoolState) -> datetime | None:
+    """Return the time of the autoscaler's last write of `desiredCapacity` that someone else has reverted.
+
+    For example, a manifest says 3, the autoscaler wrote 5, and the field is 3 again. Returns None if there
+    is no such write, or if the current value is what the autoscaler wrote last.
+    """
     current, group = pool.spec.infra.desired_capacity, pool_group(pool.name)
-    # Find when wdrip last changed the field away from its current value; -1 means no write so far.
-    last_written, overwritten_at = -1, None
+    written_at = None
+    autoscaler_wrote_current = False
     for attempt in plane.memory.attempts:
         if attempt.group == group and attempt.resize is not None:
-            # If the autoscaler wrote the current value itself, no other writer has reset it.
-            if attempt.resize.before == current and last_written != current:
-                overwritten_at = attempt.finished
-            last_written = attempt.resize.after
-    if overwritten_at is None or last_written == current or plane.at >= overwritten_at + CONTESTED_FOR:
-        return None
-    return overwritten_at + CONTESTED_FOR
+            if attempt.resize.before == current and not autoscaler_wrote_current:
+                written_at = attempt.finished
+            autoscaler_wrote_current = attempt.resize.after == current
+    return None if autoscaler_wrote_current else written_at
 
 
 def effective_bounds(

@@ -102,7 +102,11 @@ def _choose(
     released: str,
     scaling: Mapping[str, ScalingDecision],
 ) -> Plan:
-    """Run the planners through the gates, and choose among their decisions by priority."""
+    """Run the planners, and choose the first step in the order of `decisions`, or else a wait.
+
+    Each step first passes `gate`, which turns it into a wait for a paused Node, a failed API read or a
+    backoff. During a split brain nothing is planned, and during an etcd alarm only urgent steps are.
+    """
     pacer = Pacer(plane, released)
     gated: list[Decision] = []
     admit = _make_gate(pacer)

@@ -70,6 +70,7 @@ def merge_settings(
         name.startswith("oidc-") for name in backup.api_server.extra_args
     )
     has_audit = backup.audit_policy is not None
+    # For each component, `from_backup` has the patterns of the `extraArgs` that get the backup's values.
     api_patterns = [pattern for pattern, used in (("oidc-*", has_oidc), ("audit-*", has_audit)) if used]
     from_backup = {**_FROM_BACKUP, "api_server": (*_FROM_BACKUP["api_server"], *api_patterns)}
     components = {

@@ -116,8 +116,10 @@ class Offers:
         had named no backup.
         """
         user_named_backup = failed.request.date is not None
-        # A user who named a backup wants data that is at least that old.
-        date = next(iter(failed.plan.fallbacks), failed.request.date) if user_named_backup else None
+        date = None  # The newest good backup.
+        if user_named_backup:
+            # The user wants data that is at least that old. `fallbacks` lists the older good backups.
+            date = next(iter(failed.plan.fallbacks), failed.request.date)
         consented = failed.request.consented and not user_named_backup
         request = failed.request.model_copy(update={"date": date, "consented": consented})
         try:
@@ -129,6 +131,10 @@ class Offers:
         if sharing_error:
             offer = offer.model_copy(update={"request": request.model_copy(update={"consented": False})})
         self._publish(offer)
+        return self._describe_next_offer(failed, offer)
+
+    def _describe_next_offer(self, failed: Offer, offer: Offer) -> str:
+        """Say which backup replaces the one that failed, and how to approve it if that is still needed."""
         if self.is_approved and failed.plan.point:
             return f"backup {offer.plan.backup.date} is used instead, which loses {offer.plan.loss}"
         if self.is_approved:

@@ -233,9 +233,9 @@ async def is_current(client: Client, description: ScheduleDescription, record: C
     """True if the schedule matches the policy, and has the request that this version would write."""
     # The action's summary describes the policy. The SDK may return it as an encoded Payload.
     summary = getattr(description.schedule.action, "static_summary", None)
-    decode = client.data_converter.decode
-    notes = await decode([summary], [str]) if isinstance(summary, Payload) else [summary]
-    if notes != [build_backup_spec(record.name, record.config.backup).note]:
+    if isinstance(summary, Payload):
+        (summary,) = await client.data_converter.decode([summary], [str])
+    if summary != build_backup_spec(record.name, record.config.backup).note:
         return False
     return await _read_request(client, description) == _build_request(record).model_dump(mode="json")
 

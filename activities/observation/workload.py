@@ -422,12 +422,13 @@ def _classify_shrinking_nodes(
     existing = {node.name for node in nodes if node.deleted is None or node.name in with_machine}
     ordinary = _find_ordinary_nodes(machines, nodes, failed_removals)
     newest_first = sorted(machines, key=lambda machine: machine.created, reverse=True)
+    without_machine = sorted(existing - with_machine)
     ordinary_by_pool: list[list[str]] = []
     troubled: set[str] = set()
     for pool in pools:
         pool_nodes = [machine.node_name for machine in newest_first if machine.node_pool == pool.name]
         # A Node whose machine is not known yet may belong to any pool, so it counts for each.
-        pool_nodes += sorted(existing - with_machine)
+        pool_nodes += without_machine
         if pool.deleting or len(pool_nodes) > pool.desired:
             ordinary_by_pool.append([name for name in pool_nodes if name in ordinary])
             troubled |= existing.intersection(pool_nodes) - ordinary

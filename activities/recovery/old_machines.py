@@ -141,7 +141,7 @@ def _list_machines_to_stop(ecs: EcsClient, task: StageCall) -> list[Instance]:
     """List the machines that the recovery replaces: all old machines, if the backup is another cluster's."""
     machines = _list_other_machines(ecs, task)
     if task.plan.in_place:
-        # Only masters are replaced. A machine of unknown role may be a worker node, and is left alone.
+        # Replace masters and leftovers of earlier recoveries. A machine of unknown role may be a worker node.
         machines = [machine for machine in machines if _is_replaced(machine)]
     if task.automatic:
         # Machines that are held back from deletion are included only if a user has approved the recovery.

@@ -132,7 +132,7 @@ class ClusterStreams:
         self.last_response = datetime.now(UTC)
         """When the API server last responded; initially the time of creation."""
         self.reported: list[datetime] = []
-        """When the latest changes ended a watch."""
+        """The recent times at which a change was reported to the cluster's workflow."""
         self._connect = connect
         self._problems: dict[Kind | None, StreamError] = {}
         """By kind; the key None stands for the API server as a whole."""

@@ -1,4 +1,4 @@
-"""The steps that `wdrip apply` and `wdrip upgrade` share: plan, confirm, request and follow a change."""
+"""What `wdrip apply` and `wdrip upgrade` do: plan, rehearse, confirm, request and follow a change."""
 
 import asyncio
 import getpass

@@ -227,7 +227,7 @@ class TimelineStore:
         raise problem
 
     def mark_damaged(self, error: DamagedDeltaError) -> None:
-        """Record in the bucket that a delta is damaged, so that its time is no longer offered."""
+        """Record in the bucket that a delta is damaged, so that no recovery is offered from it."""
         self._exclude(error.delta)
         if error.delta.key.startswith(self.deltas_folder):
             self.bucket.put(self.mark_key(error.delta.key), str(error).encode())

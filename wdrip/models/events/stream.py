@@ -91,7 +91,7 @@ class EventStream(BaseModel):
     def add(self, event: Event, *, report: bool = True, notify: bool | None = None) -> list[Event]:
         """Queue the event for the bucket (`unstored`), Kubernetes (`unreported`) and receivers (`unsent`).
 
-        Returns the events that were dropped to make room, except for notifications of good news.
+        Returns the events dropped from `unstored`, and those dropped from `unsent` unless they are good news.
 
         report: False to create no Kubernetes Event, because the step's attempts already create one.
         notify: whether to notify the receivers. None notifies them unless the event's step was preempted.

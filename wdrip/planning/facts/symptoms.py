@@ -207,7 +207,7 @@ def _update_scaled_from(memory: Memory, observation: ClusterObservation) -> int:
 
 
 def _update_masters_reached(memory: Memory, observation: ClusterObservation) -> int:
-    """Return the highest number of masters that the cluster has had, capped at the desired number.
+    """Return the highest number of masters since the last scale-down, capped at the desired number.
 
     Up to this number, a new master replaces a lost one. Beyond it, a new master is a scale-up.
     """

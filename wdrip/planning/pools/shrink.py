@@ -230,7 +230,7 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
     # A user may have paused the Node by annotation during the drain, after the removal was planned.
     paused = {instance_of(node.name) for node in plane.observation.nodes if node.paused}
     unpaused = [instance_id for instance_id in planned if instance_id not in paused]
-    # Failed machines are always removed. Machines held for their data are removed if the pool is emptied.
+    # Of these, failed machines are removed at any size, and held ones only if the pool is emptied.
     removable = {machine.instance_id for machine in machines.failed}
     if state.deleting or size == 0:
         removable.update(machine.instance_id for machine in machines.held)

@@ -105,7 +105,8 @@ def _choose(
     """Run the planners, and choose the first step in the order of `decisions`, or else a wait.
 
     Each step first passes `gate`, which turns it into a wait for a paused Node, a failed API read or a
-    backoff. During a split brain nothing is planned, and during an etcd alarm only urgent steps are.
+    backoff. During a split brain nothing is planned. During an etcd alarm, only the `urgent` steps,
+    the repair of an outage and the alarm's remedy are.
     """
     pacer = Pacer(plane, released)
     gated: list[Decision] = []

@@ -76,7 +76,7 @@ async def test_pause_of_an_idle_cluster_ends_by_itself(stage: Stage):
 async def test_pause_begins_and_ends_while_the_record_cannot_be_written(stage: Stage):
     await running(stage)
     stage.world.fail("save_record", Fault.REFUSED)
-    assert "not in the bucket yet" in " ".join((await stage.pause()).notes)
+    assert "not saved in the bucket yet" in " ".join((await stage.pause()).notes)
     stage.world.cluster.scale(3)
     await until_condition(stage, Reason.PAUSED)
     stage.world.fail("save_record", Fault.REFUSED)

@@ -218,7 +218,7 @@ def test_a_pod_that_is_ready_only_between_its_crashes_is_not_ready(
     del api.system["deployments"]
     health = check(recovery)
     assert (health.ok, health.reason) == (False, "AddOnsUnknown")
-    assert "less than 10 s" in health.message
+    assert "stay Ready for 10 s" in health.message
 
 
 def test_restarted_container_must_be_stable_for_longer(

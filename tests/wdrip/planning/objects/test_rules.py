@@ -76,7 +76,9 @@ def test_the_result_says_that_an_operator_was_faster_than_the_status():
 
 def test_an_object_that_someone_else_created_after_the_plan_keeps_its_status():
     api = MemoryApi(item("Cart", "db", metadata={"managedFields": [{"manager": "gitops"}]}))
-    assert "without its status" in write(api, plan([DATABASE, CARTS], namespace="shop")["Cart/db"]).message
+    assert (
+        "status was not restored" in write(api, plan([DATABASE, CARTS], namespace="shop")["Cart/db"]).message
+    )
     assert api.writes == []
 
 

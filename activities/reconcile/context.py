@@ -168,7 +168,7 @@ class PassContext:
         try:
             self.access.save_memory(self.task.cluster, document)
         except WdripError as error:
-            self.notes.append(f"the cluster's memory could not be written: {error}")
+            self.notes.append(f"the reconciliation state could not be written: {error}")
             return None
         return version
 

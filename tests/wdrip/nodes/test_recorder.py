@@ -1,5 +1,6 @@
 """The recorder's script, with a real etcd and the local cloud's OSS."""
 
+import json
 import signal
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -118,6 +119,27 @@ def test_no_change_is_lost_when_the_watch_or_etcd_restarts(recording):
     master.run("systemctl start etcd")
 
     recording.assert_complete(snapshot.revision, recording.write("del", "/a", "--command-timeout=25s"))
+
+
+@pytest.mark.long
+def test_frequent_writes_are_read_in_batches_and_none_is_lost(recording):
+    master = recording.add_master()
+    snapshot = recording.take_snapshot()
+    start_recorder(master)
+    first = recording.write("put", "/a", "1")
+    recording.await_revision(first)
+    body = json.dumps({"key": "L2Jj", "value": "AAAA" * 1000})
+    states = master.run(f"""
+        cd /etc/etcd/pki
+        curl --silent --cacert ca.crt --cert server.crt --key server.key --rate 100/s --data '{body}' \\
+            'https://{master.ip}:2379/v3/kv/put?[1-500]' >/dev/null &
+        watch=$(pgrep -f 'etcdctl --endpoints https://{master.ip}:.* [w]atch')
+        while kill -0 $! 2>/dev/null; do ps -o state= -p $watch; sleep 0.1; done
+    """).output.split()
+
+    assert "T" in states, "etcdctl was never suspended"
+    recording.assert_complete(snapshot.revision, recording.write("del", "/a"))
+    assert sum(event.key == b"/bc" for event in recording.events()) == 500
 
 
 @pytest.mark.long

@@ -22,6 +22,8 @@ MAX_WATCH_KIB=$(($(df --output=size -k "$PLAIN" | tail -1) / 4))
 ROTATE_BYTES=$((MAX_WATCH_KIB * 1024 / 8))
 MIN_FREE_KIB=$((512 << 10))
 MAX_SPOOL_FILES=20000
+# The watch's output between two reads at which batching pays: less costs little CPU, and more could build a backlog.
+MIN_BATCH_BYTES=$((16 << 10)) MAX_BATCH_BYTES=$((256 << 10))
 
 # Reads the watch's JSON with each `{` turned into a line break, and writes the recorded events to the file `output`.
 # It uses only complete responses, which have whole revisions. Prints the bytes that it has used, the last revision,
@@ -188,7 +190,36 @@ mark_time() {
     local before=$size
     read -r _ size <"/proc/$$/fdinfo/4"
     read_uptime
-    ((size == before)) || marks+=" $size $now" heard=$now
+    received=$((size - before))
+    ((received == 0)) || marks+=" $size $now" heard=$now
+}
+
+# is_runnable PID: succeeds if one of the process's threads runs or waits for a CPU.
+is_runnable() {
+    local thread state
+    for thread in /proc/"$1"/task/*/stat; do
+        { read -r _ _ state _ <"$thread"; } 2>/dev/null || continue
+        [[ $state != R ]] || return 0
+    done
+    return 1
+}
+
+# Waits about 0.2 s. Under many small writes, etcdctl is suspended meanwhile and then reads them as a batch, because
+# waking it for each write costs a tenth of the master's CPU. It is not suspended while it has work to do.
+await_events() {
+    if ((received < MIN_BATCH_BYTES || received > MAX_BATCH_BYTES)); then
+        pause 0.2
+        return
+    fi
+    for _ in {1..10}; do
+        if ! is_runnable "$watch" && kill -STOP "$watch" 2>/dev/null; then
+            pause 0.2
+            kill -CONT "$watch" 2>/dev/null || true
+            pause 0.03
+            return
+        fi
+        pause 0.02
+    done
 }
 
 extract_events() {
@@ -204,7 +235,7 @@ extract_events() {
 
 # Records until the watch has to be restarted. Sets `stop` to a reason if the lock must be given up.
 follow_watch() {
-    local watch size=0 used=0 marks='' resume=0 heard=$now due waiting
+    local watch size=0 received=0 used=0 marks='' resume=0 heard=$now due waiting
     exec 4>"$PLAIN/watch"
     # Start with a revision that is already recorded: etcd 3.4 silently omits the deletions of the compacted revision.
     (ulimit -f "$MAX_WATCH_KIB" && exec "${ETCDCTL[@]}" watch '' --prefix --rev="$last" --write-out=json) >&4 &
@@ -212,7 +243,7 @@ follow_watch() {
     while [[ -z $stop ]] && ((size < ROTATE_BYTES && resume == 0)); do
         due=$((now + WDRIP_UPLOAD_MS))
         while ((now < due && size < ROTATE_BYTES)); do
-            pause 0.2
+            await_events
             is_alive "$watch" || stop='the watch has ended' due=0
             mark_time
         done

@@ -121,7 +121,7 @@ def test_the_credential_never_expires_and_costs_few_commands_a_day(tokens, snaps
 
 @pytest.mark.parametrize(
     "tokens, snapshot_minutes, most",
-    [(True, 1440, 50), (False, 360, 2), pytest.param(True, 10, 2, marks=pytest.mark.slow)],
+    [(True, 1440, 50), (False, 360, 2), (False, 1440, 2), pytest.param(True, 10, 2, marks=pytest.mark.slow)],
 )
 def test_an_idle_day_costs_few_commands_besides_those_of_the_snapshots(
     recorded, bundle, monkeypatch, tokens, snapshot_minutes, most

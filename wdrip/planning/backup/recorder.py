@@ -9,7 +9,8 @@ _MARGIN = timedelta(minutes=18)
 between two snapshots, so that the default policy needs no command."""
 
 _MAX_TOKEN_LIFETIME = timedelta(hours=12)
-_MAX_AGE = timedelta(days=1)
+_MAX_AGE = timedelta(hours=25)
+"""More than a day, so that a daily snapshot renews the credential first."""
 _MAX_AGE_WITH_OTHER_KEY = timedelta(minutes=29)
 
 

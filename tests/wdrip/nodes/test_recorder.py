@@ -122,24 +122,26 @@ def test_no_change_is_lost_when_the_watch_or_etcd_restarts(recording):
 
 
 @pytest.mark.long
-def test_frequent_writes_are_read_in_batches_and_none_is_lost(recording):
+@pytest.mark.parametrize(("size", "rate", "batched"), [(3_000, 100, True), (300_000, 8, False)])
+def test_only_small_writes_are_read_in_batches_and_none_is_lost(recording, size, rate, batched):
     master = recording.add_master()
     snapshot = recording.take_snapshot()
     start_recorder(master)
     first = recording.write("put", "/a", "1")
     recording.await_revision(first)
-    body = json.dumps({"key": "L2Jj", "value": "AAAA" * 1000})
+    master.path("/run/body").write_text(json.dumps({"key": "L2Jj", "value": "AAAA" * (size // 3)}))
     states = master.run(f"""
         cd /etc/etcd/pki
-        curl --silent --cacert ca.crt --cert server.crt --key server.key --rate 100/s --data '{body}' \\
-            'https://{master.ip}:2379/v3/kv/put?[1-500]' >/dev/null &
+        curl --silent --cacert ca.crt --cert server.crt --key server.key --rate {rate}/s -d @- \\
+            'https://{master.ip}:2379/v3/kv/put?[1-{5 * rate}]' < /run/body >/dev/null &
         watch=$(pgrep -f 'etcdctl --endpoints https://{master.ip}:.* [w]atch')
         while kill -0 $! 2>/dev/null; do ps -o state= -p $watch; sleep 0.1; done
     """).output.split()
 
-    assert "T" in states, "etcdctl was never suspended"
+    assert states
+    assert ("T" in states) == batched, "T is the state of a suspended process"
     recording.assert_complete(snapshot.revision, recording.write("del", "/a"))
-    assert sum(event.key == b"/bc" for event in recording.events()) == 500
+    assert sum(event.key == b"/bc" for event in recording.events()) == 5 * rate
 
 
 @pytest.mark.long

@@ -40,6 +40,8 @@ from wdrip.store.deltas import DamagedDeltaError, decode_delta
 PARALLEL_REQUESTS = 8
 _READ_AHEAD_DELTAS = 32
 _READ_AHEAD_BYTES = 8 << 20
+_SMALL_DELTA_BYTES = 1 << 20
+"""Larger deltas are not downloaded in parallel, because the allocator keeps each thread's largest buffers."""
 
 _OPEN_GAPS = 2
 """How many of a history's newest gaps are searched for deltas that a master has uploaded late."""
@@ -205,11 +207,14 @@ class TimelineStore:
         return manifest.deltas
 
     def download(self, deltas: Iterable[_Object]) -> Iterator[tuple[_Object, bytes | None]]:
-        """Yield each delta with its content, in order, while reading a few ahead."""
+        """Yield each delta with its content, in order, while reading small ones ahead."""
         with ThreadPoolExecutor(PARALLEL_REQUESTS) as pool:
             for batch in _read_ahead_batches(deltas):
-                contents = pool.map(self.bucket.get, [delta.key for delta in batch])
-                yield from zip(batch, contents, strict=True)
+                small = (delta.key for delta in batch if delta.size <= _SMALL_DELTA_BYTES)
+                ahead = {key: pool.submit(self.bucket.get, key) for key in small}
+                for delta in batch:
+                    request = ahead.get(delta.key)
+                    yield delta, request.result() if request else self.bucket.get(delta.key)
 
     def password(self, history: str) -> str:
         """Return the key of a history's deltas. Raises PermanentError if none of its snapshots has it."""

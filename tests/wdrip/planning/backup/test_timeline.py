@@ -1,6 +1,8 @@
 """Which times can be recovered, with and without recorded hashes, and why the others cannot."""
 
 from dataclasses import replace
+from threading import current_thread, main_thread
+from types import SimpleNamespace
 
 import pytest
 
@@ -232,3 +234,11 @@ def test_too_many_new_deltas_cause_a_snapshot_and_then_end_the_recording(cluster
         timeline = cluster.store().load()
         found.append((needs_snapshot(timeline, POLICY, at(300)), is_full(timeline)))
     assert found == [(False, False), (True, False), (True, True), (False, False)]
+
+
+def test_only_small_deltas_are_downloaded_by_other_threads(cluster, monkeypatch):
+    store = cluster.store()
+    monkeypatch.setattr(store.bucket, "get", lambda key: (key, current_thread() is main_thread()))
+    sizes = {"a": 900, "b": 5_000_000, "c": 900, "d": 5_000_000}
+    downloads = store.download(SimpleNamespace(key=key, size=size) for key, size in sizes.items())
+    assert [content for _, content in downloads] == [("a", False), ("b", True), ("c", False), ("d", True)]

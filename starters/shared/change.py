@@ -9,9 +9,10 @@ from dataclasses import dataclass, field
 from typing import Self
 
 from temporalio.client import Client
+from temporalio.service import RPCError
 
 from starters.client.backup import read_rehearsals, request_rehearsal
-from starters.client.cluster import request_apply, request_plan, request_stop
+from starters.client.cluster import query_record, request_apply, request_plan, request_stop
 from starters.client.create import EncryptedUpload
 from starters.client.node_setup import separate_setups
 from starters.client.session import cluster_ref, find_record, load_config, open_bucket, require_running
@@ -21,7 +22,7 @@ from starters.runtime.run import DONE, FAILED
 from starters.runtime.terminal import confirm, require_terminal
 from starters.shared.options import ChangeOptions
 from starters.shared.recovery import run_recovery
-from starters.view.change import format_plan, format_report
+from starters.view.change import describe_upgraded, format_plan, format_report
 from starters.view.documents import TABLES, format_document
 from starters.view.follow import follow
 from wdrip.errors import InvalidInput, SeveralInvalid, WdripError
@@ -74,7 +75,8 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
     request = target.complete_request(request, options)
     request, setups = await asyncio.to_thread(_separate_setups, target, request)
     plan = await request_plan(target.client, request, target.record)
-    price = None if plan.is_empty else await asyncio.to_thread(_estimate_price, target, plan)
+    has_price = not (plan.is_empty or plan.finalize)
+    price = await asyncio.to_thread(_estimate_price, target, plan) if has_price else None
     print(format_plan(plan, options.output, price), flush=True)
     if plan.blocking:
         raise SeveralInvalid(plan.blocking)
@@ -98,6 +100,8 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
             return DONE
         if (code := await _follow(target, plan, options.output)) != DONE:
             return code
+        if not request.back:
+            await _log_new_version(target)
     if rollback_backup:
         return await _offer_control_plane_rollback(
             name, rollback_backup, ask=not options.yes, wait=options.wait, output=options.output
@@ -200,6 +204,15 @@ async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
         if report not in old_reports:
             print(format_report(report), file=sys.stderr if on_stderr else sys.stdout)
     return code
+
+
+async def _log_new_version(target: _Target) -> None:
+    """Log the new version and the end of the rollback window, if the change has completed an upgrade."""
+    # The change has succeeded, so a failed query must not fail the command.
+    with suppress(RPCError):
+        record = await query_record(target.client, target.record.name)
+        if message := describe_upgraded(target.record, record):
+            log(message)
 
 
 async def _offer_control_plane_rollback(name: str, date: str, *, ask: bool, wait: bool, output: str) -> int:

@@ -10,6 +10,7 @@ from starters.view.tables import table
 from wdrip.models.apply.plan import ChangePlan, Effect
 from wdrip.models.apply.rehearsal import RehearsalReport
 from wdrip.models.base.escaping import escape_controls
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.change.price import HourlyPrice
 
 _EFFECT_CELLS = {
@@ -78,6 +79,20 @@ def _describe_price(price: HourlyPrice) -> Iterator[str]:
         after = f"{price.desired:.3f} after the change ({change:+.3f})" if change else "unchanged"
         yield f"price: {price.present:.3f} {price.currency} an hour, {after}"
     yield from (f"note: {note}" for note in price.notes)
+
+
+def describe_upgraded(before: ClusterRecord, after: ClusterRecord) -> str:
+    """Describe the upgrade that was completed between two records; empty if there was none."""
+    rollback = after.way_back
+    if rollback is None or rollback.until is None or rollback == before.way_back:
+        return ""
+    if after.software != rollback.new.software:
+        return ""
+    old, new = rollback.old.software.versions.kubernetes, rollback.new.software.versions.kubernetes
+    return (
+        f"{after.name} now runs Kubernetes {new}; until {rollback.until:%Y-%m-%d %H:%M} UTC, "
+        f"`wdrip upgrade {after.name} --back` can roll it back to {old}"
+    )
 
 
 def format_report(report: RehearsalReport) -> str:

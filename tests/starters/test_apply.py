@@ -145,6 +145,9 @@ def test_an_upgrade_is_planned_rehearsed_and_followed_and_yes_alone_recovers_not
     user.world.sandboxes.rehearsal_failure = ""
     assert upgrade.main([*arguments, "--yes"]) == 0
     assert user.world.index[cluster].software == NEW
+    last = capsys.readouterr().err.splitlines()[-1]
+    assert f"now runs Kubernetes {NEW.versions.kubernetes}" in last
+    assert f"until {user.world.index[cluster].way_back.until:%Y-%m-%d %H:%M} UTC" in last
 
     versions = {"kubernetes_version": f"v{OLD.versions.kubernetes}", "etcd_version": OLD.versions.etcd}
     uid = user.world.index[cluster].uid
@@ -157,6 +160,7 @@ def test_an_upgrade_is_planned_rehearsed_and_followed_and_yes_alone_recovers_not
     assert user.world.index[cluster].software == NEW
     assert upgrade.main([cluster, "--finalize", "--yes"]) == 0
     assert user.world.index[cluster].way_back is None
+    assert "price" not in capsys.readouterr().out
 
 
 @pytest.mark.slow

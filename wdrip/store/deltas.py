@@ -40,19 +40,6 @@ def list_deltas(bucket: Bucket, cluster: str, uid: str, history: str = "") -> li
     return [delta for delta in parsed if delta and delta.key.removeprefix(folder).count("/") == 1]
 
 
-def read_delta(bucket: Bucket, delta: Delta, password: str, sha256: str = "") -> Iterator[DeltaEvent]:
-    """Download a delta, and return its events as `decode_delta` does.
-
-    sha256: the object's recorded hash, if there is one.
-    """
-    content = bucket.get(delta.key)
-    if content is None:
-        raise DamagedDeltaError(delta, "it is missing from the bucket")
-    if sha256 and hashlib.sha256(content).hexdigest() != sha256:
-        raise DamagedDeltaError(delta, "it has changed since its hash was recorded")
-    return decode_delta(delta, content, password)
-
-
 def decode_delta(delta: Delta, content: bytes, password: str) -> Iterator[DeltaEvent]:
     """Authenticate a delta now, and return an iterator over its events in the order of their revisions.
 

@@ -16,7 +16,7 @@ from wdrip.models.backup.index import SnapshotFacts
 from wdrip.nodes import backup_operations, recorder_operations
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.snapshot_cipher import encrypt_for_command
-from wdrip.store.deltas import list_deltas, read_delta
+from wdrip.store.deltas import decode_delta, list_deltas
 
 PLAIN = "/run/wdrip-recorder"
 
@@ -78,7 +78,9 @@ class Recording:
 
     def events(self) -> list[DeltaEvent]:
         key = self.bundle.backup_key
-        return [event for delta in self.deltas() for event in read_delta(self.bucket, delta, key)]
+        return [
+            event for delta in self.deltas() for event in decode_delta(delta, self.bucket.get(delta.key), key)
+        ]
 
     def await_revision(self, revision: int) -> None:
         assert wait_until(lambda: revision in self.revisions()), [read_log(one) for one in self.masters]

@@ -102,7 +102,7 @@ services:
 
   worker: &worker
     build: .
-    image: wdrip-worker:${WDRIP_WORKER:-0.4.0}
+    image: wdrip-worker:${WDRIP_WORKER:-0.5.0}
     user: ${WDRIP_UID:-10001}
     environment:
       TEMPORAL_ADDRESS: temporal:7233

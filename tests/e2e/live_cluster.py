@@ -160,7 +160,7 @@ class LiveCluster:
         done: list[Json] = json.loads(
             self.stack.wdrip("get", "-r", "operations", "-n", self.name, "-o", "json").out
         )["items"]
-        return [item for item in done if item["what"] not in ("CompareData", "backup", "verify")]
+        return [item for item in done if item["what"] not in ("CompareData", "backup")]
 
     def steps(self, since: datetime) -> list[str]:
         """The kinds of operations since then, oldest first, whatever came of them."""

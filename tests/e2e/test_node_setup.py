@@ -62,7 +62,7 @@ def test_every_node_has_the_setup_and_a_failing_one_stops_the_rollout(stack, tmp
     assert_set_up(cluster, 602)
 
     config.write_text(text + section(602, f"echo {SECRET}; false"))
-    assert SECRET not in stack.wdrip(*apply, fails=1, seconds=900).out
+    assert SECRET not in "".join(stack.wdrip(*apply, fails=1, seconds=900))
     assert SECRET in stack.wdrip("logs", NAME, "post-kubeadm-commands").out
     assert SECRET not in json.dumps(cluster.operations())
 

@@ -13,6 +13,7 @@ from wdrip.models.config.provider import Provider
 _GIGABYTE = 1024
 """Values of 1 MiB: etcd accepts up to 1.5 MiB by default."""
 _BATCH = 128
+_SCRIPT_SECONDS = 600
 _SETTINGS = "backup:\n  intervalSeconds: 86400\n  continuous: false\n"
 """No other backup or upload must run meanwhile."""
 
@@ -50,8 +51,8 @@ def measure(folder: Path) -> list[Ratio]:
         for _ in range(RUNS.get()):
             # Alternating, so that a slow phase of the host affects both.
             url = _sign_url(cluster.stack.provider)
-            plain_seconds = time_call(cluster.with_etcdctl, _PLAIN.format(url=url))
-            same_seconds = time_call(cluster.with_etcdctl, _SAME_WORK.format(url=url))
+            plain_seconds = time_call(cluster.with_etcdctl, _PLAIN.format(url=url), _SCRIPT_SECONDS)
+            same_seconds = time_call(cluster.with_etcdctl, _SAME_WORK.format(url=url), _SCRIPT_SECONDS)
             # Resets the peak to the current value (proc(5)).
             (worker / "clear_refs").write_text("5")
             before = read_megabytes((worker / "status").read_text(), "VmRSS")
@@ -69,7 +70,7 @@ def measure(folder: Path) -> list[Ratio]:
 
 def _fill(cluster: LiveCluster) -> None:
     for first in range(0, _GIGABYTE, _BATCH):
-        cluster.with_etcdctl(_FILL.format(first=first, last=first + _BATCH - 1))
+        cluster.with_etcdctl(_FILL.format(first=first, last=first + _BATCH - 1), _SCRIPT_SECONDS)
 
 
 def _sign_url(provider: Provider) -> str:

@@ -141,17 +141,17 @@ class LiveCluster:
         self.stack.until(ended, seconds + 30, f"a command on {instance_id}")
         return found[0]
 
-    def succeed(self, instance_id: str, script: str) -> str:
+    def succeed(self, instance_id: str, script: str, seconds: int = 60) -> str:
         """The output of a bash script on the machine. Asserts success."""
-        result = self.on(instance_id, script)
+        result = self.on(instance_id, script, seconds)
         assert result.exit_code == 0, result.output
         return result.output
 
-    def with_etcdctl(self, script: str) -> str:
+    def with_etcdctl(self, script: str, seconds: int = 60) -> str:
         """The output of a bash script on a master, where `etcdctl` reaches every member. Asserts success."""
         masters = self.masters()
         endpoints = ",".join(f"https://{master.private_ip}:2379" for master in masters)
-        return self.succeed(masters[0].instance_id, _ETCDCTL.format(endpoints=endpoints) + script)
+        return self.succeed(masters[0].instance_id, _ETCDCTL.format(endpoints=endpoints) + script, seconds)
 
     # --- how it is ------------------------------------------------------------------------------
 

@@ -16,6 +16,7 @@ import pyte
 
 COLUMNS, ROWS = 100, 28
 _NEXT_COMMAND = "\036"
+_QUESTION = "[y/N]: "
 
 
 @dataclass
@@ -36,7 +37,7 @@ class Capture:
 
 
 def record(commands: Sequence[str], environment: Mapping[str, str], cast: Path, seconds: float) -> int:
-    """Run the commands until one fails, and return the exit code.
+    """Run the commands until one fails, answer each question with yes, and return the exit code.
 
     The output goes to `cast` at once, in asciinema's format 2, with a marker before each command.
     """
@@ -46,11 +47,11 @@ def record(commands: Sequence[str], environment: Mapping[str, str], cast: Path, 
     reader, writer = os.openpty()
     termios.tcsetwinsize(writer, (ROWS, COLUMNS))
     decoder, pending = codecs.getincrementaldecoder("utf-8")("replace"), iter(commands)
-    start = time.monotonic()
+    start, last_line = time.monotonic(), ""
     shell = subprocess.Popen(
         ["bash", "-eu", "-o", "pipefail", "-c", script],
         env=environment,
-        stdin=subprocess.DEVNULL,
+        stdin=writer,
         stdout=writer,
         stderr=writer,
     )
@@ -61,7 +62,11 @@ def record(commands: Sequence[str], environment: Mapping[str, str], cast: Path, 
                 # A background process may keep the terminal open, so there is no end of file to wait for.
                 code = shell.poll()
                 if select.select([reader], [], [], 0.2)[0]:
-                    first, *others = decoder.decode(os.read(reader, 65536)).split(_NEXT_COMMAND)
+                    printed = decoder.decode(os.read(reader, 65536))
+                    last_line = (last_line + printed).rpartition("\n")[2]
+                    if last_line.endswith(_QUESTION):
+                        os.write(reader, b"y\n")
+                    first, *others = printed.split(_NEXT_COMMAND)
                     now = round(time.monotonic() - start, 3)
                     events = [(now, "o", first)]
                     for text in others:

@@ -7,6 +7,7 @@ import pytest
 
 from hack.pictures import select_scenes
 from hack.terminal_svg import draw
+from tests.docs.task_pages import read_steps, run_steps
 from tests.docs.terminal import Capture, read_captures, record
 from tests.docs.tutorial import PAGE, copy_output, find_differences, list_commands, write_output
 
@@ -24,6 +25,22 @@ def test_commands_share_a_shell_on_a_terminal_until_one_fails(tmp_path):
     assert [capture.lines for capture in captures] == [[], ["<✓>"], ["no"]]
     texts = set(ElementTree.fromstring(draw({"Scene": captures})).itertext())
     assert {"Scene", "<✓>", "no"} <= texts
+
+
+def test_each_question_is_answered_once(tmp_path):
+    ask = "read -rp 'Go on? [y/N]: ' answer; echo answer=$answer"
+    assert record([ask, ask, "read -rt 1"], os.environ, tmp_path / "cast", seconds=20) != 0
+    answered = ["Go on? [y/N]: y", "answer=y"]
+    assert [capture.lines for capture in read_captures(tmp_path / "cast")] == [answered, answered, []]
+
+
+def test_a_task_page_fails_when_it_shows_what_its_command_does_not_print(tmp_path):
+    page = "1. Greet.\n\n   ```bash\n   echo hello\n   ```\n\n   ```text\n   ...\n   hello\n   ```\n"
+    changed = page.replace("echo hello", "echo bye")
+    assert run_steps(read_steps(page), os.environ, tmp_path / "cast") == []
+    assert run_steps(read_steps(changed), os.environ, tmp_path / "cast") == [
+        "`echo bye` did not print: hello"
+    ]
 
 
 @pytest.mark.parametrize(

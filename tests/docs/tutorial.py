@@ -108,11 +108,16 @@ def _shown_blocks(page: str, captures: Sequence[Capture]) -> Iterator[tuple[re.M
 def _missing_lines(block: re.Match[str], capture: Capture) -> list[str]:
     if not block["output"]:
         return ["(the page shows no output; run `make pictures`)"]
+    return find_unprinted(block["output"], capture)
+
+
+def find_unprinted(excerpt: str, capture: Capture) -> list[str]:
+    """Return the lines of the excerpt that the command did not print, ignoring what differs between runs."""
     # The lines are joined, because a longer id can move a word to the next line.
     printed = _stable_words(" ".join(capture.lines))
     return [
         line
-        for line in block["output"].splitlines()
+        for line in excerpt.splitlines()
         if line != _OMISSION
         and not (line in capture.lines if re.fullmatch(r"[\d.]+", line) else _stable_words(line) in printed)
     ]

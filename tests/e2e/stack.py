@@ -68,7 +68,7 @@ class Stack:
     def wdrip(self, *arguments: str, fails: int = 0, seconds: float = _COMMAND_SECONDS) -> Output:
         """Run `wdrip …`. Asserts the exit code `fails`."""
         output = self._run([str(BIN / "wdrip"), *arguments], fails, seconds)
-        _transcribe(arguments, output, fails)
+        transcribe(arguments, output, fails)
         return output
 
     def build(self, version: str = OLDEST_VERSION) -> None:
@@ -167,7 +167,7 @@ class Stack:
         return Output(done.stdout, done.stderr)
 
 
-def _transcribe(arguments: tuple[str, ...], output: Output, code: int) -> None:
+def transcribe(arguments: tuple[str, ...], output: Output, code: int) -> None:
     """Append the command and its output to the file WDRIP_TRANSCRIPT, from which the manual quotes."""
     if not (path := os.environ.get("WDRIP_TRANSCRIPT")):
         return

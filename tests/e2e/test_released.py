@@ -14,7 +14,7 @@ from tests.e2e.host import traces
 from tests.e2e.leftovers import assert_nothing_left, machines
 from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster
 from tests.e2e.recording import await_recorded
-from tests.e2e.stack import Stack
+from tests.e2e.stack import Output, Stack, transcribe
 from wdrip import __version__
 from wdrip.clients.oss import Bucket
 from wdrip.store.delta_maintenance import delete_all_deltas
@@ -54,6 +54,7 @@ class Version:
             command, capture_output=True, text=True, check=False, timeout=900, **self._options
         )
         assert done.returncode == 0, f"{arguments}: exit code {done.returncode}\n{done.stdout}\n{done.stderr}"
+        transcribe(arguments, Output(done.stdout, done.stderr), done.returncode)
         return done.stdout
 
     def json(self, *arguments):
@@ -120,7 +121,8 @@ def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(
 
         with new.worker() as new_build:
             assert new_build.startswith(f"{__version__}-")
-            new.move_cluster(new_build, "promote", "--build-id", new_build)
+            new.wdrip("rollout", "ramp", "10")
+            new.move_cluster(new_build, "promote")
             new.scale_pool(kubeconfig, 1)
             assert len(machines(stack, CLUSTER)) == 2
             new.wdrip("backup", "verify", CLUSTER, "--backup", old_backup)
@@ -130,6 +132,7 @@ def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(
                 new.wdrip("backup", CLUSTER)
                 await_recorded(LiveCluster(stack, kubeconfig, CLUSTER))
             new_backup = new.json("backup", CLUSTER)["date"]
+            new.wdrip("rollout", "status", "-w", "--timeout", "600")
             new.move_cluster(old_build, "undo")
             stack.until(lambda: new.versions()[new_build]["mayStop"], 600, "this version to be drained")
 

@@ -28,6 +28,9 @@ MAX_LISTED_BACKUPS = 5
 
 MAX_LISTED_VOLUMES = 10
 
+_MAX_LOST_REVISIONS = 500_000_000
+"""A larger difference is not a number of changes: a recovery in between has skipped a billion revisions."""
+
 _UNVERIFIED = "it has not been verified yet"
 _NOT_UNDERSTOOD = "this version of wdrip does not understand its entry; use the version that took the backup"
 
@@ -111,7 +114,7 @@ def plan_recovery(
 
     sizes: the size in bytes of each object in the source's backup folder, by key.
     date: the backup that the user chose; by default the newest good backup.
-    last_revision: the highest etcd revision ever observed in the source.
+    last_revision: the highest etcd revision last observed in the target.
     only_while_lost: True if a lost quorum is the only reason for the recovery.
     Raises InvalidInput if the chosen backup is unusable, and PermanentError if all backups are. Both errors
     say why, and name a usable backup if there is one.
@@ -138,7 +141,7 @@ def plan_recovery(
         backup=chosen,
         fallbacks=tuple(entry.date for entry in usable if entry.date < chosen.date)[:MAX_LISTED_BACKUPS],
         refused=_describe_unused(skipped_newer, rejections),
-        loss=describe_loss(chosen, now, last_revision),
+        loss=describe_loss(chosen, now, last_revision if in_place else None),
         wanted_masters=target.masters,
         only_while_lost=only_while_lost,
         steps=list_stages(in_place=in_place, sizes=sizes_choice, only_while_lost=only_while_lost),
@@ -287,7 +290,8 @@ def with_deltas(
     # There is nothing to add if no delta is replayed, and the user asked for no particular time.
     if point.revision == plan.backup.revision and plan.at is None:
         return plan
-    return plan.with_point(point).model_copy(update={"loss": describe_loss(point, now, last_revision)})
+    loss = describe_loss(point, now, last_revision if plan.in_place else None)
+    return plan.with_point(point).model_copy(update={"loss": loss})
 
 
 def changes_version(plan: RecoveryPlan) -> bool:
@@ -299,9 +303,11 @@ def changes_version(plan: RecoveryPlan) -> bool:
 def describe_loss(backup: BackupEntry | PointInTime, now: datetime, last_revision: int | None) -> str:
     """Describe for the user which changes are lost if the backup or point in time is restored."""
     behind = ""
-    if last_revision is not None and last_revision > backup.revision:
-        count = last_revision - backup.revision
-        behind = f" ({count} revision{'' if count == 1 else 's'} up to {last_revision}, the last one seen)"
+    count = last_revision - backup.revision if last_revision else 0
+    if 0 < count < _MAX_LOST_REVISIONS:
+        # The count is a lower bound, because etcd may have been observed minutes ago.
+        revisions = "1 revision" if count == 1 else f"{count} revisions"
+        behind = f" (at least {revisions} up to {last_revision}, the last one seen)"
     if isinstance(backup, PointInTime):
         time, age = f"{backup.time:%Y-%m-%d %H:%M:%S}", format_duration(now - backup.time)
     else:

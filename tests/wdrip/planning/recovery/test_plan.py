@@ -10,9 +10,11 @@ from hypothesis import strategies as st
 from tests.wdrip.backup_entries import CLUSTER, entry
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, SizesChoice, Stage
 from wdrip.models.recovery.stages import TRAITS, list_stages, missing_prerequisites
+from wdrip.nodes.backup_operations import REVISION_BUMP
 from wdrip.planning.recovery.plan import (
     RecoverySource,
     RecoveryTarget,
@@ -20,6 +22,7 @@ from wdrip.planning.recovery.plan import (
     plan_recovery,
     require_transfer_target,
     resolve_source,
+    with_deltas,
 )
 from workflows.cluster.state import Retiring
 
@@ -168,8 +171,21 @@ def test_a_source_whose_record_is_gone_is_known_by_its_name() -> None:
 def test_the_loss_is_reported_in_age_and_revisions() -> None:
     assert plan(index_of(Quality.SOUND), last_revision=130).loss == (
         "every change after 2021-10-02 10:24 UTC, 6 min ago, that is after revision 100 "
-        "(30 revisions up to 130, the last one seen)"
+        "(at least 30 revisions up to 130, the last one seen)"
     )
+
+
+def test_the_revisions_of_another_cluster_are_not_counted_as_lost() -> None:
+    found = plan(index_of(Quality.SOUND), target=NEW, last_revision=130)
+    assert found.loss.endswith("revision 100")
+    point = PointInTime(date=NEWEST, history="0" * 16, revision=110, time=NOW)
+    assert with_deltas(found, point, NOW, last_revision=130).loss.endswith("revision 110")
+
+
+@pytest.mark.parametrize("recovered_revision", [50, 100, 150])
+def test_the_revisions_that_a_recovery_skips_are_not_counted_as_lost(recovered_revision: int) -> None:
+    found = plan(index_of(Quality.SOUND), last_revision=recovered_revision + REVISION_BUMP)
+    assert found.loss.endswith("revision 100")
 
 
 @pytest.mark.parametrize("last_revision", [None, 99, 100])

@@ -102,7 +102,7 @@ PARTS = {
     ),
     "tutorial": Part("the commands of docs/get-started/tutorial.md", 15, _e2e("tutorial"), (NEWEST_VERSION,)),
     "tasks": Part(
-        "the task pages on upgrading, backing up and scaling", 30, _e2e("task_pages"), (*_BOTH, "1.36.8")
+        "the task pages on upgrading, backing up and scaling", 25, _e2e("task_pages"), (*_BOTH, "1.36.8")
     ),
     "site": Part("the documentation site in a browser", 3, ("tests/docs",), versions=()),
     "examples": Part(

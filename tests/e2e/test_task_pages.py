@@ -31,6 +31,8 @@ def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 def follow(cluster: LiveCluster, page: str, section: str = "") -> list[str]:
     """Run the page or one of its sections, and return the differences in its output."""
     text = (TASKS / f"{page}.md").read_text(encoding="utf-8")
+    # The local cloud's machines cannot reach the public endpoint of a bucket in another region.
+    text = text.replace("cn-beijing", cluster.stack.provider.region)
     if section:
         text = text.partition(f"\n## {section}\n")[2].partition("\n## ")[0]
     folder, environment = cluster.kubeconfig.parent, cluster.stack.environment
@@ -61,11 +63,8 @@ def test_a_finished_upgrade_is_rolled_back(cluster: LiveCluster) -> None:
 def test_backups_are_verified_and_copied_to_a_second_bucket(cluster: LiveCluster) -> None:
     differences = follow(cluster, "back-up")
 
-    # The page's bucket is in another region, whose public endpoint the local cloud's machines cannot reach.
-    stack, provider = cluster.stack, cluster.stack.provider
-    copies = second_bucket(provider, "nearby-copies", provider.region)
-    settings = ("--set", f"copyTo.bucket={copies.name}", "--set", f"copyTo.region={provider.region}")
-    stack.wdrip("backup", "policy", NAME, *settings)
+    stack = cluster.stack
+    copies = second_bucket(stack.provider, "my-copies", stack.provider.region)
     stack.until(lambda: copies.name in stack.wdrip("backup", "policy", NAME).out, 60, "the new policy")
     stack.wdrip("backup", NAME)
     stack.until(lambda: any("snapshot" in item.key for item in copies.list("")), 180, "a second copy")

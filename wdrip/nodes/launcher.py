@@ -10,6 +10,7 @@ import gzip
 import hashlib
 import re
 import shlex
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum, unique
@@ -24,6 +25,9 @@ MAX_TOKEN_CHARACTERS = 4000
 """Every command has room for pre-signed URLs with a security token of this length. STS states no limit."""
 
 _END_OF_SCRIPT = "END_OF_WDRIP_SCRIPT"
+
+_FUNCTION = re.compile(r"(?m)^(?P<name>\w+)\(\) \{\n(?:(?: .*)?\n)*?\}\n+")
+"""A shell function whose body is indented. One with a here-document does not match, and is never removed."""
 
 
 @unique
@@ -159,13 +163,30 @@ def render(
 
     url: is added to `private` as the curl configuration file `url`.
     """
-    bodies = "".join(_without_comments(_read_script(part)) for part in ("common", *parts, script or name))
+    bodies = _assemble(("common", *parts), script or name)
     return NodeOperation(
         name=name,
         script=f"#!/bin/bash\n{_render_parameters(parameters)}{render_exit_codes(bodies)}{bodies}",
         private=MappingProxyType({**private, **({} if url is None else {"url": curl_config(url)})}),
         caches_success=caches_success,
     )
+
+
+@cache
+def _assemble(libraries: tuple[str, ...], script: str) -> str:
+    """Join the libraries and the script, without the library functions that nothing mentions.
+
+    A command's size is limited, and every unused function would take room from the user's configuration.
+    """
+    library = "".join(_without_comments(_read_script(name)) for name in libraries)
+    main = _without_comments(_read_script(script))
+    while True:
+        mentions = Counter(re.findall(r"\w+", library + main))
+        unused = [found[0] for found in _FUNCTION.finditer(library) if mentions[found["name"]] == 1]
+        if not unused:
+            return library + main
+        for definition in unused:
+            library = library.replace(definition, "")
 
 
 def _render_parameters(parameters: Mapping[str, str]) -> str:

@@ -1,10 +1,11 @@
-"""Every command that carries pre-signed URLs has room for a long security token."""
+"""Every command has room for a long security token, and for the configurations that releases accepted."""
 
 import base64
 import importlib
 import inspect
 import pkgutil
 import random
+import re
 from collections.abc import Mapping
 from urllib.parse import quote
 
@@ -15,10 +16,16 @@ from tests.wdrip.nodes.sandbox import Sandbox
 from tests.wdrip.nodes.snapshot_claims import entry
 from tests.world.stocked import PACKAGE
 from wdrip.models.backup.index import BackupEntry, SnapshotFacts
+from wdrip.models.config.registries import Registry
 from wdrip.models.package import PackageEntry
 from wdrip.nodes.backup_operations import PARTS_PER_COMMAND
-from wdrip.nodes.launcher import MAX_COMMAND_BYTES, MAX_TOKEN_CHARACTERS, NodeOperation, launch
+from wdrip.nodes.launcher import MAX_COMMAND_BYTES, MAX_TOKEN_CHARACTERS, NodeOperation, launch, render
+from wdrip.nodes.operations import init_control_plane, join_worker
+from wdrip.nodes.recovery_operations import prepare_restored
+from wdrip.nodes.registries import configure_registries
+from wdrip.nodes.repair_operations import repair_joins
 from wdrip.nodes.replay import ReplayFile
+from wdrip.planning.pools.spec import MAX_BYTES as MAX_POOL_BYTES
 
 # Random, as a real token is: compression must not be able to shrink it.
 _random = random.Random(1)
@@ -74,6 +81,41 @@ def test_a_command_has_room_for_a_long_token(function):
     parameters = inspect.signature(function).parameters
     command = launch(function(**{name: argument(value) for name, value in parameters.items()}), 3600)
     assert len(base64.b64encode(command.encode())) <= MAX_COMMAND_BYTES
+
+
+def with_mirror(path):
+    return configure_registries([Registry.model_construct(host="a.b", ca="", mirrors=(f"https://{path}",))])
+
+
+@pytest.mark.parametrize(
+    ("build", "characters"),
+    [
+        # The most that 0.4.0 could send, rounded up. A cluster with that much configuration may exist.
+        pytest.param(lambda text: prepare_restored(text, "node", "endpoint"), 12_450, id="recovery"),
+        pytest.param(lambda text: init_control_plane(text, "node"), 14_500, id="create"),
+        pytest.param(lambda text: repair_joins(text, "v1.37.3", "10.0.0.1", ()), 15_600, id="repair"),
+        pytest.param(with_mirror, 18_700, id="registries"),
+        # A pool's labels, taints and flags have a limit of their own; YAML adds to it.
+        pytest.param(
+            lambda text: join_worker(text, "node", "name", "10.0.0.1"), 2 * MAX_POOL_BYTES, id="join"
+        ),
+    ],
+)
+def test_a_command_has_room_for_every_configuration_that_was_accepted(build, characters):
+    incompressible = random.Random(1).randbytes(characters // 2).hex()
+    assert len(base64.b64encode(launch(build(incompressible), 50).encode())) <= MAX_COMMAND_BYTES
+
+
+def test_a_script_has_only_the_library_functions_that_it_needs():
+    script = render("receive-secrets", {}, parts=("fetch", "reasons")).script
+    defined = set(re.findall(r"(?m)^(\w+)\(\) \{$", script))
+    # `download` calls `say`. Only unused functions call `tail_unit`.
+    assert {"download", "say", "fail"} <= defined
+    assert defined.isdisjoint({"fetch_archive", "fail_with_reason", "tail_unit"})
+
+
+def test_a_script_keeps_its_own_functions_even_if_it_computes_their_names():
+    assert "\nread_pod() {\n" in render("read-log", {}).script
 
 
 def test_a_compressed_command_delivers_its_urls_and_exit_code(sandbox: Sandbox):

@@ -33,9 +33,10 @@ class ControlGroups:
     def pids(self, machine_id: str) -> set[int]:
         found: set[int] = set()
         for parent in self._parents:
-            for path in (parent / machine_id).rglob("cgroup.procs"):
+            # A container's group can vanish at any time. os.walk then skips it, while Path.rglob would raise.
+            for group, _, __ in os.walk(parent / machine_id):
                 with contextlib.suppress(OSError):
-                    found.update(int(line) for line in path.read_text().split())
+                    found.update(int(line) for line in Path(group, "cgroup.procs").read_text().split())
         return found - {0}
 
     def kill(self, machine_id: str) -> None:

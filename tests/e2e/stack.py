@@ -106,9 +106,7 @@ class Stack:
         """`kill -9` of `temporal`, `localcloud` or `worker`."""
         record = json.loads((self.state / f"{program}.json").read_text(encoding="utf-8"))
         os.kill(record["pid"], signal.SIGKILL)
-        self.until(
-            lambda: not Path(f"/proc/{record['pid']}/cmdline").read_bytes(), 10, f"{program} to be gone"
-        )
+        self.until(lambda: _has_exited(record["pid"]), 10, f"{program} to be gone")
 
     def progress(self, cluster: str, query: str = "progress") -> dict[str, Any]:
         """What the cluster's workflow says of itself."""
@@ -134,7 +132,7 @@ class Stack:
         deadline = time.monotonic() + seconds
         while True:
             asked = time.monotonic()
-            if _true(holds):
+            if holds():
                 return
             assert time.monotonic() < deadline, (
                 f"waited {seconds} s for {what}\n{describe_disk_shortage(self.home)}"
@@ -178,8 +176,9 @@ def transcribe(arguments: tuple[str, ...], output: Output, code: int) -> None:
         file.write(entry.encode())
 
 
-def _true(holds: Callable[[], bool]) -> bool:
+def _has_exited(pid: int) -> bool:
+    """True if the process is gone, or is a zombie."""
     try:
-        return holds()
-    except FileNotFoundError:
+        return not Path(f"/proc/{pid}/cmdline").read_bytes()
+    except (FileNotFoundError, ProcessLookupError):
         return True

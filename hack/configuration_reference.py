@@ -99,7 +99,8 @@ def _default(declared: Schema) -> str:
 
 
 def _cell(text: str) -> str:
-    return " ".join(text.split()).replace("|", r"\|")
+    # `wdrip schema` prints the same links, so the models write them from the root of the repository.
+    return " ".join(text.split()).replace("|", r"\|").replace("](docs/reference/", "](")
 
 
 def main() -> None:

@@ -1,5 +1,6 @@
 """The site builds without a warning, and the product's links lead into it."""
 
+import json
 import re
 import subprocess
 import sys
@@ -10,6 +11,8 @@ import pytest
 from markdown import markdown
 
 from hack.site_hooks import COMMONMARK, convert_blocks
+from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.config.provider import ConfigFile
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
@@ -51,6 +54,13 @@ def test_links_in_alerts_messages_and_help_lead_to_their_section(pages):
     assert ("operations/runbook", "wdripworkersdown") in links
     assert {name for name, _ in links} - pages.keys() == set()
     assert [(name, anchor) for name, anchor in links if anchor and f'id="{anchor}"' not in pages[name]] == []
+
+
+def test_links_in_the_schemas_start_at_the_root_of_the_repository():
+    schemas = json.dumps([model.model_json_schema() for model in (ConfigFile, ClusterConfig)])
+    links = re.findall(r"\]\(([\w./-]+\.md)", schemas)
+    assert links
+    assert [link for link in links if not (ROOT / link).is_file()] == []
 
 
 def test_paths_that_released_versions_print_still_exist(pages):

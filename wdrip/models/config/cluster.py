@@ -225,7 +225,7 @@ class Iaas(StoredDocument):
         _must_match(
             patterns.IMAGE, "is not an image id", "choose one that the ECS call `DescribeImages` lists"
         ),
-    ] = Field(description="[Image](machines/images.md) id, or a family (`acs:…`).")
+    ] = Field(description="[Image](docs/reference/machines/images.md) id, or a family (`acs:…`).")
     disk: Disk = Field(description="System disk of every machine.")
     etcd_disk: Disk | None = Field(
         default=None,

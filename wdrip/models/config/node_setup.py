@@ -151,7 +151,8 @@ class Setup(StoredDocument):
 
 
 class NodeSetup(StoredDocument):
-    """Your own [files and commands](machines/node-setup.md) for new machines. They may hold secrets."""
+    """Your own [files and commands](docs/reference/machines/node-setup.md) for new machines. They may hold
+    secrets."""
 
     all: Setup | None = Field(
         default=None, exclude_if=lambda setup: setup is None, description="For every master and worker node."

@@ -110,7 +110,8 @@ class ProviderValue(Document):
         description=f"STS token of a temporary access key; ${ENV_TOKEN} for the key in ${ENV_KEY_ID}.",
     )
     credentials: Credentials = Field(
-        default_factory=Credentials, description="A [source of credentials](deployment/credentials.md)."
+        default_factory=Credentials,
+        description="A [source of credentials](docs/reference/deployment/credentials.md).",
     )
     bucket_name: Annotated[str, BeforeValidator(spellings.validate_bucket), _OWN_BUCKET] = Field(
         alias="bucketName",
@@ -139,7 +140,7 @@ class ProviderValue(Document):
     require_signed_packages: bool = Field(
         default=False,
         alias="requireSignedPackages",
-        description="Accept only [signed packages](deployment/packages.md#signatures).",
+        description="Accept only [signed packages](docs/reference/deployment/packages.md#signatures).",
     )
 
 

@@ -31,8 +31,6 @@ def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 def follow(cluster: LiveCluster, page: str, section: str = "") -> list[str]:
     """Run the page or one of its sections, and return the differences in its output."""
     text = (TASKS / f"{page}.md").read_text(encoding="utf-8")
-    # The local cloud's machines cannot reach the public endpoint of a bucket in another region.
-    text = text.replace("cn-beijing", cluster.stack.provider.region)
     if section:
         text = text.partition(f"\n## {section}\n")[2].partition("\n## ")[0]
     folder, environment = cluster.kubeconfig.parent, cluster.stack.environment

@@ -39,11 +39,15 @@ def _compare(folder: Path, name: str, megabytes: int, limit: float) -> Ratio:
 
 
 def _time_both(folder: Path, megabytes: int) -> tuple[float, float]:
+    snapshot = folder / "snapshot.db"
     with running(folder, _SETTINGS) as cluster:
         _fill(cluster, megabytes * 10**6 // _OBJECT_BYTES)
-        bare = _time_script(_download_backup(cluster, folder / "snapshot.db"))
-        (folder / "snapshot.db").unlink()
-        return time_recovery(cluster), bare
+        _download_backup(cluster, snapshot)
+        recovery = time_recovery(cluster)
+    # The script runs alone. Beside the cluster it would have less CPU than the recovery had.
+    script = _time_script(snapshot)
+    snapshot.unlink()
+    return recovery, script
 
 
 def _fill(cluster: LiveCluster, count: int) -> None:
@@ -61,12 +65,11 @@ def _fill(cluster: LiveCluster, count: int) -> None:
         cluster.kubectl("create", "--validate=false", "-f", "-", stdin=listed)
 
 
-def _download_backup(cluster: LiveCluster, file: Path) -> Path:
+def _download_backup(cluster: LiveCluster, file: Path) -> None:
     """Take a backup and download its snapshot into the file."""
     cluster.stack.wdrip("backup", "-n", NAME, seconds=_SECONDS)
     bucket = Bucket(cluster.stack.provider)
     bucket.download(BackupStore(bucket, NAME).index().entries[0].path, file)
-    return file
 
 
 def _time_script(snapshot: Path) -> float:

@@ -12,6 +12,7 @@ from activities.backup.replay import publish_changes
 from activities.backup.snapshots import URL_SECONDS, Snapshots, parsing_output
 from activities.create.first_master import Bootstrap, kubeadm_yaml
 from activities.delete.teardown import delete_instances
+from activities.machine.bootstrap import install_package
 from activities.machine.join import NodeJoiner
 from activities.machine.launch import read_outputs, run_master
 from activities.machine.lookup import (
@@ -35,7 +36,6 @@ from wdrip.clients.ecs import EcsClient, Instance
 from wdrip.clients.errors import DeploymentSetFullError, OutOfStockError
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Verification
-from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import RetiredMachine
 from wdrip.models.recovery.plan import RestoredEtcd
@@ -59,7 +59,11 @@ class RecoveryMasters(ActivityGroup):
         record, ecs = task.record, self._ecs(task)
         machine = to_machine_record(await_running(ecs, self._launch_machine(task)), names.ROLE_MASTER)
         staged = names.staged_secrets_key(record.name, task.attempt_id)
-        NodeJoiner(self._clients).prepare(NodeTask(record=record, machine=machine), staged)
+        node = NodeTask(record=record, machine=machine)
+        # `restore_backup` waits for the images. But a user's commands may restart containerd, which would
+        # interrupt their import.
+        has_setup = record.config.node_setup.all is not None
+        NodeJoiner(self._clients).prepare(node, staged, wait_for_images=has_setup)
         self._prepare_setup(task, machine).run_on_master(MachineSetup.run_before_join, optional=True)
         return machine
 
@@ -86,7 +90,7 @@ class RecoveryMasters(ActivityGroup):
 
     @stage_activity("restore_backup")
     def restore_backup(self, task: StageCall) -> RestoredEtcd:
-        """Start a one-member etcd from the backup, and replay the plan's deltas.
+        """Start a one-member etcd from the backup, replay the plan's deltas, and finish the installation.
 
         Raises PermanentError if the backup's data does not match. For a failed replay, see `falling_back`.
         """
@@ -96,12 +100,18 @@ class RecoveryMasters(ActivityGroup):
         operation = backups.restore_etcd(
             entry, url, machine.node_name, machine.private_ip, task.attempt_id, (point or entry).revision
         )
-        output = self._restore_and_replay(task, operation, point) if point else self._run(task, operation)
+        # etcd needs no images, but the old masters must not stop before the new one has all of them.
+        output, _ = run_both(
+            partial(self._restore_and_replay, task, operation),
+            partial(install_package, self._clients, task.node),
+        )
         with parsing_output(f"{machine.instance_id} did not report what it restored"):
             return backups.parse_restored_etcd(output)
 
-    def _restore_and_replay(self, task: StageCall, restore: NodeOperation, point: PointInTime) -> str:
-        """Merge the deltas while the machine restores the snapshot, replay them, and return the output."""
+    def _restore_and_replay(self, task: StageCall, restore: NodeOperation) -> str:
+        """Merge any deltas while the machine restores the snapshot, replay them, and return the output."""
+        if (point := task.plan.point) is None:
+            return self._run(task, restore)
         # The deltas are in the provider's bucket, even if the snapshot came from its second copy.
         bucket = self._clients.bucket(task.record.provider)
         with ExitStack() as published:

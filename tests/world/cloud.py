@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
+from threading import Lock
 from typing import Any, cast
 from uuid import uuid4
 
@@ -36,6 +37,9 @@ from wdrip.security.encryption import generate_key_file
 
 REGION = "cn-hangzhou"
 ZONE = "cn-hangzhou-k"
+
+_COMMANDS_LOCK = Lock()
+"""An activity may send commands from several threads, and each must get its own invocation id."""
 
 
 @dataclass
@@ -301,8 +305,9 @@ class MemoryMachines:
     def run_command(
         self, instance_id: str, content: str, *, name: str, timeout_seconds: int, client_token: str
     ) -> str:
-        self.commands.append((instance_id, name, content))
-        return f"t-{len(self.commands)}"
+        with _COMMANDS_LOCK:
+            self.commands.append((instance_id, name, content))
+            return f"t-{len(self.commands)}"
 
     def command_result(self, invocation_id: str, instance_id: str) -> CommandResult | None:
         if self.answers:

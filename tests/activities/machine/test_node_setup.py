@@ -218,6 +218,8 @@ def test_recovery_retains_a_setup_that_is_newer_than_the_backup_and_survives_its
     stages = RecoveryMasters(recovery.cloud)
     master = recovery.run(stages.build_recovery_master, recovery.task(backup))
     assert recovery.operations()[-1] == (master.instance_id, BEFORE_JOIN)
+    # The user's commands may restart containerd.
+    assert recovery.waits_for_images() == [True]
     assert "the command failed" in recovery.run(stages.finish_recovery_setup, recovery.task(backup, master))
 
 

@@ -78,6 +78,11 @@ class Recovery:
         """The text of the latest operation of that name."""
         return [content for _, name, content in self.cloud.machines.commands if name == operation][-1]
 
+    def waits_for_images(self) -> list[bool]:
+        """Return for each command that installs the package whether it waits for the container images."""
+        commands = self.cloud.machines.commands
+        return ["WDRIP_MILESTONE=''" in script for _, name, script in commands if name == "install-package"]
+
     def back_up(
         self,
         date: str = NEWEST,

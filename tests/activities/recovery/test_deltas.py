@@ -91,7 +91,10 @@ def test_the_last_edit_before_the_time_is_replayed(recovery, keys, uploads, at, 
     assert f"after revision {100 + edit}" in plan.loss
     assert f"up to {at or after(30):%Y-%m-%dT%H:%M:%SZ}" in describe_plan(plan)
     restore(recovery, plan)
-    assert [name for _, name in recovery.operations()] == ["restore-etcd", "replay-changes"]
+    operations = [name for _, name in recovery.operations()]
+    # The images are imported meanwhile.
+    operations.remove("install-package")
+    assert operations == ["restore-etcd", "replay-changes"]
     assert f"WDRIP_BUMP={REVISION_BUMP + edit}\n" in recovery.script("restore-etcd")
     assert replayed_values(*uploads) == [b"edit %d" % edit]
     assert not [key for key in recovery.objects if key.endswith(".enc")]

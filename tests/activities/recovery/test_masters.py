@@ -165,6 +165,22 @@ def test_etcd_is_restored_with_a_new_cluster_token(
     assert f"WDRIP_CLUSTER_TOKEN={ATTEMPT}\n" in recovery.script("restore-etcd")
 
 
+def test_the_images_are_imported_while_the_backup_is_restored(recovery, masters, staged):
+    machine = recovery.run(masters.build_recovery_master, staged)
+    assert recovery.waits_for_images() == [False]
+    prints(recovery, "restore-etcd", revision=100, live_keys=40)
+    recovery.run(masters.restore_backup, staged.model_copy(update={"machine": machine}))
+    assert recovery.waits_for_images() == [False, True]
+
+
+def test_a_failed_import_fails_the_last_stage_before_the_old_masters_stop(recovery, masters, built):
+    prints(recovery, "restore-etcd", revision=100, live_keys=40)
+    recovery.cloud.machines.failing = {"install-package"}
+    with pytest.raises(PermanentError, match="install-package on i-new"):
+        recovery.run(masters.restore_backup, built)
+    assert recovery.store("c1").index().entries == (built.backup,)
+
+
 # --- started and cleaned --------------------------------------------------------------------------
 
 

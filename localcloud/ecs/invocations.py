@@ -117,7 +117,14 @@ class Invocations:
 
     def current_tasks(self, invoke_id: str = "") -> list[Document]:
         """Return the tasks of one invocation, or all, newest first, refreshed."""
-        found = self.tasks.all(lambda task: invoke_id in ("", task["InvokeId"]))
+        if not invoke_id:
+            found = self.tasks.all()
+        elif invocation := self.records.find(invoke_id):
+            # Callers poll one invocation several times a second, so do not read the tasks of all others.
+            instance_ids = dict.fromkeys(invocation["InstanceIds"])
+            found = [self.tasks.get(_task_id(invoke_id, instance_id)) for instance_id in instance_ids]
+        else:
+            found = []
         return [self._refresh(task) for task in reversed(found)]
 
     def result(self, task: Document) -> CommandResult:
@@ -132,7 +139,7 @@ class Invocations:
 
     def _new_task(self, invocation: Document, instance_id: str) -> Document:
         task = {
-            "TaskId": f"{invocation['InvokeId']}-{instance_id[-6:]}",
+            "TaskId": _task_id(invocation["InvokeId"], instance_id),
             "InvokeId": invocation["InvokeId"],
             "InstanceId": instance_id,
             "Status": "Pending",
@@ -216,6 +223,10 @@ class Invocations:
 
     def _now(self) -> str:
         return _iso(self._context.now().timestamp())
+
+
+def _task_id(invoke_id: str, instance_id: str) -> str:
+    return f"{invoke_id}-{instance_id[-6:]}"
 
 
 def command_content(request: RpcRequest) -> bytes:

@@ -13,6 +13,7 @@ from functools import partial
 from temporalio import activity
 
 from activities.machine.run_command import query_machine
+from activities.store.memory import read_memory
 from activities.store.secrets import read_bundle
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
@@ -62,7 +63,7 @@ class Recorders:
         return output
 
     def start(self, instance_id: str) -> None:
-        """Ensure that all masters have the recorder service and a credential to upload deltas.
+        """Ensure that all joined masters have the recorder service and a credential to upload deltas.
 
         instance_id: the master that has just taken a snapshot.
         """
@@ -82,6 +83,9 @@ class Recorders:
             state.installed = {
                 master: digest for master, digest in state.installed.items() if master in masters
             }
+            if masters - state.installed.keys() - {instance_id}:
+                # A joining master is busy and has nothing to record. Its join installs the service.
+                masters -= self._find_joining() - {instance_id}
             self._install(state, masters)
 
     def install(self, instance_id: str) -> None:
@@ -101,6 +105,11 @@ class Recorders:
             if masters := sorted(self._masters & state.installed.keys()):
                 # Choose at random, so that one broken master cannot block every renewal.
                 self._renew_if_due(state, secrets.choice(masters))
+
+    def _find_joining(self) -> set[str]:
+        """Return the instance ids of the machines that a reconcile pass has seen, but never with a Node."""
+        memory = read_memory(self._clients, self._record.key).memory
+        return memory.machines.keys() - memory.joined
 
     def _install(self, state: RecorderState, masters: Collection[str]) -> None:
         """Install the service on the masters that lack its current version, and note that in `state`."""

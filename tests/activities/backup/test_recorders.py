@@ -15,6 +15,8 @@ from wdrip.clients.oss_forms import UploadForm
 from wdrip.models.backup.recorder import CredentialFacts, RecorderState, recorder_key
 from wdrip.models.change.template import Transition
 from wdrip.models.cluster.record import MachineRecord
+from wdrip.models.reconcile.memory import KnownMachine
+from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.backup.recorder import is_renewal_due
 from wdrip.planning.change.differences import with_value
 from wdrip.security.encryption import encrypt_object, load_key
@@ -51,6 +53,19 @@ def test_each_master_gets_one_command_and_snapshots_carry_the_credential(recorde
     assert recorded.take("second").history
     renew(recorded)
     assert recorder_commands(recorded) == ["install-recorder"] * 2
+
+
+def test_a_backup_does_not_wait_for_a_master_that_is_still_joining(recorded):
+    key = names.memory_key("c1")
+    stored = StoredMemory.model_validate_json(recorded.objects[key])
+    machines = {name: KnownMachine(created=stored.at, seen=stored.at) for name in ("i-m1", "i-m2")}
+    for joined in (("i-m2",), ("i-m1", "i-m2")):
+        memory = stored.memory.model_copy(update={"machines": machines, "joined": joined})
+        recorded.objects[key] = stored.model_copy(update={"memory": memory}).model_dump_json().encode()
+        recorded.run(Recorders(recorded.cloud.clients(), recorded.record).start, "i-m2")
+        state = RecorderState.model_validate_json(recorded.objects[recorder_key("c1")])
+        assert sorted(state.installed) == list(joined)
+    assert recorder_commands(recorded).count("install-recorder") == 2
 
 
 def test_a_cluster_without_the_setting_gets_nothing(harness):

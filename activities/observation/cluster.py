@@ -34,7 +34,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.system_events import SystemEvents
 from wdrip.planning.etcd.consistency import needs_comparison
-from wdrip.planning.facts.etcd_health import confirmed_members, must_query_masters
+from wdrip.planning.facts.etcd_health import confirmed_members, has_joining_master, must_query_masters
 from wdrip.planning.facts.machine_inventory import MachineInventory
 from wdrip.planning.facts.system_events import must_read_events
 from wdrip.planning.facts.topology import with_retired
@@ -149,7 +149,7 @@ def _observe_api_and_etcd(
     ids_to_query = [machine.instance_id for machine in machines] if memory.split else certificates_due
     query_etcd = partial(query_masters, ecs, machines, ids_to_query, memory.joined)
     query_api = partial(_observe_api_with_time, clients, record, machines, memory)
-    if must_query_masters(memory, clock.now()):
+    if must_query_masters(memory, clock.now()) or has_joining_master(memory, machines):
         # In parallel, because each may wait for a response that never comes.
         (api, at), etcd = run_both(query_api, query_etcd)
         return api, at, etcd, True

@@ -3,12 +3,14 @@
 from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from threading import Barrier
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from activities.machine.lookup import cluster_tags
+from activities.observation import cluster as observing
 from tests.activities.conftest import Run
 from tests.activities.observation.observed_cluster import cloud, observe_once, record
 from tests.activities.scripted import ScriptedCloud, node_item, pool_item
@@ -21,6 +23,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
+from wdrip.planning.facts.etcd_health import must_query_masters
 from wdrip.planning.facts.symptoms import refresh_memory
 from wdrip.planning.gates.crds import describe_crd_problem
 
@@ -59,6 +62,25 @@ def test_what_cannot_be_read_is_unknown_never_empty(
     assert found.api is Health.UNHEALTHY
     assert len(found.machines) == 2
     assert (found.nodes, found.members, found.master_set, found.node_pools, found.backends) == (None,) * 5
+
+
+def test_masters_are_queried_together_with_the_api_server_while_one_joins(cloud, run, record, monkeypatch):
+    memory = memory_after(observe_once(cloud, run, record))
+    memory = memory.model_copy(update={"joined": ("i-m1",), "first_seen": {}})
+    assert not must_query_masters(memory, datetime.now(UTC))
+    both_began = Barrier(2, timeout=10)
+
+    def after_both_began(function):
+        def call(*arguments, **options):
+            both_began.wait()
+            return function(*arguments, **options)
+
+        return call
+
+    for name in ("observe_api", "query_masters"):
+        monkeypatch.setattr(observing, name, after_both_began(getattr(observing, name)))
+    found = observe_once(cloud, run, record, memory).observation
+    assert (found.api, found.members_read) == (Health.HEALTHY, True)
 
 
 def test_connection_that_fails_is_tried_again(cloud: ScriptedCloud, run: Run, record: ClusterRecord) -> None:

@@ -39,6 +39,13 @@ def must_query_masters(memory: Memory, at: datetime) -> bool:
     )
 
 
+def has_joining_master(memory: Memory, machines: Sequence[MachineState]) -> bool:
+    """True if a master has never had a Node, so that the API server cannot confirm etcd's members."""
+    return any(
+        machine.role == names.ROLE_MASTER and machine.instance_id not in memory.joined for machine in machines
+    )
+
+
 def _is_unrelated(memory: Memory, symptom: str) -> bool:
     """True if the symptom says nothing about etcd, e.g. because it is a worker node's.
 

@@ -472,6 +472,21 @@ def test_wrong_key_does_not_mark_the_backup_bad(
     assert list(fresh.path("/var/lib/wdrip/snapshots").glob("*.db")) == []
 
 
+def test_a_disk_that_fills_up_during_decryption_is_not_taken_for_a_wrong_key(fresh, encrypted):
+    content, claims = encrypted
+    # The last `-out` counts.
+    redirect = '[ "$1" != enc ] || set -- "$@" -out /dev/full'
+    fresh.program("openssl", f'#!/bin/sh\n{redirect}\nexec /usr/bin/openssl "$@"\n')
+    url = served(fresh.folder, content)
+    for operation in (
+        backups.verify_snapshot(claims, url),
+        backups.restore_etcd(claims, url, fresh.name, fresh.ip, "token-2"),
+    ):
+        result = fresh.launch(operation)
+        assert result.code == ExitCode.NO_SPACE, result.output
+        assert "wdrip-result" not in result.output
+
+
 def test_the_key_is_in_no_script_log_or_argument(master: EtcdMachine, bundle: SecretsBundle) -> None:
     assert bundle.backup_key not in launch(backups.take_snapshot(DATE, master.ip, "uid", encrypt=True), 30)
     logs = master.path("/var/lib/wdrip/operations").rglob("*")

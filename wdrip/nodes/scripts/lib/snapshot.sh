@@ -43,8 +43,16 @@ has_valid_checksum() {
 # cipher -e|-d FROM TO: uses the cluster's backup key, which its masters have. The key is 256 random bits, so slow key
 # derivation would gain nothing, and every openssl version supports this form.
 cipher() {
+    local output
     [[ -s $BACKUP_KEY ]] || fail "$WRONG_KEY" "this machine has no key for backups; a master has one"
-    openssl enc "$1" -aes-256-cbc -md sha256 -pass "file:$BACKUP_KEY" -in "$2" -out "$3" 2>"$3.log"
+    output=$(openssl enc "$1" -aes-256-cbc -md sha256 -pass "file:$BACKUP_KEY" -in "$2" -out "$3" 2>&1) && return
+    # Something else may have filled the disk since `needs_space`.
+    if [[ $output == *'error writing'* || $output == *'No space'* ]]; then
+        rm -f "$3"
+        fail "$NO_SPACE" "no space: $3 could not be written"
+    fi
+    echo "$output" >"$3.log"
+    return 1
 }
 
 # decrypt FROM TO: FROM has been checked against the index, so a wrong result means a wrong key.

@@ -108,7 +108,8 @@ main() {
     local code polls=0
     mkdir -p "$home"
     settle
-    until code=$(exit_code); do
+    # Test for the file first, because a subshell at every poll would take CPU time from the operation.
+    until [[ -f $home/exit-code ]] && code=$(exit_code); do
         # Asking systemd at every poll would take a tenth of a core from the operation.
         if ((polls % 10 == 4 || SECONDS >= WDRIP_WAIT)) && ! is_running && ! exit_code >/dev/null; then
             report "killed from outside before it finished"

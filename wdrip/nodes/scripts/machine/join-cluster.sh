@@ -141,7 +141,7 @@ await_unless_refused() {
             fi
             next=$((SECONDS + 5))
         fi
-        sleep 0.1
+        sleep 0.3
     done
     wait "$1" || exit
 }

@@ -83,9 +83,9 @@ class Recorders:
             state.installed = {
                 master: digest for master, digest in state.installed.items() if master in masters
             }
-            if masters - state.installed.keys() - {instance_id}:
-                # A joining master is busy and has nothing to record. Its join installs the service.
-                masters -= self._find_joining() - {instance_id}
+            if state.installed and masters - state.installed.keys():
+                # Another master records, so a joining master can wait: its join installs the service.
+                masters -= self._find_joining()
             self._install(state, masters)
 
     def install(self, instance_id: str) -> None:

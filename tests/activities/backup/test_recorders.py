@@ -56,13 +56,14 @@ def test_each_master_gets_one_command_and_snapshots_carry_the_credential(recorde
 
 
 def test_a_backup_does_not_wait_for_a_master_that_is_still_joining(recorded):
+    recorded.run(Recorders(recorded.cloud.clients(), recorded.record).install, "i-m2")
     key = names.memory_key("c1")
     stored = StoredMemory.model_validate_json(recorded.objects[key])
     machines = {name: KnownMachine(created=stored.at, seen=stored.at) for name in ("i-m1", "i-m2")}
     for joined in (("i-m2",), ("i-m1", "i-m2")):
         memory = stored.memory.model_copy(update={"machines": machines, "joined": joined})
         recorded.objects[key] = stored.model_copy(update={"memory": memory}).model_dump_json().encode()
-        recorded.run(Recorders(recorded.cloud.clients(), recorded.record).start, "i-m2")
+        recorded.run(Recorders(recorded.cloud.clients(), recorded.record).start, "i-m1")
         state = RecorderState.model_validate_json(recorded.objects[recorder_key("c1")])
         assert sorted(state.installed) == list(joined)
     assert recorder_commands(recorded).count("install-recorder") == 2

@@ -47,13 +47,16 @@ class NodeJoiner:
         )
         bootstrap.hand_over_secrets(self._clients, handover)
 
-    def join_control_plane(self, node: NodeTask, *, optional_setup: bool = False) -> str:
-        """Run `kubeadm join` for a master, and configure the pod network. The keys are sent again, because
-        the machine's client certificate for the join is valid for only an hour.
+    def join_control_plane(
+        self, node: NodeTask, *, optional_setup: bool = False, prepared: bool = False
+    ) -> str:
+        """Run `kubeadm join` for a master, and configure the pod network. Unless the machine has just been
+        `prepared`, the keys are sent again: its client certificate for the join is valid for only an hour.
 
         With `optional_setup`, a failure of the user's set-up is returned as a message instead of raised.
         """
-        self.prepare(node)
+        if not prepared:
+            self.prepare(node)
         record, machine = node.record, node.machine
         config = join_config(JoinInput(record.kubernetes_version, _identity(node), control_plane=True))
         endpoint = names.endpoint_name(record.name), record.endpoints.private

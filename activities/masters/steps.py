@@ -17,7 +17,9 @@ from activities.machine.node_setup import MachineSetup
 from activities.machine.run_command import query_machine, run_operation
 from activities.masters import repairs
 from activities.runtime.step_activity import StepCall, attempt_activity, run_attempt_on, step_activity
+from activities.store.memory import read_memory
 from activities.store.records import read_record
+from activities.support import clock
 from activities.support.clients import Clients
 from activities.support.load_balancer import update_backends
 from activities.support.parallel import run_both, run_parallel
@@ -31,7 +33,7 @@ from wdrip.clients.kubernetes.objects.addons import addon_pod, deployment_addon
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.digests import DesiredSpecs
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.reconcile.memory import Attempt, Outcome
+from wdrip.models.reconcile.memory import Attempt, Memory, Outcome
 from wdrip.nodes import change_operations, operations
 from wdrip.nodes import etcd_operations as etcd
 from wdrip.nodes.change_operations import stop_api_server
@@ -39,6 +41,7 @@ from wdrip.nodes.operations import leave_cluster, restart_services
 from wdrip.planning.create.addons import DNS, choose_pod_to_move
 from wdrip.planning.etcd.quorum import ChangeKind, MembershipChange, project_change, voters
 from wdrip.planning.masters.scale import MAX_PARALLEL_JOINS
+from wdrip.planning.masters.shortcuts import is_prepared, recent_members
 
 _PROMOTION_SECONDS = 120
 """A learner is promoted once its revision has caught up; etcd's own check may lag a little."""
@@ -87,7 +90,7 @@ class MasterSteps:
 
     def _start_learner(self, task: StepCall, node: NodeTask) -> None:
         """Add the machine to etcd as a learner, unless an earlier attempt has, and start its etcd."""
-        ecs, members = self._read_etcd(task)
+        ecs, members = self._recall_etcd(task)
         name, ip = node.machine.node_name, node.machine.private_ip
         existing_member = members.member_on(node.machine.instance_id)
         own_id = (existing_member.id,) if existing_member else ()
@@ -101,7 +104,7 @@ class MasterSteps:
     @attempt_activity("promote_member")
     def promote_member(self, task: StepCall) -> None:
         """Promote an etcd learner to a voter. etcd rejects a learner that has not caught up."""
-        ecs, members = self._read_etcd(task)
+        ecs, members = self._recall_etcd(task)
         member_id = _require_member_id(task, members)
         operation = etcd.promote_etcd_member(member_id, _PROMOTION_SECONDS)
         run_on_voter(ecs, members, operation, besides=(member_id,))
@@ -109,10 +112,12 @@ class MasterSteps:
     @step_activity("join_control_plane")
     def join_control_plane(self, task: StepCall) -> StepResult:
         """Join machines that are etcd voters to the control plane, in parallel, with their pod network."""
+        memory = self._recall(task)
 
         def join_one(instance_id: str) -> Attempt:
             optional = instance_id in task.act.target.optional_setup
-            join = partial(self._joiner.join_control_plane, optional_setup=optional)
+            prepared = is_prepared(memory, task.record, instance_id, clock.now())
+            join = partial(self._joiner.join_control_plane, optional_setup=optional, prepared=prepared)
             return run_attempt_on(task, instance_id, lambda: join(self._node_task(task, instance_id)))
 
         calls = [partial(join_one, instance_id) for instance_id in task.act.target.instance_ids]
@@ -210,6 +215,26 @@ class MasterSteps:
     def _read_etcd(self, task: StepCall) -> tuple[EcsClient, Membership]:
         ecs = self._clients.ecs(task.record.provider)
         return ecs, read_membership(ecs, machines_in_service(ecs, task.record))
+
+    def _recall_etcd(self, task: StepCall) -> tuple[EcsClient, Membership]:
+        """Like `_read_etcd`, but prefer the members that the deciding pass has read.
+
+        This is only for steps whose script checks the members itself, and that remove or pause no member.
+        """
+        members = recent_members(self._recall(task), clock.now())
+        if not members:
+            return self._read_etcd(task)
+        ecs = self._clients.ecs(task.record.provider)
+        return ecs, Membership(members, tuple(machines_in_service(ecs, task.record)))
+
+    def _recall(self, task: StepCall) -> Memory:
+        """Return the stored memory; an empty one if it is unreadable, or if an earlier try has failed."""
+        if activity.info().attempt == 1:
+            with suppress(WdripError):
+                loaded = read_memory(self._clients, task.cluster)
+                if loaded.fresh:
+                    return loaded.memory
+        return Memory()
 
     def _node_task(self, task: StepCall, instance_id: str) -> NodeTask:
         ecs = self._clients.ecs(task.record.provider)

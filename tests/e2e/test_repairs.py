@@ -107,3 +107,18 @@ def test_a_shrink_does_not_doubt_that_the_machines_which_it_deleted_are_gone(clu
     cluster.stack.until(answered(shrunk), JOINED_SECONDS, "one Node")
     cluster.await_masters(1, JOINED_SECONDS)
     assert "MachinesUnclear" not in reasons
+
+
+def test_the_only_master_is_replaced_after_it_lost_its_controllers_and_its_node(cluster: LiveCluster) -> None:
+    since, (master,) = datetime.now(UTC), cluster.masters()
+    cluster.succeed(
+        master.instance_id,
+        "cd /etc/kubernetes/manifests && rm kube-controller-manager.yaml kube-scheduler.yaml",
+    )
+    cluster.kubectl("delete", "node", names.node_name(master.private_ip, master.instance_id))
+    cluster.stack.until(lambda: "RestartControllers" in cluster.steps(since), 600, "RestartControllers")
+    cluster.stack.until(lambda: "DeleteMachine" in cluster.steps(since), JOINED_SECONDS, "the replacement")
+    cluster.await_masters(1, JOINED_SECONDS)
+
+    assert cluster.masters()[0].instance_id != master.instance_id
+    assert cluster.get("secret", "hidden")["data"] == {"word": "dmFsdWU="}

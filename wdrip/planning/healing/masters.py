@@ -247,7 +247,12 @@ def _restart_controllers(plane: ControlPlane) -> Act | Wait | None:
         return None
     since = min(plane.since(leases.LEADER_OLD, name) or plane.at for name in stalled)
     _, retry_at = _next_round(plane, StepKind.RESTART_CONTROLLERS, since, RESTART_PAUSES)
-    masters = [master.id for master in plane.masters if master.running and master.is_voter and master.node]
+    voters = [master for master in plane.masters if master.running and master.is_voter]
+    # A master whose Node was deleted may be the only one, and its replacement cannot join without a
+    # controller manager.
+    masters = [master.id for master in voters if master.node] or [
+        master.id for master in voters if master.is_backend
+    ]
     if retry_at is not None or not masters:
         message = blockers.describe_controllers(observation, memory)
         return Wait(message=message, until=retry_at, reason_code=Reason.CONTROLLERS_STALLED)

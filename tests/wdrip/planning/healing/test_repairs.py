@@ -56,6 +56,19 @@ def test_missing_controllers_are_reported_and_restored_on_every_master(masters: 
     assert cluster.condition(ConditionType.CONTROLLERS_RUNNING)[0] == "True"
 
 
+def test_controllers_are_restored_on_the_only_master_so_that_it_can_be_replaced() -> None:
+    cluster = leased(1, workers=1)
+    (master,) = cluster.masters()
+    master.controllers = False
+    cluster.advance(timedelta(minutes=1))
+    cluster.delete_node(master.node_name)
+    cluster.live(timedelta(minutes=30))
+    assert StepKind.RESTART_CONTROLLERS in cluster.steps()
+    (replacement,) = cluster.masters()
+    assert replacement.id != master.id
+    assert cluster.decide() == Settled()
+
+
 def test_refused_leases_are_reported_and_cause_no_reboot_or_replacement(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -371,8 +371,9 @@ class Stage:
         """Do what the wait's message advises: `kubectl delete node` lets a machine be replaced."""
         decision = self.loop.decision
         if isinstance(decision, Wait) and "kubectl delete node" in decision.reason:
-            workers = (host for host in self.cluster.hosts.values() if host.node_pool)
-            sick = [host for host in workers if not self.loop.judge.is_sound(host)]
+            role = names.ROLE_MASTER if "To replace a master" in decision.reason else names.ROLE_WORKER
+            hosts = (host for host in self.cluster.hosts.values() if host.role == role)
+            sick = [host for host in hosts if not self.loop.judge.is_sound(host)]
             for host in sick[:1]:
                 self.cluster.delete_node(host.node_name)
 

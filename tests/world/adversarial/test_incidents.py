@@ -150,3 +150,16 @@ def test_a_dead_member_is_removed_while_the_bucket_with_the_secrets_is_down() ->
     stage.play((Fails(60, Source.BUCKET, Lie.SILENT, 1, 3600), Released(10, 1)))
     assert voters == [2]
     assert not any(StepKind.RESTART_SERVICES.value in item for item in stage.loop.judge.log)
+
+
+@pytest.mark.parametrize("second", [StepKind.REBOOT, StepKind.DELETE_MACHINE])
+def test_two_masters_without_a_kubelet_are_kept_until_a_user_deletes_a_node(second: StepKind) -> None:
+    stage = Stage(3, 0)
+    before = {master.id for master in stage.cluster.masters()}
+    stage.later(3 * 3600, lambda: None)
+    stage.happen(
+        (Breaks(0, 0, StepKind.REPLACE_SYSTEM_DISK, Part.KUBELET), Breaks(0, 1, second, Part.KUBELET))
+    )
+    assert {master.id for master in stage.cluster.masters()} == before
+    assert "kubectl delete node" in stage.loop.decision.reason
+    stage.play(())

@@ -130,7 +130,7 @@ class SimulatedCluster(Machines):
         for number in range(amount):
             host = self.add_host(f"{token}{number}", ZONES[number % len(ZONES)], role, pool)
             host.created -= timedelta(days=1) - timedelta(minutes=number)
-            self.nodes[host.node_name] = Node(ready=True)
+            self.nodes[host.node_name] = Node(ready=True, created=host.created)
             yield host
 
     # --- what users do --------------------------------------------------------------------------
@@ -546,7 +546,7 @@ class SimulatedCluster(Machines):
     def add_node(self, instance_id: str, ready: bool = False) -> None:
         """A kubelet registers its Node."""
         with self.changed:
-            self.nodes.setdefault(self.hosts[instance_id].node_name, Node(ready=ready))
+            self.nodes.setdefault(self.hosts[instance_id].node_name, Node(ready=ready, created=self.now()))
             self.changed.notify_all()
 
     def cordon(self, node_name: str, unschedulable: bool) -> None:

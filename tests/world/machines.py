@@ -129,6 +129,7 @@ class Node:
     changed: datetime | None = None
     paused: bool = False
     """True if it has the annotation `wdrip/paused`."""
+    created: datetime | None = None
 
 
 @dataclass
@@ -250,6 +251,7 @@ class Machines:
             node_pool=host.node_pool if host else "",
             ready=ready,
             ready_changed=node.changed,
+            created=node.created,
             crashing=host is not None and host.loops,
             unschedulable=node.unschedulable,
             paused=node.paused,

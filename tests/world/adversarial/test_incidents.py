@@ -12,6 +12,7 @@ from tests.world.adversarial.history import (
     Happening,
     Loops,
     Masters,
+    NodeDeleted,
     NoStock,
     Part,
     PoolDeleted,
@@ -163,3 +164,20 @@ def test_two_masters_without_a_kubelet_are_kept_until_a_user_deletes_a_node(seco
     assert {master.id for master in stage.cluster.masters()} == before
     assert "kubectl delete node" in stage.loop.decision.reason
     stage.play(())
+
+
+@pytest.mark.parametrize("deleted", [0, 1])
+def test_deleting_a_node_replaces_its_master_while_another_master_is_restarted(deleted: int) -> None:
+    stage = Stage(3, 0)
+    master = stage.cluster.masters()[deleted]
+    faults = (Breaks(0, which, StepKind.DELETE_MACHINE, Part.KUBELET) for which in (0, 1))
+    stage.play((*faults, NodeDeleted(1200, deleted)))
+    assert master.id not in stage.cluster.hosts
+    assert not any("lost their Nodes" in line for line in stage.loop.judge.log)
+
+
+def test_masters_that_lose_their_nodes_at_once_register_them_again() -> None:
+    stage = Stage(3, 0)
+    before = set(stage.cluster.hosts)
+    stage.play((NodeDeleted(60, 0), NodeDeleted(0, 1)))
+    assert set(stage.cluster.hosts) == before

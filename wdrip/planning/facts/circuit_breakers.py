@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.observation.cluster import ClusterObservation
+from wdrip.models.observation.cluster import ClusterObservation, NodeState
 from wdrip.models.reconcile.decision import Wait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.step_kind import StepKind
@@ -59,6 +59,15 @@ def find_affected(
         if instance in first_symptom_at
         or memory.tried(instance, (StepKind.RESTART_SERVICES,), restarts_since)
     )
+
+
+def may_have_lost_node(node: NodeState | None, at: datetime) -> bool:
+    """True if a machine has no Node, or one so new that a recent restart may have registered it again.
+
+    A machine with an older Node was restarted for another reason, and does not count as having lost it.
+    """
+    # The time is doubled because the API server's clock sets `created`, and may be behind.
+    return node is None or node.created is None or node.created > at - 2 * RECENT
 
 
 class GoneMachine(NamedTuple):

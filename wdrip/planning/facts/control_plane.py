@@ -321,7 +321,7 @@ class ControlPlane:
     @cached_property
     def masters_without_node(self) -> tuple[str, ...]:
         """Ids of the masters that lost their Nodes, or were restarted since the first of them did."""
-        return self._find_affected(symptoms.NODE_MISSING)
+        return self.find_affected([master.machine for master in self.masters], {symptoms.NODE_MISSING})
 
     @property
     def has_lost_master_nodes(self) -> bool:
@@ -331,11 +331,18 @@ class ControlPlane:
     @cached_property
     def unready_masters(self) -> tuple[str, ...]:
         """Ids of the masters that are NotReady, or were restarted since the first of them became so."""
-        return self._find_affected(symptoms.UNREADY)
+        return self.find_affected([master.machine for master in self.masters], {symptoms.UNREADY})
 
-    def _find_affected(self, kind: str) -> tuple[str, ...]:
-        instance_ids = [master.id for master in self.masters]
-        return circuit_breakers.find_affected(self.memory, instance_ids, (kind,), self.at)
+    def find_affected(self, machines: Collection[MachineState], kinds: Collection[str]) -> tuple[str, ...]:
+        """Return the ids of the machines that count towards the circuit breaker for these symptoms."""
+        only_missing = set(kinds) == {symptoms.NODE_MISSING}
+        instance_ids = [
+            machine.instance_id
+            for machine in machines
+            if not only_missing
+            or circuit_breakers.may_have_lost_node(self.nodes.get(machine.node_name), self.at)
+        ]
+        return circuit_breakers.find_affected(self.memory, instance_ids, kinds, self.at)
 
     def is_tripped(self, master: Master) -> bool:
         """True if the circuit breaker protects the master: its etcd is healthy, and so many masters are not

@@ -13,7 +13,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import symptoms
-from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, find_affected, is_tripped
+from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, GRACE_PERIODS, UNHEALTHY_AFTER, next_remediation
 from wdrip.planning.facts.retries import JOIN_GRACE, MAX_PAUSE, MAX_TRIES, RECENT
@@ -99,26 +99,27 @@ class _CircuitBreakers:
         """Return, by pool, why these symptoms trip the pool's or the cluster's circuit breaker."""
         workers = {pool: self._list_workers(pool) for pool in self.pools}
         cluster = self._why_tripped(
-            "the cluster", [worker for ids in workers.values() for worker in ids], kinds
+            "the cluster", [worker for machines in workers.values() for worker in machines], kinds
         )
         messages = {
-            pool: self._why_tripped(f"pool {pool}", ids, kinds) or cluster for pool, ids in workers.items()
+            pool: self._why_tripped(f"pool {pool}", machines, kinds) or cluster
+            for pool, machines in workers.items()
         }
         return {pool: message for pool, message in messages.items() if message}
 
-    def _list_workers(self, pool: str) -> list[str]:
+    def _list_workers(self, pool: str) -> list[MachineState]:
         """Return the pool's machines that count for a breaker: not held, and not in a disrupted zone."""
         return [
-            machine.instance_id
+            machine
             for machine in self.plane.machines_by_pool.get(pool, ())
             if machine.role == names.ROLE_WORKER
             and machine.zone_id not in self.plane.disrupted_zones
             and machine.instance_id not in self.plane.memory.held
         ]
 
-    def _why_tripped(self, scope: str, workers: list[str], kinds: Collection[str]) -> str:
+    def _why_tripped(self, scope: str, workers: list[MachineState], kinds: Collection[str]) -> str:
         """Return a message if so many workers have these symptoms that the breaker trips; else empty."""
-        unhealthy = len(find_affected(self.plane.memory, workers, kinds, self.plane.at))
+        unhealthy = len(self.plane.find_affected(workers, kinds))
         if not is_tripped(unhealthy, len(workers)):
             return ""
         share = f"{unhealthy} of {len(workers)} workers of {scope}"

@@ -201,6 +201,18 @@ def test_deleting_a_node_replaces_its_machine() -> None:
     assert cluster.steps() == [StepKind.DELETE_MACHINE]
 
 
+def test_deleting_a_node_replaces_its_machine_while_other_workers_are_restarted() -> None:
+    cluster, machines = pool_of(3)
+    for machine in machines:
+        machine.fault = StepKind.DELETE_MACHINE
+    cluster.decide()
+    cluster.advance(UNHEALTHY_AFTER)
+    cluster.delete_node(machines[0].node_name)
+    cluster.run(20)
+    assert StepKind.RESTART_SERVICES in cluster.steps()
+    assert [machine.id in cluster.hosts for machine in machines] == [False, True, True]
+
+
 def test_many_missing_nodes_are_registered_again() -> None:
     """As after a restore from an old backup."""
     cluster, machines = pool_of(5)

@@ -97,6 +97,11 @@ INCIDENTS: dict[str, tuple[int, int, tuple[Happening, ...]]] = {
         2,
         (Masters(400, 1), Released(400, 1), Workers(0, 1)),
     ),
+    "ecs-still-lists-a-removed-worker-while-the-only-master-hangs": (
+        1,
+        2,
+        (Workers(60, 1), Fails(210, Source.TAGS, Lie.LAGS, 1, 250), Hangs(60, 0)),
+    ),
     "a-master-reboots-in-a-loop": (3, 1, (Loops(60, 0, 40),)),
     "the-only-master-reboots-in-a-loop": (1, 1, (Loops(60, 0, 40),)),
     "a-master-reboots-in-a-loop-while-another-loses-its-kubelet": (

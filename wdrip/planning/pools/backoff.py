@@ -220,6 +220,15 @@ def is_undeletable(plane: ControlPlane, machine: MachineState, facts: PoolObserv
     return last is not None and last.not_deletable and removal_backoff(plane, machine, facts) is not None
 
 
+def counts_as_removal(plane: ControlPlane, machine: MachineState, facts: PoolObservation) -> bool:
+    """True if the machine's removal failed recently, and no other machine may be removed in its place."""
+    if is_undeletable(plane, machine, facts):
+        return True
+    # Without a Node, no drain is blocked. The machine may even be deleted already, while ECS still lists it.
+    has_no_node = machine.is_confirmed and machine.node_name not in plane.nodes
+    return has_no_node and removal_backoff(plane, machine, facts) is not None
+
+
 def write_backoff(plane: ControlPlane, pool: str, step: StepKind) -> Wait | None:
     """Return the backoff after a failed write to the NodePool, if any.
 

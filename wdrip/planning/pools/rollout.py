@@ -19,7 +19,7 @@ from wdrip.planning.facts.system_events import find_due
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.pools import grow, shrink
-from wdrip.planning.pools.backoff import is_undeletable, removal_backoff
+from wdrip.planning.pools.backoff import counts_as_removal, removal_backoff
 from wdrip.planning.pools.batch import wait_for_workloads
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.machines import classify_machines
@@ -130,11 +130,11 @@ def _count_usable_surge(context: PoolContext, replaced: Iterable[MachineState]) 
     """Count how many removals the surge machines allow. `replaced` has the old machine of each.
 
     While an old machine's removal is in backoff, its surge machine stays reserved for it and allows none.
-    A machine that cannot be deleted is counted anyway, because `shrink.remove_some` subtracts it itself.
+    One that `counts_as_removal` is counted anyway, because `shrink.remove_some` subtracts it itself.
     """
     plane, facts = context.plane, context.facts
     return sum(
-        not removal_backoff(plane, old, facts) or is_undeletable(plane, old, facts) for old in replaced
+        not removal_backoff(plane, old, facts) or counts_as_removal(plane, old, facts) for old in replaced
     )
 
 

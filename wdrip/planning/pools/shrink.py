@@ -22,7 +22,7 @@ from wdrip.planning.facts.system_events import find_due, find_near
 from wdrip.planning.facts.topology import describe_machines, instance_of
 from wdrip.planning.gates.crds import describe_crd_problem
 from wdrip.planning.gates.machine_guards import wait_for_uncertain
-from wdrip.planning.pools.backoff import is_undeletable, removal_backoff, write_backoff
+from wdrip.planning.pools.backoff import counts_as_removal, is_undeletable, removal_backoff, write_backoff
 from wdrip.planning.pools.batch import wait_for_workloads
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.grow import MAX_LAUNCHES
@@ -130,10 +130,10 @@ def remove_held(context: PoolContext) -> Decision | None:
 def remove_some(
     context: PoolContext, candidates: Sequence[MachineState], number: int, reason: str
 ) -> Decision:
-    """Remove the first `number` candidates. A machine whose deletion was rejected counts towards `number`."""
+    """Remove the first `number` candidates, less those whose failed removal counts towards `number`."""
     pay_as_you_go = (machine for machine in candidates if not machine.subscribed_until)
-    undeletable = sum(is_undeletable(context.plane, machine, context.facts) for machine in pay_as_you_go)
-    return _remove_first(context, candidates, min(max(0, number - undeletable), MAX_REMOVALS), reason)
+    pending = sum(counts_as_removal(context.plane, machine, context.facts) for machine in pay_as_you_go)
+    return _remove_first(context, candidates, min(max(0, number - pending), MAX_REMOVALS), reason)
 
 
 def plan_deletion(context: PoolContext) -> Decision:

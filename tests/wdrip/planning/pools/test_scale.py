@@ -295,6 +295,13 @@ def test_no_other_machine_is_removed_instead_of_an_undeletable_one() -> None:
     assert rarer.until == ago(minutes=31) + timedelta(hours=1)
 
 
+def test_no_other_machine_is_removed_instead_of_one_without_a_node() -> None:
+    machines = [machine(1), machine(2, minutes=50)]
+    failure = attempt("i-2", StepKind.SHRINK_POOL, Outcome.FAILED, 5, detail="no answer")
+    waiting = expect_wait(plan(a_pool(1), machines, [ready(machines[0])], (failure,), joined=("i-1", "i-2")))
+    assert "i-2 stays: no answer" in waiting.reason
+
+
 def test_cordon_left_by_an_interrupted_removal_is_removed() -> None:
     one = machine(1)
     left = ready(one, unschedulable=True, cordoned_by_wdrip=True)

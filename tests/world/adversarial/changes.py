@@ -106,7 +106,7 @@ class ChangeJudge(Judge):
             enough = any(proven >= size - self._limits(pool, size)[1] for size in self._wanted(pool))
             self._require(enough, "removes a working worker node before its replacement works", act)
         if worked and leaving.id not in self._suspects and leaving not in self._good_voters():
-            enough = len(self._good_voters()) >= min(self._wanted(""))
+            enough = len(self._good_voters()) + self._just_released >= min(self._wanted(""))
             self._require(enough, "removes a working master before a good one has replaced it", act)
         masters = [host.minor for host in cluster.voting_masters()]
         workers = [host.minor for host in cluster.hosts.values() if host.role == names.ROLE_WORKER]

@@ -62,6 +62,10 @@ class Judge:
     _rebooted: set[str] = field(default_factory=set)
     _refused: dict[str, datetime] = field(default_factory=dict)
     """Since when a machine refuses to start."""
+    _masters_at_begin: set[str] = field(default_factory=set)
+    _just_released: int = 0
+    """The masters that were released while the step ran. Its pass could not know, so they still count as
+    machines, but never for the quorum."""
 
     def look(self) -> None:
         """Note how things are. Call it whenever something may have changed."""
@@ -82,6 +86,7 @@ class Judge:
 
     def begin(self, act: Act) -> None:
         """Check that the step may begin now. Raises RuleBroken."""
+        self._masters_at_begin = {host.id for host in self._group("")}
         paused = self.paused_until is not None and self.cluster.now() < self.paused_until
         self._require(not paused, "begins during a pause", act)
         if act.step not in (StepKind.SET_BACKENDS, StepKind.TAG_MACHINES):
@@ -111,6 +116,7 @@ class Judge:
         """Let the step take its effect. Raises RuleBroken."""
         self.look()
         cluster = self.cluster
+        self._just_released = len(self._masters_at_begin - cluster.hosts.keys() - {act.target.instance_id})
         quorate = cluster.is_quorate()
         hosts, members, nodes = dict(cluster.hosts), dict(cluster.members), dict(cluster.nodes)
         cordoned = {name for name, node in nodes.items() if node.unschedulable}
@@ -203,7 +209,8 @@ class Judge:
         return len(lasting) >= max(self._wanted(pool))
 
     def _is_to_stay(self, host: Host) -> bool:
-        wanted = len(self._group(host.node_pool)) <= min(self._wanted(host.node_pool))
+        count = len(self._group(host.node_pool)) + (0 if host.node_pool else self._just_released)
+        wanted = count <= min(self._wanted(host.node_pool))
         return self.is_sound(host) and self._was_sound(host) and wanted
 
     def _require_quorum_without(self, act: Act, *, quorate: bool) -> None:

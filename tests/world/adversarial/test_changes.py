@@ -121,6 +121,23 @@ def test_failed_changes_delay_neither_healing_nor_the_corrected_change() -> None
     assert world.cluster.now() - began < timedelta(hours=1)
 
 
+@pytest.mark.parametrize("step", [StepKind.DRAIN, StepKind.REMOVE_MEMBER])
+def test_change_ends_if_another_master_is_released_while_an_outdated_one_leaves(step: StepKind) -> None:
+    world = ChangeWorld(3, 0)
+    begin = world.loop.judge.begin
+
+    def release_during_the_step(act) -> None:
+        begin(act)
+        if act.step is step and len(steps(world, step)) == 1:
+            other = next(host for host in world.cluster.masters() if host.id != act.target.instance_id)
+            world.later(1, lambda: world.cluster.hosts.pop(other.id))
+
+    world.loop.judge.begin = release_during_the_step
+    world.play([Applies(0)])
+    assert world.change.phase is ChangePhase.DONE
+    assert world.cluster.voting() == 3
+
+
 def test_change_stops_if_no_zone_has_a_machine() -> None:
     world = ChangeWorld(1, 0)
     world.cluster.in_stock = False

@@ -325,13 +325,13 @@ def _remove_first(
         return report_held(plane, candidates[0])
     candidates = [machine for machine in candidates if not machine.subscribed_until]
     confirmed = [machine for machine in candidates if machine.is_confirmed]
-    if not confirmed and (wait := wait_for_uncertain(plane, candidates)) is not None:
-        return wait
     backoffs = [(removal_backoff(plane, machine, facts), machine) for machine in confirmed]
     if chosen := [machine for backoff, machine in backoffs if backoff is None][:limit]:
         return _wait_if_unreadable(context, chosen) or _remove(context, chosen, reason)
     # Nothing can be removed now, so report the machine whose retry comes first.
     retries = [(*backoff, machine) for backoff, machine in backoffs if backoff]
+    if not retries and (wait := wait_for_uncertain(plane, candidates)) is not None:
+        return wait
     retry_at, failure, machine = min(retries, key=lambda retry: retry[0])
     return _wait_for_retry(context, machine, failure, retry_at, reason)
 

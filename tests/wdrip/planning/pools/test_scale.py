@@ -23,6 +23,7 @@ from tests.wdrip.planning.pools.observations import (
 )
 from tests.world.planes import plane
 from wdrip.models.observation.cluster import (
+    Discovery,
     MachineState,
     NodePoolState,
     NodeState,
@@ -300,6 +301,14 @@ def test_no_other_machine_is_removed_instead_of_one_without_a_node() -> None:
     failure = attempt("i-2", StepKind.SHRINK_POOL, Outcome.FAILED, 5, detail="no answer")
     waiting = expect_wait(plan(a_pool(1), machines, [ready(machines[0])], (failure,), joined=("i-1", "i-2")))
     assert "i-2 stays: no answer" in waiting.reason
+
+
+@pytest.mark.parametrize("discovery", [Discovery.BY_ID, Discovery.UNCLEAR])
+def test_shrink_waits_for_an_undeletable_machine_that_ecs_no_longer_lists(discovery: Discovery) -> None:
+    unlisted = machine(3, minutes=40).model_copy(update={"discovery": discovery})
+    machines = [machine(1), machine(2, minutes=50), unlisted]
+    waiting = expect_wait(plan(a_pool(1), machines, attempts=(rejected("i-3", 5),)))
+    assert "i-3" in waiting.reason
 
 
 def test_cordon_left_by_an_interrupted_removal_is_removed() -> None:

@@ -51,6 +51,7 @@ class SharedJudge(Judge):
     """When each machine last did not work."""
     _first_batch: dict[str, datetime] = field(default_factory=dict)
     """When each group first bought machines that could not join because of damaged join objects."""
+    _was_serving: bool = True
 
     def is_sound(self, host: Host) -> bool:
         """A Node that is being deleted, has no pod network or is not open to pods yet is not sound."""
@@ -67,6 +68,7 @@ class SharedJudge(Judge):
             self._allowance[group] += max(0, machines - self._needed.get(group, len(self._group(group))))
         self._needed = needed
         self._count_first_failed_joins()
+        self._count_interrupted_joins()
         now = self.cluster.now()
         self._sick |= {host.id: now for host in self.cluster.hosts.values() if not host.works}
         self._due = {work: self._due.get(work, now) for work in self.possible_work()}
@@ -92,6 +94,15 @@ class SharedJudge(Judge):
         for host in self.cluster.hosts.values():
             if host.blank and self._first_batch.setdefault(host.node_pool, host.created) == host.created:
                 self.count_loss(host)
+
+    def _count_interrupted_joins(self) -> None:
+        """An outage of the API server fails the joins that are under way, and their machines are replaced."""
+        is_serving = self.cluster.serves()
+        if self._was_serving and not is_serving:
+            for host in self.cluster.hosts.values():
+                if host.blank:
+                    self.count_loss(host)
+        self._was_serving = is_serving
 
     def check(self) -> None:
         """Raise RuleBroken when work is overdue, or too many machines were bought."""

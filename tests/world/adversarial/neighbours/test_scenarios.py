@@ -14,7 +14,7 @@ from datetime import timedelta
 import pytest
 from kubernetes.client import ApiException
 
-from tests.world.adversarial.history import POOL, Breaks, Masters, NodeDeleted, Released, Workers
+from tests.world.adversarial.history import POOL, Breaks, Masters, NodeDeleted, Released, Stops, Workers
 from tests.world.adversarial.neighbours.api import ApiServer
 from tests.world.adversarial.neighbours.history import (
     AUTOSCALED,
@@ -334,6 +334,16 @@ def test_a_webhook_that_hangs_for_half_a_minute_is_named_by_a_drain(start, monke
     stage.happen([Refuses(0, write, Refuser.IS_DOWN), Workers(0, 2)])
     stage.run(25 * MINUTE, until=lambda: Refuser.IS_DOWN.identifier in stage.shown())
     assert Refuser.IS_DOWN.identifier in stage.shown()
+
+
+def test_machines_whose_joins_an_outage_interrupts_are_replaced_once(start) -> None:
+    stage = start(1, 0)
+
+    stage.happen([Workers(0, 3), Stops(20, 0)])
+    stage.run(30 * MINUTE)
+
+    assert (len(stage.sound(POOL)), len(stage.cluster.workers(POOL))) == (3, 3)
+    assert len(stage.cluster.bought) == 6
 
 
 def test_the_judge_demands_healing_beside_a_startup_taint(start, monkeypatch) -> None:

@@ -139,6 +139,7 @@ def test_the_private_api_server_has_no_admission_and_listens_on_loopback_only(ma
         "--oidc-username-prefix=$a b",
         "--bind-address=127.0.0.1",
         "--admission-control=AlwaysAdmit",
+        "--watch-cache-sizes=configmaps#0",
     ]
 
 

@@ -405,6 +405,29 @@ def test_a_damaged_object_is_not_restored(fresh: EtcdMachine, snapshot: tuple[by
     assert not fresh.path("/var/lib/etcd/member-data").exists()
 
 
+def test_a_file_that_was_damaged_after_its_verification_is_fetched_again(fresh, snapshot):
+    content, facts = snapshot
+    url = served(fresh.folder, content)
+    fresh.launch(backups.verify_snapshot(entry(facts), url, keep=True))
+    (kept,) = fresh.path("/var/lib/wdrip/snapshots").iterdir()
+    kept.write_bytes(flipped(content))
+    result = fresh.launch(backups.restore_etcd(entry(facts), url, fresh.name, fresh.ip, "token-2"))
+    assert result.code == 0, result.output
+    assert "fetching" in result.output
+    assert not kept.exists()
+
+
+def test_damage_that_the_index_does_not_know_of_is_not_restored_by_a_retry(fresh, snapshot):
+    content = flipped(snapshot[0])
+    claims = entry(snapshot[1], sha256=hashlib.sha256(content).hexdigest())
+    url = served(fresh.folder, content)
+    fresh.launch(backups.verify_snapshot(claims, url, keep=True))
+    for _ in range(2):
+        result = fresh.launch(backups.restore_etcd(claims, url, fresh.name, fresh.ip, "token-2"))
+        assert result.code == ExitCode.SNAPSHOT_CORRUPTED, result.output
+    assert not fresh.path("/var/lib/etcd/member-data").exists()
+
+
 @pytest.fixture(scope="module")
 def encrypted(master: EtcdMachine, snapshot: tuple[bytes, SnapshotFacts]) -> tuple[bytes, BackupEntry]:
     """A later snapshot as its machine encrypts and sends it, and the entry of it."""

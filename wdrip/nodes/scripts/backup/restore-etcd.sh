@@ -7,10 +7,14 @@ endpoint=https://$WDRIP_IP:2379
 wanted="$WDRIP_SHA256 $WDRIP_CLUSTER_TOKEN"
 
 restore() {
-    local bump=() object=$file
-    if ! has_sha256 "$file" "$WDRIP_SHA256"; then
+    local options=() object=$file verified=$SNAPSHOTS/$WDRIP_SHA256.verified.db
+    if has_sha256 "$verified" "$WDRIP_SHA256"; then
+        # verify-snapshot has checked etcd's own hash of exactly these bytes.
+        file=$verified
+        options=(--skip-hash-check)
+    elif ! has_sha256 "$file" "$WDRIP_SHA256"; then
         [[ $WDRIP_ENCRYPTED == no ]] || object=$file.enc
-        rm -f "$file" "$object"
+        rm -f "$file" "$object" "$verified"
         needs_space $((WDRIP_SIZE * 2 + 134217728))
         say "fetching $WDRIP_OBJECT_SIZE bytes"
         download "$object"
@@ -22,11 +26,11 @@ restore() {
     fi
     # Without this, a client that has seen a later revision would get no watch events until etcd reaches it again.
     if tool snapshot restore --help 2>&1 | grep -e --bump-revision >/dev/null; then
-        bump=(--bump-revision "$WDRIP_BUMP" --mark-compacted)
+        options+=(--bump-revision "$WDRIP_BUMP" --mark-compacted)
     fi
     rm -rf "$data.restoring"
     mkdir -p "$(dirname "$data")"
-    tool snapshot restore "$file" ${bump[@]+"${bump[@]}"} --name "$WDRIP_MEMBER_NAME" --data-dir "$data.restoring" \
+    tool snapshot restore "$file" ${options[@]+"${options[@]}"} --name "$WDRIP_MEMBER_NAME" --data-dir "$data.restoring" \
         --initial-cluster "$WDRIP_MEMBER_NAME=https://$WDRIP_IP:2380" \
         --initial-cluster-token "$WDRIP_CLUSTER_TOKEN" \
         --initial-advertise-peer-urls "https://$WDRIP_IP:2380" >"$data.log" 2>&1 ||

@@ -8,15 +8,13 @@ scratch=$SNAPSHOTS/drill
 etcd=''
 
 trap '[[ -z $etcd ]] || kill -9 "$etcd" || true
-    rm -rf "$scratch" "$REPLAY" "$file.enc" "$file.log"
-    [[ $WDRIP_KEEP == yes ]] || rm -f "$file"' EXIT
+    rm -rf "$scratch" "$REPLAY" "$file" "$file.enc" "$file.log"' EXIT
 
 # report_result OK [REASON]: prints the result and exits.
 report_result() {
     local reason
     # Remove every character that JSON would need escaped.
     reason=$(tr -c '[:alnum:] .,:;_/()+-' ' ' <<<"${2:-}" | sed 's/ *$//' | cut -c1-500)
-    [[ $1 == true ]] || rm -f "$file"
     printf 'wdrip-result {"ok":%s,"reason":"%s"}\n' "$1" "$reason"
     exit 0
 }
@@ -65,12 +63,29 @@ healthy_or_exited() {
     restored_etcdctl endpoint health || ! kill -0 "$etcd"
 }
 
+# Decrypts the object if necessary. The snapshot's two hashes run in parallel, because each takes seconds per gigabyte.
+check_hashes() {
+    local intact=yes mismatch="its sha256 is not the one of the index"
+    if [[ $WDRIP_ENCRYPTED == yes ]]; then
+        has_sha256 "$object" "$WDRIP_OBJECT_SHA256" || report_result false "$mismatch"
+        cipher -d "$object" "$file" || fail_for_wrong_key
+        rm "$object"
+    fi
+    has_sha256 "$file" "$WDRIP_SHA256" 2>/dev/null &
+    has_valid_checksum "$file" || intact=no
+    if ! wait $!; then
+        [[ $WDRIP_ENCRYPTED == no ]] || fail_for_wrong_key
+        report_result false "$mismatch"
+    fi
+    [[ $intact == yes ]] || report_result false "it does not have the hash that etcd gave it"
+}
+
 drill() {
     local answer marker code=0
     rm -rf "$scratch"
     mkdir "$scratch"
     tool snapshot restore "$file" --name scratch --data-dir "$scratch/data" --initial-cluster-token scratch \
-        --initial-cluster scratch=unix://peer:1 --initial-advertise-peer-urls unix://peer:1 \
+        --initial-cluster scratch=unix://peer:1 --initial-advertise-peer-urls unix://peer:1 --skip-hash-check \
         >"$scratch/log" 2>&1 || code=$?
     ((code == 0)) || classify_failure "$code" "$scratch/log" "it does not restore"
     (
@@ -102,9 +117,7 @@ download "$object"
 # curl leaves no file where the object is empty.
 size=$(stat -c %s "$object" 2>/dev/null || echo 0)
 [[ $size == "$WDRIP_OBJECT_SIZE" ]] || report_result false "it has $size bytes, not $WDRIP_OBJECT_SIZE"
-has_sha256 "$object" "$WDRIP_OBJECT_SHA256" || report_result false "its sha256 is not the one of the index"
-[[ $WDRIP_ENCRYPTED == no ]] || decrypt "$object" "$file"
-has_valid_checksum "$file" || report_result false "it does not have the hash that etcd gave it"
+check_hashes
 code=0
 tool snapshot status "$file" --write-out=json >"$file.log" 2>&1 || code=$?
 ((code == 0)) || classify_failure "$code" "$file.log" "its structure is damaged"
@@ -114,4 +127,5 @@ facts=$(cat "$file.log")
 drill
 replay_changes
 [[ -z $WDRIP_KEY_RANGES ]] || print_key_digest "$scratch" || say "the keys could not be hashed"
+[[ $WDRIP_KEEP == no ]] || mv "$file" "$SNAPSHOTS/$WDRIP_SHA256.verified.db"
 report_result true

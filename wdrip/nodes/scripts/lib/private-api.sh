@@ -37,7 +37,8 @@ start_private_api() {
     {
         from_manifest '{{range .command}}{{.}}{{"\x00"}}{{end}}' |
             grep -zEv '^kube-apiserver$|^--(bind-address|(en|dis)able-admission-plugins|admission-control[a-z-]*)='
-        printf '%s\0' --bind-address=127.0.0.1 --admission-control=AlwaysAdmit
+        # ConfigMaps can be most of the data, and a recovery only reads a few of them by name.
+        printf '%s\0' --bind-address=127.0.0.1 --admission-control=AlwaysAdmit --watch-cache-sizes=configmaps#0
     } >"$PRIVATE_ROOT.arguments"
     systemctl reset-failed "$PRIVATE_API" 2>/dev/null || true
     say "starting an API server without admission, on loopback only"

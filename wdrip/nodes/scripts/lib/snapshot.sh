@@ -59,7 +59,11 @@ cipher() {
 decrypt() {
     if ! cipher -d "$1" "$2" || ! has_sha256 "$2" "$WDRIP_SHA256"; then
         rm -f "$1" "$2" "$2.log"
-        fail "$WRONG_KEY" "the backup is complete, but was encrypted with a key other than this machine's"
+        fail_for_wrong_key
     fi
     rm -f "$1" "$2.log"
+}
+
+fail_for_wrong_key() {
+    fail "$WRONG_KEY" "the backup is complete, but was encrypted with a key other than this machine's"
 }

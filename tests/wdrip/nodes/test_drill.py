@@ -28,7 +28,7 @@ exec /bin/sleep 60
 """
 
 
-def drilled(sandbox: Sandbox, **faults: str) -> Result:
+def drilled(sandbox: Sandbox, *, keep: bool = False, **faults: str) -> Result:
     """Verify the snapshot; faults: shell commands at that moment."""
     moments = {item: f"{faults.get(item, ':')};" for item in ("status", "restore", "read", "start")}
     sandbox.program("etcdctl", _ETCDCTL.format(**moments))
@@ -36,7 +36,7 @@ def drilled(sandbox: Sandbox, **faults: str) -> Result:
     (sandbox.folder / "object").write_bytes(SNAPSHOT)
     digest = hashlib.sha256(SNAPSHOT).hexdigest()
     claims = entry("20211002-1024", sha256=digest, size=len(SNAPSHOT), marker="marker")
-    return sandbox.launch(backups.verify_snapshot(claims, f"file://{sandbox.folder}/object"))
+    return sandbox.launch(backups.verify_snapshot(claims, f"file://{sandbox.folder}/object", keep=keep))
 
 
 def test_good_snapshot_passes(sandbox: Sandbox) -> None:
@@ -84,6 +84,23 @@ def test_a_lease_that_ends_before_it_is_read_is_no_fault_of_the_backup(sandbox: 
 def test_snapshot_that_etcd_rejects_is_bad(sandbox: Sandbox, moment: str, words: str) -> None:
     result = drilled(sandbox, **{moment: "echo 'page 7: invalid' >&2; exit 1"})
     assert f'{{"ok":false,"reason":"{words}"}}' in result.output, result.output
+
+
+@pytest.mark.parametrize(
+    ("keep", "free", "folder"),
+    [
+        (True, 2**30, "/run/wdrip-drill"),
+        (True, 2**20, "/var/lib/wdrip/snapshots/drill"),
+        (False, 2**30, "/var/lib/wdrip/snapshots/drill"),
+    ],
+    ids=["a new machine", "a new machine with little memory", "a master in service"],
+)
+def test_only_a_new_machine_with_enough_memory_restores_into_memory(sandbox, keep, free, folder):
+    sandbox.program("df", f"#!/bin/bash\n[[ $* == */run ]] && echo {free} || echo {2**40}\n")
+    result = drilled(sandbox, keep=keep, start="pwd >/run/folder")
+    assert '"ok":true' in result.output, result.output
+    assert sandbox.path("/run/folder").read_text() == f"{folder}\n"
+    assert not sandbox.path(folder).exists()
 
 
 def test_larger_snapshot_gets_more_time(sandbox: Sandbox) -> None:

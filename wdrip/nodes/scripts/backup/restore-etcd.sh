@@ -3,41 +3,56 @@
 data=/var/lib/etcd/member-data
 origin=/var/lib/etcd/restored-from
 file=$SNAPSHOTS/$WDRIP_SHA256.db
+verified=$SNAPSHOTS/$WDRIP_SHA256.verified.db
 endpoint=https://$WDRIP_IP:2379
 wanted="$WDRIP_SHA256 $WDRIP_CLUSTER_TOKEN"
 
-restore() {
-    local options=() object=$file verified=$SNAPSHOTS/$WDRIP_SHA256.verified.db
-    if has_sha256 "$verified" "$WDRIP_SHA256"; then
-        # verify-snapshot has checked etcd's own hash of exactly these bytes.
-        file=$verified
-        options=(--skip-hash-check)
-    elif ! has_sha256 "$file" "$WDRIP_SHA256"; then
-        [[ $WDRIP_ENCRYPTED == no ]] || object=$file.enc
-        rm -f "$file" "$object" "$verified"
-        needs_space $((WDRIP_SIZE * 2 + 134217728))
-        say "fetching $WDRIP_OBJECT_SIZE bytes"
-        download "$object"
-        has_sha256 "$object" "$WDRIP_OBJECT_SHA256" || {
-            rm -f "$object"
-            fail "$SNAPSHOT_CORRUPTED" "the snapshot's sha256 is not the one of the index"
-        }
-        [[ $WDRIP_ENCRYPTED == no ]] || decrypt "$object" "$file"
-    fi
+# unpack FILE OPTION...: writes the member's data to a temporary folder.
+unpack() {
+    local bump=()
     # Without this, a client that has seen a later revision would get no watch events until etcd reaches it again.
     if tool snapshot restore --help 2>&1 | grep -e --bump-revision >/dev/null; then
-        options+=(--bump-revision "$WDRIP_BUMP" --mark-compacted)
+        bump=(--bump-revision "$WDRIP_BUMP" --mark-compacted)
     fi
     rm -rf "$data.restoring"
-    mkdir -p "$(dirname "$data")"
-    tool snapshot restore "$file" ${options[@]+"${options[@]}"} --name "$WDRIP_MEMBER_NAME" --data-dir "$data.restoring" \
+    tool snapshot restore "$@" ${bump[@]+"${bump[@]}"} --name "$WDRIP_MEMBER_NAME" --data-dir "$data.restoring" \
         --initial-cluster "$WDRIP_MEMBER_NAME=https://$WDRIP_IP:2380" \
         --initial-cluster-token "$WDRIP_CLUSTER_TOKEN" \
-        --initial-advertise-peer-urls "https://$WDRIP_IP:2380" >"$data.log" 2>&1 ||
-        fail "$SNAPSHOT_CORRUPTED" "the snapshot does not restore: $(tail -1 "$data.log" | cut -c1-300)"
+        --initial-advertise-peer-urls "https://$WDRIP_IP:2380" >"$data.log" 2>&1
+}
+
+# verify-snapshot has checked etcd's own hash of this file, so it is enough to confirm that the file is unchanged.
+unpack_verified() {
+    local code=0
+    [[ -f $verified ]] || return 1
+    has_sha256 "$verified" "$WDRIP_SHA256" &
+    unpack "$verified" --skip-hash-check || code=$?
+    wait $! && ((code == 0))
+}
+
+fetch_snapshot() {
+    local object=$file
+    [[ $WDRIP_ENCRYPTED == no ]] || object=$file.enc
+    rm -rf "$file" "$object" "$verified" "$data.restoring"
+    needs_space $((WDRIP_SIZE * 2 + 134217728))
+    say "fetching $WDRIP_OBJECT_SIZE bytes"
+    download "$object"
+    has_sha256 "$object" "$WDRIP_OBJECT_SHA256" || {
+        rm -f "$object"
+        fail "$SNAPSHOT_CORRUPTED" "the snapshot's sha256 is not the one of the index"
+    }
+    [[ $WDRIP_ENCRYPTED == no ]] || decrypt "$object" "$file"
+}
+
+restore() {
+    mkdir -p "$(dirname "$data")"
+    if ! unpack_verified; then
+        has_sha256 "$file" "$WDRIP_SHA256" || fetch_snapshot
+        unpack "$file" ||
+            fail "$SNAPSHOT_CORRUPTED" "the snapshot does not restore: $(tail -1 "$data.log" | cut -c1-300)"
+    fi
     printf '%s\n' "$wanted" >"$origin"
     mv "$data.restoring" "$data"
-    rm -f "$file"
 }
 
 # shellcheck disable=SC2329 # wait_until calls it
@@ -53,9 +68,12 @@ if [[ -d $data ]]; then
 else
     restore
 fi
+# Deleting a large file takes seconds, and etcd need not wait for it.
+rm -f "$file" "$verified" &
 start_etcd new "$WDRIP_MEMBER_NAME=https://$WDRIP_IP:2380"
 wait_until "$(start_seconds)" "the restored etcd to be healthy" healthy_or_full ||
     give_up_on_etcd "the restored member did not become healthy"
+wait
 if is_full "$endpoint"; then
     compact "$endpoint"
     defragment "$endpoint" 1500

@@ -6,6 +6,11 @@ object=$file
 [[ $WDRIP_ENCRYPTED == no ]] || object=$file.enc
 scratch=$SNAPSHOTS/drill
 etcd=''
+# Only a recovery's new machine keeps the file. It has memory to spare, while its disk is busy with the package.
+if [[ $WDRIP_KEEP == yes ]]; then
+    rm -rf /run/wdrip-drill
+    (($(free_bytes /run) < WDRIP_SIZE * 2 + 268435456)) || scratch=/run/wdrip-drill
+fi
 
 trap '[[ -z $etcd ]] || kill -9 "$etcd" || true
     rm -rf "$scratch" "$REPLAY" "$file" "$file.enc" "$file.log"' EXIT

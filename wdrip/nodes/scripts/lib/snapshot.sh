@@ -13,10 +13,15 @@ field() {
     sed -n "s/.*\"$1\":\([0-9][0-9]*\).*/\1/p" | grep .
 }
 
+# free_bytes FOLDER
+free_bytes() {
+    df --output=avail --block-size=1 "$1" | tail -1
+}
+
 # needs_space BYTES: fails rather than fill the disk that etcd writes to.
 needs_space() {
     local free
-    free=$(df --output=avail --block-size=1 "$SNAPSHOTS" | tail -1)
+    free=$(free_bytes "$SNAPSHOTS")
     ((free > $1)) || fail "$NO_SPACE" "no space: $1 bytes are needed under $SNAPSHOTS and $((free)) are free"
 }
 

@@ -76,6 +76,7 @@ def _time_script(snapshot: Path) -> float:
     """Boot, install, `snapshot restore` and kubeadm with a shell script, until names resolve again."""
     rootfs = run_for_last_line(sys.executable, "-m", "localcloud.images", "prepare")
     package = run_for_last_line(BIN / "wdrip", "build", "--kubernetes", NEWEST_VERSION)
+    os.sync()
     return float(run_for_last_line(_BARE, rootfs, package, snapshot).removeprefix("seconds: "))
 
 
@@ -83,4 +84,6 @@ def time_recovery(cluster: LiveCluster) -> float:
     """Delete the only master, and time `wdrip recover`."""
     for master in cluster.masters():
         cluster.ecs.delete_instance(master.instance_id)
+    # What the preparation has written must not reach the disk during the measurement.
+    os.sync()
     return time_call(partial(cluster.stack.wdrip, seconds=_SECONDS), "recover", "-n", NAME, "--yes")

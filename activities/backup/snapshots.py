@@ -172,10 +172,13 @@ class Snapshots:
         keep: bool = False,
         changes: ReplayFile = NO_CHANGES,
         hash_keys: bool = False,
+        member: operations.NewMember | None = None,
     ) -> tuple[Verification, str]:
         """Test-restore the backup on the machine; see `verify_snapshot`. Return the result and the log."""
         url = self.bucket.presigned_get(entry.path, URL_SECONDS)
-        operation = operations.verify_snapshot(entry, url, keep=keep, changes=changes, hash_keys=hash_keys)
+        operation = operations.verify_snapshot(
+            entry, url, keep=keep, changes=changes, hash_keys=hash_keys, member=member
+        )
         output = run_operation(self.ecs, instance_id, operation)
         with parsing_output(f"{instance_id} reported no verification result"):
             return operations.parse_verification(output, clock.now()), output

@@ -52,6 +52,11 @@ _NODES_PER_COMMAND = 100
 """How many Nodes one command removes. A command's size is limited."""
 
 
+def _describe_member(task: StageCall) -> backups.NewMember:
+    machine, last = task.node.machine, task.plan.point or task.backup
+    return backups.NewMember(machine.node_name, machine.private_ip, task.attempt_id, last.revision)
+
+
 class RecoveryMasters(ActivityGroup):
     @stage_activity("build_recovery_master")
     def build_recovery_master(self, task: StageCall) -> MachineRecord:
@@ -84,7 +89,9 @@ class RecoveryMasters(ActivityGroup):
             result = check_object_size(bucket, entry)
             if result is None:  # The snapshot has the right size.
                 snapshots = Snapshots(self._ecs(task), bucket, task.record)
-                result, _ = snapshots.verify(task.node.machine.instance_id, entry, keep=True)
+                result, _ = snapshots.verify(
+                    task.node.machine.instance_id, entry, keep=True, member=_describe_member(task)
+                )
             store.record_verification(entry.date, result)
         return result
 
@@ -94,11 +101,11 @@ class RecoveryMasters(ActivityGroup):
 
         Raises PermanentError if the backup's data does not match. For a failed replay, see `falling_back`.
         """
-        entry, machine, point = task.backup, task.node.machine, task.plan.point
+        entry, machine, member = task.backup, task.node.machine, _describe_member(task)
         bucket = find_backup_bucket(self._clients, task.record.provider, entry)
         url = bucket.presigned_get(entry.path, URL_SECONDS)
         operation = backups.restore_etcd(
-            entry, url, machine.node_name, machine.private_ip, task.attempt_id, (point or entry).revision
+            entry, url, member.name, member.ip, member.cluster_token, member.last_revision
         )
         # etcd needs no images, but the old masters must not stop before the new one has all of them.
         output, _ = run_both(

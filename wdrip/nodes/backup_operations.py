@@ -6,6 +6,7 @@ URLs. An operation prints its result as a line of JSON, which the `parse_*` func
 
 import re
 from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 from datetime import datetime
 from math import ceil
 from types import MappingProxyType
@@ -38,6 +39,19 @@ _ETAGS = TypeAdapter(dict[int, str])
 _RESULT = re.compile(r"^wdrip-result (\{.*\})$", re.MULTILINE)
 _ENCRYPTED = re.compile(r"^wdrip-encrypted (\{.*\})$", re.MULTILINE)
 _PARTS = re.compile(r"^wdrip-parts (\{.*\})$", re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class NewMember:
+    """The etcd member that a backup is restored into. `restore_etcd` explains the fields."""
+
+    name: str
+    ip: str
+    cluster_token: str
+    last_revision: int = 0
+
+
+_NO_MEMBER = NewMember("", "", "")
 
 
 class _DrillOutput(BaseModel):
@@ -157,6 +171,7 @@ def verify_snapshot(
     keep: bool = False,
     changes: ReplayFile = NO_CHANGES,
     hash_keys: bool = False,
+    member: NewMember | None = None,
 ) -> NodeOperation:
     """Download a backup and verify that it restores, on any machine with the package installed.
 
@@ -167,17 +182,19 @@ def verify_snapshot(
     keep: leave the verified file on the machine for `restore_etcd`.
     changes: the recorded changes to replay after the checks.
     hash_keys: also print a hash of the keys and values, which `find_key_digest` parses.
+    member: also write this member's data meanwhile, so that `restore_etcd` only has to start it.
     """
     return render(
         "verify-snapshot",
         {
             **backup_parameters(entry),
+            **_member_parameters(entry, member or _NO_MEMBER),
             "LIVE_KEYS": "" if entry.live_keys is None else str(entry.live_keys),
             "KEEP": "yes" if keep else "no",
             "KEY_RANGES": render_key_ranges() if hash_keys else "",
             **changes.parameters,
         },
-        parts=("fetch", "snapshot", "replay", "key-digest"),
+        parts=("fetch", "snapshot", "replay", "key-digest", "unpack"),
         private=changes.private,
         url=url,
         caches_success=False,
@@ -200,14 +217,20 @@ def restore_etcd(
         "restore-etcd",
         {
             **backup_parameters(entry),
-            "MEMBER_NAME": member_name,
-            "IP": ip,
-            "CLUSTER_TOKEN": cluster_token,
-            "BUMP": str(REVISION_BUMP + max(0, last_revision - entry.revision)),
+            **_member_parameters(entry, NewMember(member_name, ip, cluster_token, last_revision)),
         },
-        parts=("etcd", "etcd-space", "fetch", "snapshot"),
+        parts=("etcd", "etcd-space", "fetch", "snapshot", "unpack"),
         url=url,
     )
+
+
+def _member_parameters(entry: BackupEntry, member: NewMember) -> dict[str, str]:
+    return {
+        "MEMBER_NAME": member.name,
+        "IP": member.ip,
+        "CLUSTER_TOKEN": member.cluster_token,
+        "BUMP": str(REVISION_BUMP + max(0, member.last_revision - entry.revision)),
+    }
 
 
 def parse_snapshot_facts(output: str) -> SnapshotFacts:

@@ -34,7 +34,7 @@ def every_operation() -> list[NodeOperation]:
         backups.upload_parts(DATE, UPLOAD, parts, 2**42),
         backups.discard_snapshot(DATE),
         backups.copy_snapshot(one, LONG_URL, UPLOAD, ahead),
-        backups.verify_snapshot(one, LONG_URL),
+        backups.verify_snapshot(one, LONG_URL, member=backups.NewMember(NODE, IP, UID)),
         backups.restore_etcd(one, LONG_URL, NODE, IP, UID),
     ]
 

@@ -405,6 +405,30 @@ def test_a_damaged_object_is_not_restored(fresh: EtcdMachine, snapshot: tuple[by
     assert not fresh.path("/var/lib/etcd/member-data").exists()
 
 
+@pytest.mark.parametrize(("token", "code"), [("token-2", 0), ("another", ExitCode.DOWNLOAD_FAILED)])
+def test_data_that_the_verification_wrote_is_used_only_for_the_same_member(fresh, snapshot, token, code):
+    content, facts = snapshot
+    url = served(fresh.folder, content)
+    member = backups.NewMember(fresh.name, fresh.ip, "token-2")
+    verified = fresh.launch(backups.verify_snapshot(entry(facts), url, member=member))
+    assert '"ok":true' in verified.output, verified.output
+    assert not fresh.path("/var/lib/etcd/member-data").exists()
+    (fresh.folder / "object").unlink()
+    fresh.program("sleep", "#!/bin/bash\n[[ $1 == 0.* ]] && exec /bin/sleep $1; exit 0\n")
+    result = fresh.launch(backups.restore_etcd(entry(facts), url, fresh.name, fresh.ip, token))
+    assert result.code == code, result.output
+
+
+def test_data_of_a_backup_that_failed_its_drill_is_not_used(fresh, snapshot):
+    content, facts = snapshot
+    url, claims = served(fresh.folder, content), entry(facts, live_keys=7)
+    member = backups.NewMember(fresh.name, fresh.ip, "token-2")
+    assert '"ok":false' in fresh.launch(backups.verify_snapshot(claims, url, keep=True, member=member)).output
+    assert (
+        "fetching" in fresh.launch(backups.restore_etcd(claims, url, fresh.name, fresh.ip, "token-2")).output
+    )
+
+
 def test_a_file_that_was_damaged_after_its_verification_is_fetched_again(fresh, snapshot):
     content, facts = snapshot
     url = served(fresh.folder, content)
@@ -421,7 +445,8 @@ def test_damage_that_the_index_does_not_know_of_is_not_restored_by_a_retry(fresh
     content = flipped(snapshot[0])
     claims = entry(snapshot[1], sha256=hashlib.sha256(content).hexdigest())
     url = served(fresh.folder, content)
-    fresh.launch(backups.verify_snapshot(claims, url, keep=True))
+    member = backups.NewMember(fresh.name, fresh.ip, "token-2")
+    fresh.launch(backups.verify_snapshot(claims, url, keep=True, member=member))
     for _ in range(2):
         result = fresh.launch(backups.restore_etcd(claims, url, fresh.name, fresh.ip, "token-2"))
         assert result.code == ExitCode.SNAPSHOT_CORRUPTED, result.output

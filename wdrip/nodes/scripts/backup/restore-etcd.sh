@@ -3,56 +3,25 @@
 data=/var/lib/etcd/member-data
 origin=/var/lib/etcd/restored-from
 file=$SNAPSHOTS/$WDRIP_SHA256.db
-verified=$SNAPSHOTS/$WDRIP_SHA256.verified.db
 endpoint=https://$WDRIP_IP:2379
 wanted="$WDRIP_SHA256 $WDRIP_CLUSTER_TOKEN"
 
-# unpack FILE OPTION...: writes the member's data to a temporary folder.
-unpack() {
-    local bump=()
-    # Without this, a client that has seen a later revision would get no watch events until etcd reaches it again.
-    if tool snapshot restore --help 2>&1 | grep -e --bump-revision >/dev/null; then
-        bump=(--bump-revision "$WDRIP_BUMP" --mark-compacted)
-    fi
-    rm -rf "$data.restoring"
-    tool snapshot restore "$@" ${bump[@]+"${bump[@]}"} --name "$WDRIP_MEMBER_NAME" --data-dir "$data.restoring" \
-        --initial-cluster "$WDRIP_MEMBER_NAME=https://$WDRIP_IP:2380" \
-        --initial-cluster-token "$WDRIP_CLUSTER_TOKEN" \
-        --initial-advertise-peer-urls "https://$WDRIP_IP:2380" >"$data.log" 2>&1
-}
-
-# verify-snapshot has checked etcd's own hash of this file, so it is enough to confirm that the file is unchanged.
-unpack_verified() {
-    local code=0
-    [[ -f $verified ]] || return 1
-    has_sha256 "$verified" "$WDRIP_SHA256" &
-    unpack "$verified" --skip-hash-check || code=$?
-    wait $! && ((code == 0))
-}
-
-fetch_snapshot() {
+fetch_and_unpack() {
     local object=$file
-    [[ $WDRIP_ENCRYPTED == no ]] || object=$file.enc
-    rm -rf "$file" "$object" "$verified" "$data.restoring"
-    needs_space $((WDRIP_SIZE * 2 + 134217728))
-    say "fetching $WDRIP_OBJECT_SIZE bytes"
-    download "$object"
-    has_sha256 "$object" "$WDRIP_OBJECT_SHA256" || {
-        rm -f "$object"
-        fail "$SNAPSHOT_CORRUPTED" "the snapshot's sha256 is not the one of the index"
-    }
-    [[ $WDRIP_ENCRYPTED == no ]] || decrypt "$object" "$file"
-}
-
-restore() {
-    mkdir -p "$(dirname "$data")"
-    if ! unpack_verified; then
-        has_sha256 "$file" "$WDRIP_SHA256" || fetch_snapshot
-        unpack "$file" ||
-            fail "$SNAPSHOT_CORRUPTED" "the snapshot does not restore: $(tail -1 "$data.log" | cut -c1-300)"
+    if ! has_sha256 "$file" "$WDRIP_SHA256"; then
+        [[ $WDRIP_ENCRYPTED == no ]] || object=$file.enc
+        rm -f "$file" "$object"
+        needs_space $((WDRIP_SIZE * 2 + 134217728))
+        say "fetching $WDRIP_OBJECT_SIZE bytes"
+        download "$object"
+        has_sha256 "$object" "$WDRIP_OBJECT_SHA256" || {
+            rm -f "$object"
+            fail "$SNAPSHOT_CORRUPTED" "the snapshot's sha256 is not the one of the index"
+        }
+        [[ $WDRIP_ENCRYPTED == no ]] || decrypt "$object" "$file"
     fi
-    printf '%s\n' "$wanted" >"$origin"
-    mv "$data.restoring" "$data"
+    unpack "$file" ||
+        fail "$SNAPSHOT_CORRUPTED" "the snapshot does not restore: $(tail -1 "$UNPACKED.log" | cut -c1-300)"
 }
 
 # shellcheck disable=SC2329 # wait_until calls it
@@ -66,10 +35,12 @@ if [[ -d $data ]]; then
         fail "$DATA_IN_THE_WAY" "this machine has etcd data of its own under $data; it stays unchanged"
     say "the snapshot was already restored here"
 else
-    restore
+    is_unpacked || fetch_and_unpack
+    printf '%s\n' "$wanted" >"$origin"
+    mv "$UNPACKED" "$data"
 fi
 # Deleting a large file takes seconds, and etcd need not wait for it.
-rm -f "$file" "$verified" &
+rm -f "$file" "$UNPACKED.verified" &
 start_etcd new "$WDRIP_MEMBER_NAME=https://$WDRIP_IP:2380"
 wait_until "$(start_seconds)" "the restored etcd to be healthy" healthy_or_full ||
     give_up_on_etcd "the restored member did not become healthy"

@@ -6,6 +6,7 @@ object=$file
 [[ $WDRIP_ENCRYPTED == no ]] || object=$file.enc
 scratch=$SNAPSHOTS/drill
 etcd=''
+unpacking=''
 # Only a recovery's new machine keeps the file. It has memory to spare, while its disk is busy with the package.
 if [[ $WDRIP_KEEP == yes ]]; then
     rm -rf /run/wdrip-drill
@@ -13,13 +14,16 @@ if [[ $WDRIP_KEEP == yes ]]; then
 fi
 
 trap '[[ -z $etcd ]] || kill -9 "$etcd" || true
-    rm -rf "$scratch" "$REPLAY" "$file" "$file.enc" "$file.log"' EXIT
+    [[ -z $unpacking ]] || wait "$unpacking" 2>/dev/null || true
+    rm -rf "$scratch" "$REPLAY" "$file.enc" "$file.log"
+    [[ $WDRIP_KEEP == yes ]] || rm -f "$file"' EXIT
 
 # report_result OK [REASON]: prints the result and exits.
 report_result() {
     local reason
     # Remove every character that JSON would need escaped.
     reason=$(tr -c '[:alnum:] .,:;_/()+-' ' ' <<<"${2:-}" | sed 's/ *$//' | cut -c1-500)
+    [[ $1 == true ]] || rm -f "$file"
     printf 'wdrip-result {"ok":%s,"reason":"%s"}\n' "$1" "$reason"
     exit 0
 }
@@ -129,8 +133,15 @@ tool snapshot status "$file" --write-out=json >"$file.log" 2>&1 || code=$?
 facts=$(cat "$file.log")
 [[ $(field revision <<<"$facts") == "$WDRIP_REVISION" ]] ||
     report_result false "it is at revision $(field revision <<<"$facts"), not $WDRIP_REVISION"
+if [[ -n $WDRIP_MEMBER_NAME ]]; then
+    # This mostly waits for the disk, so it costs little time beside the drill. If it fails, restore-etcd repeats it.
+    unpack "$file" --skip-hash-check &
+    unpacking=$!
+fi
 drill
 replay_changes
 [[ -z $WDRIP_KEY_RANGES ]] || print_key_digest "$scratch" || say "the keys could not be hashed"
-[[ $WDRIP_KEEP == no ]] || mv "$file" "$SNAPSHOTS/$WDRIP_SHA256.verified.db"
+if [[ -n $unpacking ]] && wait "$unpacking"; then
+    describe_member >"$UNPACKED.verified"
+fi
 report_result true

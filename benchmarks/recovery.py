@@ -29,7 +29,7 @@ def measure(folder: Path) -> list[Ratio]:
 
 
 def measure_large(megabytes: int, folder: Path) -> list[Ratio]:
-    """Measure a recovery with `megabytes` of ConfigMaps, which every API server loads into its cache."""
+    """Measure a recovery with `megabytes` of ConfigMaps, which the control plane loads into its cache."""
     return [_compare(folder, f"recover {megabytes:,} MB in place", megabytes, 1.1)]
 
 

@@ -7,7 +7,7 @@ object=$file
 scratch=$SNAPSHOTS/drill
 etcd=''
 unpacking=''
-# Only a recovery's new machine keeps the file. It has memory to spare, while its disk is busy with the package.
+# Only the new machine of a recovery or a full drill keeps the file. It has memory to spare, while its disk is busy.
 if [[ $WDRIP_KEEP == yes ]]; then
     rm -rf /run/wdrip-drill
     (($(free_bytes /run) < WDRIP_SIZE * 2 + 268435456)) || scratch=/run/wdrip-drill

@@ -521,15 +521,14 @@ class ControlPlane:
         return to_remove[0] if len(staying) >= self.desired_masters else None
 
     def _is_broken(self, master: Master) -> bool:
-        """True if the master is not a healthy voter, or has repeatedly failed to join the control plane."""
+        """True if the master is not a healthy voter, or has failed to join the control plane."""
         if master.id in self.outdated.failed:
             return True
         if self.is_replacement_planned(master):
             # During a planned replacement, one bad observation does not make a master broken.
             return False
-        has_joined = master.node is not None and not self._has_failed_join(master)
-        cannot_join = not has_joined and self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE)
-        return cannot_join or not (master.is_voter and master.etcd_healthy)
+        never_joined = master.node is None and self.has_given_up(master.id, StepKind.JOIN_CONTROL_PLANE)
+        return never_joined or self._has_failed_join(master) or not (master.is_voter and master.etcd_healthy)
 
     def grace_until(self, master: Master) -> datetime | None:
         """Return when the grace period of the master's last remediation or join ends; None if it is over."""

@@ -387,3 +387,17 @@ def test_a_machine_whose_join_is_refused_goes_when_no_pod_waits_for_it(start) ->
     stage.happen([Refuses(0, Write.CREATE_NODE, Refuser.IS_DOWN), Jobs(0, 2), Jobs(400, 1)])
     stage.run(HOUR)
     assert (len(stage.cluster.bought), len(ids(stage, AUTOSCALED))) == (1, 1)
+
+
+def test_a_replacement_master_that_failed_to_join_is_removed_before_the_next_is_launched(start) -> None:
+    stage = start(1, 1)
+    (original,) = stage.cluster.masters()
+    stage.happen([Refuses(0, Write.UPDATE_NODE, Refuser.POLICY), NodeDeleted(60, 0)])
+    stage.run(HOUR, until=lambda: steps(stage, StepKind.JOIN_CONTROL_PLANE))
+    # Without a controller manager, the next join times out instead of being refused.
+    stage.happen([ControllersGone(0)])
+
+    stage.run(HOUR, until=lambda: len(stage.cluster.bought) == 2)
+
+    assert stage.cluster.masters() == [original, stage.cluster.bought[1]]
+    stage.play(())

@@ -236,17 +236,23 @@ class LiveCluster:
         return datetime.fromisoformat(printed.strip().removeprefix("notAfter="))
 
     def serving(self, among: set[str]) -> set[str]:
-        """The masters that answer behind the load balancer, by the Node names in their certificates; their
-        addresses. Each certificate has the first master's address, too."""
+        """Return the addresses of the masters behind the load balancer, or none if a connection fails.
+
+        A master is recognized by the Node name in its certificate, which also has the first master's address.
+        """
         host, port, context = tls_context(self.kubeconfig)
         seen: set[str] = set()
         for _ in range(8 * len(among)):
-            with (
-                socket.create_connection((host, port), timeout=5) as raw,
-                context.wrap_socket(raw, server_hostname=host) as connection,
-            ):
-                certificate: Any = connection.getpeercert()
-                seen |= {value for kind, value in certificate["subjectAltName"] if kind == "DNS"}
+            try:
+                with (
+                    socket.create_connection((host, port), timeout=5) as raw,
+                    context.wrap_socket(raw, server_hostname=host) as connection,
+                ):
+                    certificate: Any = connection.getpeercert()
+            except OSError:
+                # An API server that is starting accepts connections before it answers them.
+                return set()
+            seen |= {value for kind, value in certificate["subjectAltName"] if kind == "DNS"}
         return {
             master.private_ip
             for master in self.masters()

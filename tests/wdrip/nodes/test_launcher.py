@@ -173,6 +173,14 @@ def test_private_files_exist_only_during_the_run(sandbox: Sandbox) -> None:
     assert not sandbox.path("/run/wdrip/test").exists()
 
 
+@pytest.mark.parametrize("code", [0, 3])
+def test_private_files_are_deleted_before_the_result_is_reported(sandbox: Sandbox, code: int) -> None:
+    # A slow deletion gives the launcher time to report a result that was published too early.
+    sandbox.program("rm", '#!/bin/bash\n[[ ! -e ${!#}/url ]] || sleep 1\nexec /bin/rm "$@"\n')
+    assert sandbox.launch(operation(f"exit {code}", private={"url": "secret"})).code == code
+    assert not sandbox.path("/run/wdrip/test").exists()
+
+
 def test_a_fresh_url_is_the_same_operation(sandbox: Sandbox) -> None:
     def fetching(url: str) -> NodeOperation:
         return operation("true", private={"url": url})

@@ -29,14 +29,16 @@ exit_code() {
 }
 
 # Writes the script and its wrapper. Fails if any file cannot be written.
+#
+# The wrapper publishes the exit code last, so that the private files are gone when a launcher reports the result.
 write_run() {
     write_script >"$home/script" &&
         cat >"$home/run" <<RUN &&
 #!/bin/bash
 PRIVATE=$private /bin/bash $home/script >$home/log 2>&1 </dev/null
 echo \$? >$home/exit-code.new
-mv $home/exit-code.new $home/exit-code
 rm -rf $private
+mv $home/exit-code.new $home/exit-code
 RUN
         : >"$home/log" &&
         echo "$WDRIP_DIGEST" >"$home/digest"

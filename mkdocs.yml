@@ -77,6 +77,8 @@ nav:
       - reference/commands.md
       - reference/configuration.md
       - reference/*
+      # Generated from CHANGELOG.md.
+      - release-notes.md
       - Clusters: [reference/clusters/create.md, reference/clusters/*, reference/clusters/delete.md]
       - Node pools: [reference/pools/node-pools.md, reference/pools/*]
       - Machines: [reference/machines/*]

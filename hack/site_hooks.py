@@ -25,6 +25,7 @@ _CHINESE_TITLES = {
     "Development": "开发",
 }
 _MERMAID = "assets/mermaid/dist/mermaid.tiny.js"
+_RELEASE_NOTES = "release-notes.md"
 _navigations: dict[str, Navigation] = {}
 
 
@@ -49,7 +50,9 @@ def on_config(config: MkDocsConfig) -> None:
 
 
 def on_files(files: Files, config: MkDocsConfig) -> None:
-    """Add the copy of Mermaid that hack/site.sh has downloaded."""
+    """Add the release notes, and the copy of Mermaid that hack/site.sh has downloaded."""
+    notes = (Path(config.docs_dir).parent / "CHANGELOG.md").read_text(encoding="utf-8")
+    files.append(File.generated(config, _RELEASE_NOTES, content=notes.replace("](docs/", "](")))
     if folder := config.extra["mermaid"]:
         for name in ("dist/mermaid.tiny.js", "LICENSE"):
             files.append(File.generated(config, f"assets/mermaid/{name}", abs_src_path=f"{folder}/{name}"))
@@ -70,6 +73,7 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, **_: objec
         path = target.relative_to(docs.parent).as_posix()
         return f"`{path}`" if link[1].strip("`") in path else f"{link[1]} (`{path}`)"
 
+    markdown = markdown.replace("../CHANGELOG.md", _RELEASE_NOTES)
     return convert_blocks(re.sub(r"\[([^][]+)\]\((\.\./[^)#]+)[^)]*\)", replace, markdown))
 
 

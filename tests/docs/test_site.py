@@ -37,6 +37,7 @@ def pages(tmp_path_factory):
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     names = [page.relative_to(DOCS).with_suffix("").as_posix() for page in DOCS.rglob("*.md")]
+    names.append("release-notes")
     article = re.compile("<article.*</article>", re.DOTALL)
     return {name: article.search((site / f"{name}.html").read_text(encoding="utf-8"))[0] for name in names}
 
@@ -67,13 +68,20 @@ def test_paths_that_released_versions_print_still_exist(pages):
     assert set(RELEASED_PATHS) - pages.keys() == set()
 
 
+def test_start_pages_link_to_the_release_notes_which_link_into_the_manual(pages):
+    assert 'href="release-notes.html"' in pages["index"]
+    assert 'href="../release-notes.html"' in pages["zh/index"]
+    assert 'href="reference/compatibility.html"' in pages["release-notes"]
+
+
 def blocks(html):
     return re.findall(r"</?(?:ul|ol|li|table|tr|pre)\b", html)
 
 
 def test_pages_have_the_same_lists_tables_and_code_as_on_github(pages):
     for name, html in pages.items():
-        expected = COMMONMARK.render((DOCS / f"{name}.md").read_text(encoding="utf-8"))
+        source = ROOT / "CHANGELOG.md" if name == "release-notes" else DOCS / f"{name}.md"
+        expected = COMMONMARK.render(source.read_text(encoding="utf-8"))
         assert Counter(blocks(html)) == Counter(blocks(expected)), name
 
 

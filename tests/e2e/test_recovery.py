@@ -10,6 +10,7 @@ import pytest
 
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left
+from tests.e2e.live_cluster import answered
 from tests.e2e.stack import Output, Stack
 from tests.world.examples import NODE_POOL
 from wdrip import names
@@ -96,7 +97,7 @@ class Cluster:
             found = self.instances(role)
             return len(found) == count and all(self._nodes().get(item) for item in found)
 
-        self.stack.until(ready, 300, f"{count} {role}s of {self.name} to be Ready")
+        self.stack.until(answered(ready), 300, f"{count} {role}s of {self.name} to be Ready")
 
     def scale_pool(self, desired: int) -> None:
         """Set the size of the example pool."""
@@ -220,7 +221,7 @@ def test_all_masters_deleted_at_once_come_back_and_workers_made_since_stay(old: 
 def test_recovery_in_place_restores_healthy_add_ons(old: Cluster) -> None:
     assert old.proxy()["remark"] == "tuned by hand"
     assert f"server: https://apiserver.{OLD}.wdrip:6443" in old.proxy()["kubeconfig.conf"]
-    old.stack.until(old.addons_recovered, 400, "the condition AddOnsRecovered")
+    old.stack.until(answered(old.addons_recovered), 400, "the condition AddOnsRecovered")
 
 
 def test_a_lost_quorum_is_offered_what_its_survivor_holds(old: Cluster) -> None:

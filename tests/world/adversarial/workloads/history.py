@@ -183,7 +183,11 @@ class SetsDrain(Event):
     value: object
 
     def happen(self, stage: WorkloadStage) -> None:
+        before = copy.deepcopy(stage.cluster.manifests.get(POOL))
         stage.patch_pool({"drain": {self.field: self.value}})
+        if stage.cluster.manifests.get(POOL) != before:
+            # A change of the spec restarts a stopped rollout, which tries each outdated machine again.
+            stage.judge.allow_replacements(len(stage.outdated()))
 
 
 @dataclass(frozen=True)

@@ -190,3 +190,16 @@ def test_the_judge_objects_if_a_protection_is_off_without_its_knowledge(
     stage.happen([setting])
     with pytest.raises(RuleBroken, match=rule):
         stage.play([EditsPool(0, surge=0, unavailable=1)])
+
+
+def test_an_edit_of_the_drain_policy_restarts_a_stopped_rollout_once(start) -> None:
+    stage = start(2, Workload("large", POOL, 2, millicores=2500))
+    old = {host.id for host in stage.cluster.workers(POOL)}
+    edit = SetsDrain(0, "ignoreBudgets", ["default/web"])
+    # Each attempt launches one surge machine for each old one. Repeating the edit changes nothing.
+    for event, bought in ((EditsPool(0, cpu=2), 2), (edit, 4), (edit, 4)):
+        stage.happen([event])
+        stage.run(2 * HOUR)
+        assert len(stage.cluster.bought) == bought
+        assert {host.id for host in stage.cluster.workers(POOL)} == old
+        assert len(stage.cluster.serving("large")) == 2

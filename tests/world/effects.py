@@ -246,6 +246,10 @@ class Effects:
 
     def _promote(self, act: Act) -> None:
         self._require_etcd()
+        learner = self._member(act)
+        # promote-etcd-member.sh asks the learner first, because it may have failed since the decision.
+        if learner is not None and not self._cluster.is_well(learner):
+            raise Impossible("the learner does not answer")
         refusal = self._cluster.promote(act.target.instance_id)
         if refusal:
             raise Impossible(refusal)

@@ -186,6 +186,13 @@ def test_stopped_change_leaves_the_old_master_in_service(step: StepKind) -> None
     assert master_ids(world) == old
 
 
+def test_change_ends_although_the_learner_fails_just_before_its_promotion() -> None:
+    world = ChangeWorld(1, 0)
+    world.play([Applies(0), happens.Loops(400, 1, 6), happens.CutOff(5, 0, 250)])
+    refused, promoted = steps(world, StepKind.PROMOTE_MEMBER)
+    assert master_ids(world) == [refused] == [promoted]
+
+
 def test_change_waits_for_a_paused_master_and_says_so() -> None:
     world = ChangeWorld(3, 0)
     paused = world.cluster.masters()[1]

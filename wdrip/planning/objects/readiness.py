@@ -55,7 +55,10 @@ def index_warnings(events: Iterable[Json]) -> dict[str, str]:
 def _describe_replicas(resource: str, expected: Expectation, live: Json) -> str:
     """Say why the workload's pods are not yet Ready and up to date, or return ""."""
     spec, status = live["spec"], nested(live, "status")
-    if not kinds.is_observed(live):
+    # A workload that was created with zero replicas has no pod to start or replace, and its controller is
+    # rate-limited, so waiting for it would only delay the restore.
+    needs_no_pods = spec.get("replicas") == 0 and live["metadata"].get("generation") == 1
+    if not (needs_no_pods or kinds.is_observed(live)):
         return "its controller has not acted on it yet"
     if resource == kinds.DAEMON_SETS:
         desired = total = status.get("desiredNumberScheduled", 0)

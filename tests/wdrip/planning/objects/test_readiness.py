@@ -43,6 +43,19 @@ def test_what_a_workload_lacks(live, lack):
     assert describe_unready(RESOURCES[live["kind"]].name, Expectation(), live, []) == lack
 
 
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "ReplicaSet"])
+@pytest.mark.parametrize(
+    ("generation", "spec", "is_ready"),
+    [(1, {"replicas": 0}, True), (2, {"replicas": 0}, False), (1, {"replicas": 1}, False), (1, {}, False)],
+)
+def test_only_a_new_workload_without_replicas_is_ready_before_its_controller_acts(
+    kind, generation, spec, is_ready
+):
+    live = item(kind, "web", metadata={"generation": generation}, spec=spec)
+    lack = describe_unready(RESOURCES[kind].name, Expectation(), live, [])
+    assert lack == ("" if is_ready else "its controller has not acted on it yet")
+
+
 def test_a_custom_resource_is_judged_by_its_pods_and_not_by_its_restored_status():
     database = item("Cart", "db", status=READY)
     pods = [item("Pod", name, metadata=owned_by(database), spec={}, status=READY) for name in "ab"]

@@ -101,9 +101,7 @@ PARTS = {
         _BOTH,
     ),
     "tutorial": Part("the commands of docs/get-started/tutorial.md", 15, _e2e("tutorial"), (NEWEST_VERSION,)),
-    "tasks": Part(
-        "the task pages on upgrading, backing up and scaling", 25, _e2e("task_pages"), (*_BOTH, "1.36.8")
-    ),
+    "tasks": Part("the commands and output of the task pages", 30, _e2e("task_pages"), (*_BOTH, "1.36.8")),
     "site": Part("the documentation site in a browser", 3, ("tests/docs",), versions=()),
     "examples": Part(
         "the programs in examples/, the dashboard", 15, (*_e2e("examples"), "tests/examples"), _BOTH

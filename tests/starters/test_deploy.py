@@ -5,7 +5,17 @@ import os
 import pytest
 
 from starters import deploy
+from tests.docs.task_pages import TASKS, read_steps
 from tests.starters.errors import assert_invalid, error_line
+
+
+def test_the_export_prints_what_the_manual_shows(tmp_path, monkeypatch, capsys):
+    steps = read_steps((TASKS / "running.md").read_text(encoding="utf-8"))
+    (step,) = (step for step in steps if step.command.startswith("wdrip deploy export"))
+    monkeypatch.chdir(tmp_path)
+    assert deploy.main(step.command.split()[2:]) == 0
+    assert step.excerpt
+    assert capsys.readouterr().out.endswith(step.excerpt.removeprefix("...\n"))
 
 
 def test_a_second_export_adds_only_the_missing_files(tmp_path, capsys):

@@ -28,6 +28,10 @@ _RECONNECT_SECONDS = 60.0
 """How long a worker may take to reconnect after the server is back."""
 # Workflow started; first task scheduled, started, failed. A successful first task adds more events.
 _EVENTS_BEFORE_ANY_WORK = 4
+# If an event arrives while a workflow continues as new, Temporal fails the workflow task and aborts the
+# updates in it before they are accepted. Only this text tells that from a workflow that keeps failing.
+_ABORTED = "unexpected workflow task failure"
+_MAX_ABORTS = 3
 
 _Answer = TypeVar("_Answer")
 
@@ -92,7 +96,7 @@ class Update(Generic[_Answer]):
 
     async def _send_until_answered(self, initial_run_id: str) -> _Answer:
         """Send the update and return its result. After a timeout or a transient error, send it again."""
-        is_retry = False
+        is_retry, aborts = False, 0
         while True:
             try:
                 if is_retry and (answer := await self._answer_of_closed_run(initial_run_id)) is not None:
@@ -104,10 +108,13 @@ class Update(Generic[_Answer]):
                     raise
                 self._record_failure("the call timed out")
             except RPCError as error:
-                # Here FAILED_PRECONDITION is about the workflow, so a retry would get it again.
-                if not temporal.is_transient(error) or error.status is RPCStatusCode.FAILED_PRECONDITION:
+                if _ABORTED in error.message and aborts < _MAX_ABORTS:
+                    aborts += 1
+                # Any other FAILED_PRECONDITION is about the workflow, so a retry would get it again.
+                elif not temporal.is_transient(error) or error.status is RPCStatusCode.FAILED_PRECONDITION:
                     raise
-                self._record_failure(error.message)
+                else:
+                    self._record_failure(error.message)
             is_retry = True
             await asyncio.sleep(temporal.PAUSE_SECONDS)
 

@@ -35,6 +35,8 @@ ANY = "any"
 class Server:
     failures: Counter = field(default_factory=Counter)
     """How many calls of each name still fail; ANY: of all."""
+    error: RPCError | None = None
+    """What those calls raise instead of a timeout."""
     once_each: bool = False
     """The reply to the first call of each name is lost."""
     down_after: str = ""
@@ -55,7 +57,7 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Server:
         for name in (rpc, ANY):
             if server.failures[name]:
                 server.failures[name] -= 1
-                raise slow
+                raise server.error or slow
         answer = await call(self, rpc, *arguments, **options)
         if rpc == server.down_after:
             server.failures[ANY] = ALWAYS
@@ -112,6 +114,25 @@ def test_repeated_create_is_not_taken_for_a_second_one(user, name, server):
     server.once_each = True
     assert create.main(["--config", user.cluster_file(name), "--wait"]) == 0
     assert server.calls["execute_multi_operation"] == 2
+
+
+@pytest.mark.parametrize(
+    ("cause", "failures", "code", "calls"),
+    [
+        ("unexpected workflow task failure", 1, 0, 2),
+        ("unexpected workflow task failure", ALWAYS, 1, 4),
+        ("Workflow Task in failed state", 1, 1, 1),
+    ],
+)
+def test_only_an_aborted_update_is_sent_again_and_only_a_few_times(
+    cluster, server, cause, failures, code, calls
+):
+    message = f"Unable to perform workflow execution update due to {cause}."
+    server.calls.clear()
+    server.error = RPCError(message, RPCStatusCode.FAILED_PRECONDITION, b"")
+    server.failures["execute_multi_operation"] = failures
+    assert scale.main(["--target-count", "3", cluster]) == code
+    assert server.calls["execute_multi_operation"] == calls
 
 
 def test_request_is_not_repeated_to_a_later_run(user, cluster, server):

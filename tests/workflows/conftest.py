@@ -5,7 +5,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 import pytest_asyncio
+from temporalio.service import RPCError
 
+from starters.client import updates
 from tests.temporal_server import temporal_server
 from tests.world.fast import connect
 from tests.world.stage import Stage
@@ -32,7 +34,26 @@ async def short_runs() -> AsyncIterator[Stage]:
         temporal_server("limit.historyCount.suggestContinueAsNew=20") as server,
         _run_worker(server.client.service_client.config.target_host) as stage,
     ):
+        _resend_aborted_updates(stage)
         yield stage
+
+
+def _resend_aborted_updates(stage: Stage) -> None:
+    """Resend an update that collides with a continue-as-new, as the `wdrip` command does."""
+    service = stage.client.service_client
+    call = service._rpc_call
+
+    async def resend(*arguments, **options):
+        for _ in range(updates._MAX_ABORTS):
+            try:
+                return await call(*arguments, **options)
+            except RPCError as error:
+                # An update-with-start has the cause in its details.
+                if updates._ABORTED not in f"{error.message} {error.raw_grpc_status}":
+                    raise
+        return await call(*arguments, **options)
+
+    service._rpc_call = resend
 
 
 @asynccontextmanager

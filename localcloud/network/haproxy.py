@@ -32,12 +32,13 @@ class Processes:
         self._directory = directory
         self._sockets = sockets
         self._namespace = namespace
+        self._starting = 0
+        """How many haproxy processes are starting, and may not have created their sockets yet."""
 
     async def ensure(self, balancer: Balancer) -> None:
         """Serve as described. Raises CommandFailedError when haproxy fails, e.g. an address is in use."""
         folder = self._directory / balancer.id
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._sockets.mkdir(mode=0o700, parents=True, exist_ok=True)
         path = folder / "haproxy.cfg"
         namespace = self._namespace(balancer.vpc_id) if balancer.vpc_id else ""
         text = configuration(balancer, namespace, self._socket(balancer.id))
@@ -53,16 +54,22 @@ class Processes:
         if running and self._socket(balancer.id).exists():
             takeover += ["-x", str(self._socket(balancer.id))]
         pid_file = str(folder / "haproxy.pid")
-        await netns.run(("haproxy", "-D", "-f", str(path), "-p", pid_file, *takeover))
+        self._sockets.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._starting += 1
+        try:
+            await netns.run(("haproxy", "-D", "-f", str(path), "-p", pid_file, *takeover))
+        finally:
+            self._starting -= 1
 
     async def remove(self, balancer_id: str) -> None:
         """Stop every process of the balancer, established connections included."""
         path = self._directory / balancer_id / "haproxy.cfg"
         await self._stop(processes.find_by_argument("haproxy", str(path)))
         self._socket(balancer_id).unlink(missing_ok=True)
-        with contextlib.suppress(OSError):
-            # Empty after the last balancer.
-            self._sockets.rmdir()
+        if not self._starting:
+            with contextlib.suppress(OSError):
+                # Empty after the last balancer.
+                self._sockets.rmdir()
         if path.parent.exists():
             for item in path.parent.iterdir():
                 item.unlink()

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from localcloud.network import netns
 from localcloud.network.fabric import Balancer, HealthCheck, Listener, Server
-from localcloud.network.haproxy import configuration, parse_health, render_backend_isolation_rules
+from localcloud.network.haproxy import Processes, configuration, parse_health, render_backend_isolation_rules
 
 _BALANCER = Balancer(
     id="lb-1",
@@ -44,3 +45,18 @@ def test_health_is_read_by_server_and_port() -> None:
         "port-22,i-1,no check\n"
     )
     assert parse_health(text) == {"i-1": {6443: True, 22: True}, "i-2": {6443: False}}
+
+
+async def test_a_balancer_starts_while_the_last_other_one_is_removed(tmp_path, monkeypatch) -> None:
+    sockets = tmp_path / "sockets"
+    balancers = Processes(tmp_path / "balancers", sockets, str)
+
+    async def start_haproxy(_command):
+        await balancers.remove("lb-old")
+        (sockets / "lb-1.sock").touch()
+
+    monkeypatch.setattr(netns, "run", start_haproxy)
+    await balancers.ensure(_BALANCER)
+    assert [path.name for path in sockets.iterdir()] == ["lb-1.sock"]
+    await balancers.remove("lb-1")
+    assert not sockets.exists()

@@ -100,6 +100,10 @@ async def test_markup_and_mentions_stay_text_in_slack() -> None:
         ("wecom", 200, '{"errcode":93000,"errmsg":"invalid webhook url"}'),
         ("feishu", 200, '{"code":19021,"msg":"sign match fail"}'),
         ("slack", 200, "invalid_payload"),
+        ("slack", 200, "<html>Please log in to the proxy</html>"),
+        ("slack", 200, '{"success":false}'),
+        ("slack", 200, '{"code":19002,"msg":"params error"}'),
+        ("slack", 200, '{"ok":false,"error":"channel_not_found"}'),
         ("webhook", 200, '{"error":"queue is full"}'),
         ("webhook", 500, "oops"),
         ("webhook", 302, "moved"),
@@ -108,6 +112,23 @@ async def test_markup_and_mentions_stay_text_in_slack() -> None:
 async def test_a_refusal_is_a_failure_in_the_servers_words(kind: str, status: int, answer: str) -> None:
     with running_hook(status=status, answer=answer.encode()) as hook:
         assert await failure(receiver(hook.url, kind)) == f"it answered {status}: {answer}"
+    assert len(hook.requests) == 1
+
+
+@pytest.mark.parametrize(
+    ("status", "answer"),
+    [
+        (200, b'{"success":true}'),
+        (200, b'{"ok":true}'),
+        (200, b'{"result":"success","msg":""}'),
+        (200, b"OK\n"),
+        (200, b"1"),
+        (204, b""),
+    ],
+)
+async def test_a_slack_compatible_service_confirms_in_its_own_words(status: int, answer: bytes) -> None:
+    with running_hook(status=status, answer=answer) as hook:
+        await send(receiver(hook.url, "slack"), MESSAGE)
     assert len(hook.requests) == 1
 
 

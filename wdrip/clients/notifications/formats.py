@@ -17,6 +17,10 @@ from wdrip.planning.events.messages import Item, Message
 
 _MAX_WECOM_BYTES = 2048
 
+_SUCCESS_KEYS = ("ok", "success", "result", "status")
+_SUCCESS_VALUES = (True, "ok", "success")
+"""How Slack-compatible services confirm a message in JSON."""
+
 RATE_LIMIT_CODES = {"dingtalk": ("130101", "410100"), "wecom": ("45009",)}
 """The rate limit error codes of the services that allow each robot 20 messages a minute."""
 
@@ -98,11 +102,13 @@ FORMATS: Mapping[str, Callable[[Message, str, float], Request]] = {
 def is_accepted(service: str, body: bytes) -> bool:
     """True if the body of a 2xx response confirms the message. Chat services also answer errors with 200, and
     so does the login page of a proxy."""
-    if service == "slack":
-        return body.strip() == b"ok"
     fields = _parse_answer(body)
+    if service == "slack":
+        # Slack answers `ok`. Compatible services answer `1`, nothing at all, or JSON of their own.
+        confirms = any(fields.get(key) in _SUCCESS_VALUES for key in _SUCCESS_KEYS)
+        return body.strip().lower() in (b"ok", b"1", b"") or (confirms and not _reports_error(fields))
     if service == "webhook":
-        return not fields.get("errcode") and not fields.get("error") and fields.get("ok") is not False
+        return not _reports_error(fields)
     code = fields.get("code", fields.get("StatusCode")) if service == "feishu" else fields.get("errcode")
     return code in (0, "0")
 
@@ -110,6 +116,10 @@ def is_accepted(service: str, body: bytes) -> bool:
 def is_rate_limited(service: str, body: bytes) -> bool:
     """True if DingTalk or WeCom answers that the robot has sent too many messages."""
     return str(_parse_answer(body).get("errcode")) in RATE_LIMIT_CODES.get(service, ())
+
+
+def _reports_error(fields: Mapping[str, Any]) -> bool:
+    return bool(fields.get("errcode") or fields.get("error")) or fields.get("ok") is False
 
 
 def _parse_answer(body: bytes) -> dict[str, Any]:

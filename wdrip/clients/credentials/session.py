@@ -8,7 +8,7 @@ from functools import lru_cache
 from logging import getLogger
 from threading import Lock
 
-from wdrip.clients.credentials.sources import Keys, Source
+from wdrip.clients.credentials.sources import Keys, Source, clock_error
 from wdrip.clients.errors import CredentialsError, KeyRejectedError, translate_errors
 from wdrip.models.config.provider import Provider
 
@@ -123,7 +123,7 @@ class Session:
         """Return an error that explains why no credentials are usable. It is a copy, for thread safety."""
         if (error := self._error) is not None:
             return CredentialsError(error.field, error.problem, error.remedy)
-        return CredentialsError(self._source.field, problem, "check why the source issues no new token")
+        return clock_error(self._source.field, problem, "check why the source issues no new token")
 
 
 def session(provider: Provider) -> Session:

@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
 from urllib.parse import urlsplit
@@ -26,6 +27,11 @@ _SELF_CONTAINED_MODES = frozenset({"CloudSSO", "OAuth", "External"})
 
 _METADATA_HOST = "_EcsRamRoleCredentialsProvider__metadata_service_host"
 """The library's private attribute for the metadata host. There is no public parameter."""
+
+_EXPIRED_ON_ARRIVAL = "No cached value was found"
+"""The library's error for a new token whose expiry is in the past by this machine's clock."""
+
+_REQUEST_TIME_REJECTED = "InvalidTimeStamp"
 
 
 @dataclass(frozen=True)
@@ -255,6 +261,15 @@ def _host(endpoint: str, usual_scheme: str) -> str:
     return endpoint.removeprefix(f"{usual_scheme}://").rstrip("/")
 
 
+def clock_error(key: str, problem: str, remedy: str) -> CredentialsError:
+    """Return an error for a problem that a wrong system clock causes too. `remedy` is for a correct clock."""
+    return CredentialsError(
+        key,
+        f"{problem} (this machine's clock shows {datetime.now(UTC):%Y-%m-%d %H:%M} UTC)",
+        f"if that time is wrong, correct the system clock (e.g. with NTP); otherwise {remedy}",
+    )
+
+
 def _profile_error(problem: str, remedy: str) -> CredentialsError:
     return CredentialsError("credentials.profile", problem, remedy)
 
@@ -267,6 +282,11 @@ def _translate_errors(key: str, what: str, remedy: str) -> Iterator[None]:
     except CredentialsError:
         raise
     except Exception as error:  # noqa: BLE001 - the library raises whatever a malformed response causes
+        text = str(getattr(error, "message", None) or error)
+        if _EXPIRED_ON_ARRIVAL in text:
+            raise clock_error(key, f"{what}: its token has expired", remedy) from None
+        if _REQUEST_TIME_REJECTED in text:
+            raise clock_error(key, f"{what}: STS rejects the time of the request", remedy) from None
         raise CredentialsError(key, f"{what}: {_describe(error)}", remedy) from None
 
 
@@ -281,7 +301,6 @@ def _describe(error: Exception) -> str:
         (r'"Code" *: *"(?!Success")([\w.]{1,80})"', "the answer is {}"),
         (r"(?i)http_?code[=:] ?(\d{3})", "the answer is HTTP {}"),
         (r"exit status (\d+)", "its command exited with {}"),
-        (r"No cached value was found", "its token has expired"),
         (r"is disabled", "an environment variable disables it"),
     ):
         if match := re.search(pattern, text):

@@ -1,7 +1,9 @@
 """Each source of credentials, with the real library, for ECS, ROS and OSS; and its bad input."""
 
 import json
+import re
 import sys
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -182,6 +184,20 @@ def test_an_expired_token_is_refused(company, refusal):
         EcsClient(company.provider(**key_of(token))).zones()
     write_profiles(company, sso=profile_of(token))
     assert "credentials.profile: the key or token has expired" in refusal(credentials={"profile": "sso"})
+
+
+def test_a_new_token_that_seems_expired_names_the_clock(company, server, refusal, monkeypatch):
+    role = {"roleArn": company.admin.add_role("deploy", POLICY)}
+    user = key_of(company.admin.add_user("sre", MAY_ASSUME))
+    # For this process, that is the same as a clock of its own that is an hour ahead.
+    monkeypatch.setattr(company.cloud.context, "clock", lambda: datetime.now(UTC) - timedelta(hours=1))
+    for value in (
+        {"credentials": {"uri": server.uri}},
+        {"credentials": {"instanceRole": ROLE}, "endpoints": {"metadata": server.url}},
+        {"credentials": {"assumeRole": role}, **user},
+    ):
+        line = refusal(**value)
+        assert re.search(r"this machine's clock shows [-\d]+ [:\d]+ UTC.*correct the system clock", line)
 
 
 def test_a_profile_that_does_not_exist_is_refused(company, refusal):

@@ -9,7 +9,7 @@ from activities.api.session import await_node, cluster_api
 from activities.machine.bootstrap import prepare_disks, replace_kubelet_certificate
 from activities.machine.drain import drain
 from activities.machine.join import NodeJoiner
-from activities.machine.local_data import check_local_volumes, list_pods_with_data
+from activities.machine.local_data import check_local_volumes, list_pods_with_data, recall_mounts
 from activities.machine.lookup import (
     await_running,
     await_status,
@@ -215,7 +215,10 @@ class MachineSteps:
             if target.held_for:
                 return hold_master(ecs, api, machine, target.held_for)
             try:
-                data_loss_note = check_local_volumes(api, machine, user_requested=target.ordered)
+                mounts = recall_mounts(self._clients, task.cluster)
+                data_loss_note = check_local_volumes(
+                    api, machine, user_requested=target.ordered, mounts=mounts
+                )
             except WdripError:
                 if machine.role != names.ROLE_MASTER:
                     raise
@@ -295,8 +298,9 @@ class MachineSteps:
         return ""
 
     def _check_local_volumes(self, task: StepCall, machine: MachineState) -> str:
+        mounts = recall_mounts(self._clients, task.cluster)
         with cluster_api(self._clients, task.record) as api:
-            return check_local_volumes(api, machine, user_requested=task.act.target.ordered)
+            return check_local_volumes(api, machine, user_requested=task.act.target.ordered, mounts=mounts)
 
     def _desired_disk_gigabytes(self, task: StepCall, machine: MachineState) -> int:
         """Return the system disk size that the machine's pool, or else the cluster, specifies."""

@@ -1,8 +1,11 @@
 """Reading what runs on machines, and the last check before a machine or its system disk is destroyed."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from types import MappingProxyType
 
 from activities.machine.drain import read_pods
+from activities.store.memory import read_memory
+from activities.support.clients import Clients
 from wdrip import names
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
@@ -11,6 +14,7 @@ from wdrip.clients.kubernetes.objects.nodes import attachable_volumes, node_capa
 from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
 from wdrip.errors import PermanentError, WdripError
+from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.observation.workload import NodeData, Workload
 from wdrip.planning.workloads.volumes import VolumeLocations, describe_deleted, has_consent, why_held
@@ -44,13 +48,27 @@ def locate_volumes(api: ClusterApi) -> VolumeLocations | None:
     return VolumeLocations(nodes, volume_states(volumes, api.list_claims()))
 
 
-def read_node_data(api: ClusterApi, node: str) -> NodeData:
-    """Read one Node's local volumes, bypassing caches. If a read fails, `NodeData.unknown` has the error."""
+def recall_mounts(clients: Clients, cluster: ClusterKey) -> Mapping[str, Sequence[str]]:
+    """Return `Memory.mounted_claims`, or nothing if the memory cannot be read.
+
+    That must not block a removal: the pass that decided on it has already taken these claims into account.
+    """
+    try:
+        return read_memory(clients, cluster).memory.mounted_claims
+    except WdripError:
+        return {}
+
+
+def read_node_data(api: ClusterApi, node: str, mounted_before: Iterable[str] = ()) -> NodeData:
+    """Read one Node's local volumes, bypassing caches. If a read fails, `NodeData.unknown` has the error.
+
+    mounted_before: the Node's entry in `recall_mounts`.
+    """
     try:
         locations = locate_volumes(api)
         if not locations:
             return NodeData()
-        return locations.find_data(node, [pod_state(pod) for pod in api.list_pods(node)])
+        return locations.find_data(node, [pod_state(pod) for pod in api.list_pods(node)], mounted_before)
     except WdripError as error:
         return NodeData(unknown=str(error))
 
@@ -64,15 +82,22 @@ def list_pods_with_data(api: ClusterApi, node: str) -> list[str]:
     return [] if isinstance(pods, str) else [pod.full_name for pod in pods if pod.claims]
 
 
-def check_local_volumes(api: ClusterApi, machine: MachineState, *, user_requested: bool) -> str:
+def check_local_volumes(
+    api: ClusterApi,
+    machine: MachineState,
+    *,
+    user_requested: bool,
+    mounts: Mapping[str, Sequence[str]] = MappingProxyType({}),
+) -> str:
     """Describe the machine's local volumes. Raises MachineHeldError if their loss lacks a user's consent.
 
     Call it immediately before the machine or its system disk is deleted.
     user_requested: a user has asked for the removal, which counts as consent.
+    mounts: the result of `recall_mounts`.
     """
     if not machine.private_ip:
         return ""
-    data = read_node_data(api, machine.node_name)
+    data = read_node_data(api, machine.node_name, mounts.get(machine.node_name, ()))
     hold_reason = why_held(machine.instance_id, machine.node_name, data)
     if hold_reason and not user_requested:
         node = api.node(machine.node_name)

@@ -1,6 +1,6 @@
-"""Reading the local volumes and pods of the machines that may be removed soon."""
+"""Reading the local volumes and pods of the machines that may be removed soon, and noting new mounts."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from time import monotonic
 
@@ -20,7 +20,7 @@ from wdrip.models.observation.cluster import (
     Observed,
     RetiredMachine,
 )
-from wdrip.models.observation.workload import EvictedWorkloads, NodeData, WorkloadWait
+from wdrip.models.observation.workload import EvictedWorkloads, NodeData, PoolObservation, WorkloadWait
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.masters.held import with_tagged_volumes
@@ -28,7 +28,7 @@ from wdrip.planning.pools.batch import is_draining, must_read_workloads, with_de
 from wdrip.planning.pools.grow import MAX_LAUNCHES
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.reconcile.removal_candidates import list_candidates
-from wdrip.planning.workloads.volumes import VolumeLocations
+from wdrip.planning.workloads.volumes import VolumeLocations, find_new_mounts
 
 MAX_POD_LISTS = 100
 MAX_SECONDS = 15
@@ -43,8 +43,10 @@ def with_node_data(clients: Clients, record: ClusterRecord, memory: Memory, obse
     groups = list_candidates(plane, observed)
     pools = dict(observed.pools)
     drained = [(pool, pool.evicted) for pool in plane.observation.node_pools or () if pool.evicted]
+    # The autoscaler sees all pods. Once one is gone, nothing else may show where its volume has data.
+    new_mounts = find_new_mounts(observed.workload, memory.mounted_claims) if observed.workload else {}
     if not groups and not drained:
-        return observed
+        return _with_data(observed, new_mounts, pools) if new_mounts else observed
     with cluster_api(clients, record) as api:
         # A list that hangs must not use up the time of the pass.
         api.request_seconds = 2 * REACH_SECONDS
@@ -57,6 +59,12 @@ def with_node_data(clients: Clients, record: ClusterRecord, memory: Memory, obse
             wait = _read_wait(api, plane, pool, evicted) if must_read else None
             update = {"workload_wait": wait, "workloads_ready": not wait and not is_draining(plane, evicted)}
             pools[pool.name] = pools[pool.name].model_copy(update=update)
+    return _with_data(observed, data | new_mounts, pools)
+
+
+def _with_data(
+    observed: Observed, data: Mapping[str, NodeData], pools: Mapping[str, PoolObservation]
+) -> Observed:
     observation = observed.observation.model_copy(update={"node_data": data})
     return observed.model_copy(update={"observation": observation, "pools": pools})
 

@@ -253,7 +253,7 @@ def check_volumes(reads: Reads) -> Iterator[Finding]:
     """Find the subscriptions and local volumes that replacing the machines would affect."""
     yield from nodes.check_subscriptions(reads.machines(), reads.replaced_nodes())
     yield from nodes.check_volumes(reads.nodes(), reads.removal_cost())
-    yield from nodes.check_unlocated_volumes(*reads.volumes_and_pods())
+    yield from nodes.check_unlocated_volumes(reads.nodes(), *reads.volumes_and_pods())
 
 
 def check_taints(reads: Reads) -> Iterable[Finding]:

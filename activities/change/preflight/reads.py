@@ -145,6 +145,7 @@ class Reads(ExitStack):
                 state.paused,
                 has_consent(state, spec),
                 is_held,
+                memory.mounted_claims.get(state.name, ()),
             )
 
         return [convert(node) for node in self.api().list_nodes()]

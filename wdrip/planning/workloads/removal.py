@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from types import MappingProxyType
 
 from wdrip.models.observation.workload import LocalVolume, NodeCapacity, PodState, Workload
 from wdrip.planning.workloads.layout import Layout, SimulatedNode
@@ -59,12 +60,16 @@ class RemovalCost:
 
 
 def assess_removal(
-    workload: Workload, nodes: Collection[str], coming: Sequence[NodeCapacity] = ()
+    workload: Workload,
+    nodes: Collection[str],
+    coming: Sequence[NodeCapacity] = (),
+    mounts: Mapping[str, Sequence[str]] = MappingProxyType({}),
 ) -> RemovalCost:
     """Return the local volumes that removing these Nodes would destroy, and the pods that it would affect.
 
     coming: the replacement Nodes that do not exist yet, without the capacity that DaemonSets will use. The
     simulation is fastest if they are in the order of `nodes`.
+    mounts: see `Memory.mounted_claims`.
     """
     removed = frozenset(nodes)
     on_node = group_by_node(workload.pods)
@@ -72,7 +77,7 @@ def assess_removal(
     volumes = {
         name: local_volumes
         for name in sorted(removed)
-        if (local_volumes := locations.find_data(name, on_node.get(name, ())).volumes)
+        if (local_volumes := locations.find_data(name, on_node.get(name, ()), mounts.get(name, ())).volumes)
     }
     evicted = [
         pod for pod in workload.pods if pod.node in removed and needs_eviction(pod) and not pod.deleting

@@ -4,10 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from tests.activities.change.actions.changes import hold
+from activities.store.memory import write_memory
+from tests.activities.change.actions.changes import NOW, hold
 from tests.activities.change.preflight.preflight_cluster import PreflightCluster, assert_finds
 from wdrip import names
 from wdrip.clients.ecs import InstanceType
+from wdrip.models.reconcile.memory import Memory
+from wdrip.models.reconcile.stored_memory import StoredMemory
 
 NO_SURGE = {"maxSurge": 0, "maxUnavailable": 1}
 
@@ -108,6 +111,14 @@ def test_local_volume_is_named_with_its_claim_its_pod_and_the_consent_command(cl
 def test_host_path_volume_that_cannot_be_located_is_a_warning(cluster):
     cluster.add_volume("pv", {"hostPath": {"path": "/data"}})
     assert_finds(cluster.upgrade(), ("nodes", "Warning", "default/data-pv", "no pod mounts"))
+
+
+def test_host_path_volume_is_located_by_a_mount_that_was_seen_earlier(cluster):
+    cluster.add_volume("pv", {"hostPath": {"path": "/data"}})
+    memory = Memory(mounted_claims={cluster.workers[0]: ("default/data-pv",)})
+    stored = StoredMemory(cluster_uid=cluster.record.uid, version=1, at=NOW, memory=memory)
+    write_memory(cluster.cloud, cluster.record.key, stored)
+    assert_finds(cluster.upgrade(), ("nodes", "Error", "claim default/data-pv", cluster.workers[0]))
 
 
 def test_consent_of_the_node_or_of_its_pool_makes_a_local_volume_a_warning(cluster):

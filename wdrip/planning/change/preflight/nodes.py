@@ -51,6 +51,8 @@ class NodeFacts:
     """True if a user has allowed wdrip to delete its local volumes."""
     held: bool = False
     """True if its machine is broken, and stays because of its local volumes. No change replaces it."""
+    mounted_claims: tuple[str, ...] = ()
+    """The Node's entry in `Memory.mounted_claims`."""
 
     @property
     def name(self) -> str:
@@ -212,7 +214,8 @@ def assess_change(
             room = {name: max(free.get(name, 0) + gained.get(name, 0), 0) for name in {*free, *gained}}
             replacements[node.name] = node.after_change.model_copy(update={"allocatable": room})
     workload = Workload(nodes=tuple(node.node for node in nodes), pods=tuple(pods), volumes=tuple(volumes))
-    return assess_removal(workload, replacements.keys(), list(replacements.values()))
+    mounts = {node.name: node.mounted_claims for node in nodes}
+    return assess_removal(workload, replacements.keys(), list(replacements.values()), mounts)
 
 
 def check_volumes(nodes: Sequence[NodeFacts], cost: RemovalCost) -> Iterator[Finding]:
@@ -241,9 +244,12 @@ def check_subscriptions(machines: Iterable[MachineState], replaced: Collection[s
         yield Finding(text, subscriptions.REMEDY, Status.WARNING)
 
 
-def check_unlocated_volumes(volumes: Sequence[VolumeState], pods: Sequence[PodState]) -> Iterator[Finding]:
+def check_unlocated_volumes(
+    nodes: Sequence[NodeFacts], volumes: Sequence[VolumeState], pods: Sequence[PodState]
+) -> Iterator[Finding]:
     """Warn about `hostPath` volumes on an unknown machine, which wdrip cannot protect from deletion."""
     mounted = {f"{pod.namespace}/{claim}" for pod in pods if pod.node for claim in pod.claims}
+    mounted |= {claim for node in nodes for claim in node.mounted_claims}
     unlocated = [
         f"{volume.name} (claim {volume.claim})"
         for volume in volumes

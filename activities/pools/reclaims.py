@@ -15,6 +15,7 @@ from activities.machine.drain import drain
 from activities.machine.local_data import read_node_data
 from activities.machine.lookup import cluster_tags, find_machine, machines_in_service
 from activities.machine.node_labels import leave_load_balancers
+from activities.pools.specs import read_usable_pool
 from activities.pools.steps import PoolSteps, name_machine
 from activities.runtime.step_activity import StepCall
 from activities.store.memory import read_memory
@@ -33,13 +34,10 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodePoolState
 from wdrip.models.reconcile.decision import Act, Launch, Target
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.create.images import why_pool_image_fails
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.drain import DrainOutcome
 from wdrip.planning.pools.reclaims import count_replacements, place_replacements
-from wdrip.planning.pools.scale import find_pool_problems
 from wdrip.planning.pools.spec import zones_for
 from wdrip.planning.workloads.volumes import describe_deleted
 
@@ -75,7 +73,7 @@ class ReclaimSteps(ActivityGroup):
         launches: list[Launch] = []
         with cluster_api(self._clients, record) as api:
             for name in sorted({machine.node_pool for machine in reclaimed}):
-                pool = _read_usable_pool(api, plane, name)
+                pool = read_usable_pool(self._clients, step, api, name)
                 if pool is None:
                     continue
                 in_pool = [machine for machine in reclaimed if machine.node_pool == name]
@@ -126,15 +124,6 @@ def _drain_node(api: ClusterApi, machine: MachineState) -> str:
     return "; ".join(filter(None, (lost_volumes, lost_pods)))
 
 
-def _read_usable_pool(api: ClusterApi, plane: ControlPlane, name: str) -> NodePoolState | None:
-    """Read the NodePool. Return None if it does not exist, or if its spec must not be used for a launch."""
-    manifest = api.node_pool(name)
-    if manifest is None:
-        return None
-    pool = node_pool_state(manifest)
-    return None if _is_refused(plane, pool) else pool
-
-
 def _limit_launches(
     planned: Sequence[Launch], step: StepCall, existing_names: set[str], max_new: int
 ) -> list[Launch]:
@@ -145,14 +134,6 @@ def _limit_launches(
     launched = [launch for launch in planned if name_machine(step, launch) in existing_names]
     not_launched = [launch for launch in planned if launch not in launched]
     return launched + not_launched[:max_new]
-
-
-def _is_refused(plane: ControlPlane, pool: NodePoolState) -> bool:
-    """True if the pool's spec must not be used for a launch. The pool's status says why."""
-    remembered = (plane.memory.pools or {}).get(pool.name, PoolMemory())
-    if find_pool_problems(plane, pool, plane.config.iaas.all_zones) or remembered.refusal:
-        return True
-    return bool(why_pool_image_fails(plane.config, pool.spec.infra.image_id))
 
 
 def _plan_launches(

@@ -27,6 +27,7 @@ from activities.pools.removal import (
     keep_for_workloads,
     remove_machine,
 )
+from activities.pools.specs import read_usable_pool
 from activities.runtime.step_activity import (
     StepCall,
     make_attempt,
@@ -76,7 +77,9 @@ class PoolSteps:
     def add_machines(self, task: StepCall) -> StepResult:
         """Run the step's launches, and return an attempt for each."""
         launches = task.act.target.launches
-        pools = self._read_pools(task, {launch.node_pool for launch in launches})
+        with cluster_api(self._clients, task.record) as api:
+            growing = sorted({launch.node_pool for launch in launches})
+            pools = {name: read_usable_pool(self._clients, task, api, name) for name in growing}
         outputs = read_outputs(self._clients, task.record)
         calls: list[Callable[[], Attempt]] = [
             partial(self._add_machine, task, launch, number, pool, outputs)
@@ -98,7 +101,7 @@ class PoolSteps:
         """
         target = task.act.target
         resize = None
-        pool = self._read_pools(task, {target.node_pool}).get(target.node_pool)
+        pool = self._read_pool(task)
         size = pool.spec.infra.desired_capacity if pool else None
         if target.desired is not None and size is not None and size > target.desired:
             written = self._write_size(task, size, target.desired)
@@ -130,7 +133,7 @@ class PoolSteps:
         target = task.act.target
         if target.desired is None:
             return StepResult(attempts=(make_attempt(task, Outcome.FAILED, "the step has no desired size"),))
-        pool = self._read_pools(task, {target.node_pool}).get(target.node_pool)
+        pool = self._read_pool(task)
         before = pool.spec.infra.desired_capacity if pool else None
         return StepResult(attempts=(self._write_size(task, before, target.desired),))
 
@@ -261,9 +264,10 @@ class PoolSteps:
                 return written.model_copy(update={"after": size})
         return written
 
-    def _read_pools(self, task: StepCall, names: set[str]) -> dict[str, NodePoolState]:
+    def _read_pool(self, task: StepCall) -> NodePoolState | None:
         with cluster_api(self._clients, task.record) as api:
-            return {name: node_pool_state(raw) for name in sorted(names) if (raw := api.node_pool(name))}
+            raw = api.node_pool(task.act.target.node_pool)
+        return node_pool_state(raw) if raw else None
 
 
 def _launch_machine(

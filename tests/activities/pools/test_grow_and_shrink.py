@@ -9,6 +9,7 @@ from tests.activities.conftest import Run
 from tests.activities.scripted import ScriptedCloud, budget_item, node_item, pod_item, pool_item
 from tests.activities.step_helpers import (
     cloud,
+    indexed,
     outcomes,
     pools,
     record,
@@ -77,7 +78,9 @@ def test_another_instance_type_is_used_if_the_first_is_sold_out(
 def test_no_other_zone_is_used_for_pods_bound_to_a_zone(
     cloud: ScriptedCloud, run: Run, pools: PoolSteps, record: ClusterRecord
 ) -> None:
-    cloud.api.pools["p"]["spec"]["infra"]["zones"] = ["cn-hangzhou-k", "cn-hangzhou-h"]
+    iaas = record.config.iaas.model_copy(update={"zones": ["cn-hangzhou-k", "cn-hangzhou-h"]})
+    config = record.config.model_copy(update={"iaas": iaas})
+    record = indexed(cloud, record.model_copy(update={"config": config}))
     cloud.machines.sold_out = {("ecs.c6.xlarge", "cn-hangzhou-k")}
     bound = Launch(node_pool="p", zone_id="cn-hangzhou-k", only_here=True)
     (attempt,) = run(pools.grow_pools, task(record, StepKind.GROW_POOLS, launches=(bound,))).attempts

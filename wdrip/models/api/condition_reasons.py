@@ -121,6 +121,8 @@ NODE_POOL_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
         Reason.WORKLOAD_UNREADABLE,
         Reason.DELETION_PROTECTED,
         Reason.CRD_DELETED,
+        Reason.DISK_ZONE_MISSING,
+        Reason.LOCAL_VOLUME_LOST,
     ),
     ConditionType.DRAIN_BLOCKED: (
         Reason.NOTHING_BLOCKS,
@@ -131,6 +133,7 @@ NODE_POOL_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
     ConditionType.DELETION_BLOCKED: (Reason.DELETION_PROTECTED,),
     ConditionType.SIZE_CONTESTED: (Reason.RESET_BY_ANOTHER_WRITER,),
     ConditionType.WRITES_REFUSED: (Reason.REQUEST_REFUSED,),
+    ConditionType.LOCAL_VOLUMES_AT_RISK: (Reason.SPOT_INSTANCE,),
 }
 
 CLUSTER_REASONS = (

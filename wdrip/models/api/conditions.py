@@ -78,6 +78,8 @@ class ConditionType(StrEnum):
     """True: the autoscaler and another client overwrite each other's `desiredCapacity`. Otherwise absent."""
     WRITES_REFUSED = "WritesRefused"
     """True: wdrip cannot add its finalizer to the NodePool. Otherwise absent."""
+    LOCAL_VOLUMES_AT_RISK = "LocalVolumesAtRisk"
+    """True: a spot instance of the pool has a local volume, which a reclaim destroys. Otherwise absent."""
 
 
 class Reason(StrEnum):
@@ -186,7 +188,7 @@ class Reason(StrEnum):
     MANY_MASTERS = "ManyMasters"
     """More than 7 masters are requested, which slows down every write."""
     REPLICAS_REFUSED = "ReplicasRefused"
-    """`spec.replicas` is less than 1."""
+    """`spec.replicas` is less than 1, or not a number."""
     VALID = "Valid"
     """The message says when the first certificate expires."""
     EXPIRING = "Ending"
@@ -297,6 +299,12 @@ class Reason(StrEnum):
     """The message names the first pending pod that a new machine would not help, and says why."""
     NO_PODS_WAITING = "NoneWaits"
     """No pod is pending that a new machine would not help."""
+    DISK_ZONE_MISSING = "DiskZoneMissing"
+    """A pod is pending, because the pool has no machine for it in its cloud disk's zone. wdrip retries."""
+    SPOT_INSTANCE = "SpotInstance"
+    """The message names the claims whose local volumes are on spot instances."""
+    LOCAL_VOLUME_LOST = "LocalVolumeLost"
+    """A spot instance is gone with a local volume. The message names the claim."""
     RESET_BY_ANOTHER_WRITER = "ResetByAnotherWriter"
     """Typically a GitOps tool resets the field. Remove `desiredCapacity` from the manifest."""
 
@@ -352,6 +360,7 @@ NEEDS_USER: Mapping[str, Meanwhile] = {
     Reason.FAULT: Meanwhile.RETRIES,
     Reason.NODE_PAUSED: Meanwhile.STOPS,
     Reason.MACHINE_HELD: Meanwhile.CONTINUES,
+    Reason.LOCAL_VOLUME_LOST: Meanwhile.CONTINUES,
 }
 """The reasons of the waits that need a user, in the order in which they are reported. `wdrip status`,
 notifications, metrics, the Web UI and the commands that wait all read this table."""

@@ -6,6 +6,7 @@ min ≤ max, is checked by `wdrip/planning/pools/spec.py` and reported in a cond
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import datetime
 from enum import StrEnum
 from pathlib import PurePosixPath
@@ -13,6 +14,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import BeforeValidator, Field, Strict, StringConstraints, field_validator, model_validator
 
+from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Condition
 from wdrip.models.base import patterns
 from wdrip.models.base.parsing import Document, field_error, read_document
@@ -279,9 +281,34 @@ class NodePoolSpec(Document):
 
     @classmethod
     def read(cls, spec: Mapping[str, Any]) -> Self:
-        """Parse a spec from the API server. Raises InvalidInput if the CRD of another wdrip version accepted
-        something that this version does not know."""
+        """Parse a spec from the API server. Raises InvalidInput if the API server has accepted too much: it
+        rounds the bounds of a number that is written as an integer, and its CRD may be another version's."""
         return read_document(cls, spec)
+
+    @classmethod
+    def read_valid_fields(cls, spec: Mapping[str, Any]) -> Self:
+        """Parse a spec without its invalid fields. The size defaults to 0, and an invalid
+        `deletionProtection` protects the pool."""
+        valid: dict[str, Any] = {"infra": {"desiredCapacity": 0}}
+
+        def add(target: dict[str, Any], source: Mapping[str, Any]) -> None:
+            for key, value in source.items():
+                before = dict(target)
+                candidates = [value, before.get(key, {})] if isinstance(value, dict) else [value]
+                for candidate in candidates:
+                    target[key] = candidate
+                    with suppress(InvalidInput):
+                        cls.read(valid)
+                        if candidate is not value:
+                            add(candidate, value)
+                        break
+                else:
+                    target.clear()
+                    target.update(before)
+
+        add(valid, spec)
+        valid.setdefault("deletionProtection", "deletionProtection" in spec)
+        return cls.read(valid)
 
 
 class PoolPhase(StrEnum):

@@ -15,6 +15,7 @@ from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
+from wdrip.models.change.findings import Finding
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.workload import EvictedWorkloads, NodeData, PoolObservation, Workload
 from wdrip.models.reconcile.members import EtcdMember, Health
@@ -90,6 +91,8 @@ class MachineState(WorkflowState):
     lost_data_disks: bool = Field(False, exclude_if=lambda lost: not lost)
     """True if `names.TAG_DATA_DISKS` is missing, and `data_disks` comes from the memory."""
     spot: bool = Field(False, exclude_if=lambda spot: not spot)
+    spot_strategy: str = Field("", exclude_if=lambda strategy: not strategy)
+    """`NoSpot`, `SpotAsPriceGo` or `SpotWithPriceLimit`; empty if unknown."""
     subscribed_until: AwareDatetime | None = Field(None, exclude_if=lambda until: until is None)
     """When its subscription expires; None if it has none, or that has expired."""
 
@@ -146,7 +149,7 @@ class NodeState(WorkflowState):
     node_pool: str = ""
     """The pool that its labels name, if any."""
     topology_labels: tuple[str, ...] | None = None
-    """Which of the region, zone and instance type labels it has; None if not recorded."""
+    """Which of the region, zone, instance type and spot strategy labels it has; None if not recorded."""
     deleted: AwareDatetime | None = None
     """Its deletionTimestamp: only its `finalizers` delay the deletion."""
     finalizers: tuple[str, ...] = ()
@@ -191,6 +194,8 @@ class MasterSetState(WorkflowState):
 
     replicas: int
     generation: int = 0
+    problem: Text = Field("", exclude_if=lambda problem: not problem)
+    """Why its spec cannot be parsed. An observation then has the last accepted number in `replicas`."""
 
 
 class NodePoolState(WorkflowState):
@@ -206,6 +211,8 @@ class NodePoolState(WorkflowState):
     """Its deletionTimestamp; None if it has none, or this was not recorded."""
     spec: NodePoolSpec
     evicted: EvictedWorkloads | None = Field(None, exclude_if=lambda evicted: evicted is None)
+    problems: tuple[Finding, ...] = Field((), exclude_if=lambda problems: not problems)
+    """The fields that cannot be parsed. `spec` lacks them, so no machine may be made from it."""
 
     @property
     def spec_digest(self) -> str:

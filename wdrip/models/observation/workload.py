@@ -11,6 +11,7 @@ from typing import Literal
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.base.text import MAX_TEXT_LENGTH, Text
+from wdrip.models.reconcile.pool_facts import AcceptedSpec, SpotVolumes
 
 SAFE_TO_EVICT = "cluster-autoscaler.kubernetes.io/safe-to-evict"
 """Pod annotation: whether the autoscaler may evict the pod, as in Kubernetes' Cluster Autoscaler."""
@@ -25,6 +26,9 @@ REGION = "topology.kubernetes.io/region"
 ZONE = "topology.kubernetes.io/zone"
 INSTANCE_TYPE = "node.kubernetes.io/instance-type"
 """Labels that wdrip puts on every Node."""
+
+SPOT_STRATEGY = "node.alibabacloud.com/spot-strategy"
+"""Label of every worker node, with its machine's `SpotStrategy` in ECS, as in ACK."""
 
 HOSTNAME = "kubernetes.io/hostname"
 
@@ -143,6 +147,8 @@ class PodState(_Model):
     """True if the pod was created with a `nodeName`, so that its replacement would run on the same Node."""
     host_path: str = ""
     """A directory of the Node that it can write to, if it has one."""
+    grace_seconds: int = 30
+    """Its `terminationGracePeriodSeconds`."""
 
     @property
     def full_name(self) -> str:
@@ -288,6 +294,14 @@ class WorkloadWait(_Model):
     """The deadline; None while the pods' new machine is still starting."""
 
 
+class DiskWait(_Model):
+    """A pending pod whose volume can be used only in a zone in which its pool has no room."""
+
+    pod: str
+    """`namespace/name`."""
+    zone: str
+
+
 class PoolObservation(_Model):
     """What was observed about one pool, besides its machines."""
 
@@ -311,6 +325,16 @@ class PoolObservation(_Model):
     workload_wait: WorkloadWait | None = None
     workloads_ready: bool = False
     """True if the drain in `NodePoolState.evicted` has ended, and wdrip no longer waits for its pods."""
+    accepted: AcceptedSpec | None = None
+    """The spec from which lost machines are replaced while the present one is refused."""
+    disk_waits: tuple[DiskWait, ...] = ()
+    """One for each machine that a fixed pool lacks in the zone of a volume."""
+    disk_zones: tuple[str, ...] = ()
+    """The zones of these pods, until they are scheduled and the pool has its size again."""
+    spare_nodes: tuple[str, ...] = ()
+    """While there are such zones: the Nodes in other zones that no pod needs for a volume."""
+    spot_volumes: SpotVolumes | None = None
+    """None if the pool has no spot instances, and has lost no volume with one."""
 
 
 class UnplacedPod(_Model):

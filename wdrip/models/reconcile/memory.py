@@ -15,6 +15,8 @@ from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.pause import Pause
+from wdrip.models.reconcile.pool_facts import AcceptedSpec, SpotVolumes
+from wdrip.models.reconcile.shortfall import Shortfall
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.models.reconcile.system_events import SystemEvents
 
@@ -205,6 +207,10 @@ class PoolMemory(WorkflowState):
     """Since when the evicted workloads have had fewer Ready pods than before their drain."""
     stall: Stall | None = Field(None, exclude_if=lambda stall: stall is None)
     """The latest missed deadline. It stops the rollout even if the pods run again on the old machine."""
+    accepted: AcceptedSpec | None = Field(None, exclude_if=lambda accepted: accepted is None)
+    disk_zones: tuple[str, ...] = Field((), exclude_if=lambda zones: not zones)
+    spot_volumes: SpotVolumes | None = Field(None, exclude_if=lambda volumes: volumes is None)
+    """For these three, see `PoolObservation`."""
 
 
 class Comparison(WorkflowState):
@@ -309,6 +315,8 @@ class Memory(WorkflowState):
     """When pauses ended within the last hour, by instance id; the cluster's has the empty key."""
     system_events: SystemEvents | None = Field(None, exclude_if=lambda events: events is None)
     """The maintenance that the cloud plans; None: not read yet."""
+    shortfalls: dict[str, Shortfall] = Field(default_factory=dict, exclude_if=lambda groups: not groups)
+    """The masters and the pools that are short of their declared state, by `Attempt.group`."""
 
     def not_before_resume(self, moment: datetime, instance_id: str = "") -> datetime:
         """Return `moment`, or the end of the cluster's or the machine's pause if that is later."""

@@ -33,12 +33,7 @@ from wdrip.planning.pools.machines import classify_machines, find_replacements
 from wdrip.planning.pools.outdated import find_rollout
 from wdrip.planning.pools.shrink import list_held
 from wdrip.planning.pools.size import contested_until, effective_size
-from wdrip.planning.pools.spec import (
-    find_name_problems,
-    find_setup_problems,
-    find_spec_problems,
-    find_tag_count_problems,
-)
+from wdrip.planning.pools.spec import find_pool_problems
 from wdrip.planning.pools.surge import remove_unused_surge
 
 MIN_DRAIN_TIME = timedelta(minutes=2)
@@ -93,7 +88,7 @@ def plan_pool(
     if pool.deleting:
         wait = reclaims.plan_during_reclaims(context) or reclaims.wait_for_release(context)
         return wait or shrink.plan_deletion(context)
-    if problems := find_pool_problems(plane, pool, cluster_zones):
+    if problems := find_pool_problems(pool, plane.config, cluster_zones):
         return Wait(message=_describe_problems(problems), reason_code=Reason.REFUSED)
     size, resize = _plan_size(context)
     if isinstance(resize, Act):
@@ -109,17 +104,6 @@ def plan_pool(
         )
         decision = next(filter(None, waits), decision)
     return decision
-
-
-def find_pool_problems(
-    plane: ControlPlane, pool: NodePoolState, cluster_zones: Sequence[str]
-) -> tuple[Finding, ...]:
-    return (
-        *find_name_problems(pool.name),
-        *find_tag_count_problems(pool.spec, plane.config.iaas.tags),
-        *find_setup_problems(pool.spec, plane.config.node_setup),
-        *find_spec_problems(pool.spec, tuple(cluster_zones), plane.config.kubernetes.version),
-    )
 
 
 def _describe_problems(problems: Sequence[Finding]) -> str:

@@ -8,9 +8,11 @@ from wdrip.models.base import patterns
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.base.version import minor
 from wdrip.models.change.findings import Finding
+from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.config.kubelet_arguments import SINCE, find_disallowed_flags
 from wdrip.models.config.node_setup import NodeSetup
 from wdrip.models.config.tags import find_tag_problem
+from wdrip.models.observation.cluster import NodePoolState
 from wdrip.planning.pools.disks import find_disk_problems
 
 MAX_BYTES = 6000
@@ -31,6 +33,19 @@ _KUBELET_LABEL_DOMAINS = ("kubelet.kubernetes.io", "node.kubernetes.io")
 def zones_for(spec: NodePoolSpec, cluster_zones: Sequence[str]) -> tuple[str, ...]:
     """Return the zones over which a pool is spread: its own, or else the cluster's."""
     return tuple(dict.fromkeys(spec.infra.zones)) or tuple(cluster_zones)
+
+
+def find_pool_problems(
+    pool: NodePoolState, config: ClusterConfig, cluster_zones: Sequence[str]
+) -> tuple[Finding, ...]:
+    """Return why the pool is refused; empty if it is not. cluster_zones: those that have a vSwitch."""
+    # A spec that lacks its invalid fields could fail the other checks only because of that.
+    return pool.problems or (
+        *find_name_problems(pool.name),
+        *find_tag_count_problems(pool.spec, config.iaas.tags),
+        *find_setup_problems(pool.spec, config.node_setup),
+        *find_spec_problems(pool.spec, tuple(cluster_zones), config.kubernetes.version),
+    )
 
 
 def find_spec_problems(

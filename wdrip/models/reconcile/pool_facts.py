@@ -1,0 +1,34 @@
+"""The facts about a pool that one observation passes to the next, through the memory."""
+
+from pydantic import AwareDatetime, Field
+
+from wdrip.models.base.workflow_state import WorkflowState
+
+
+class AcceptedSpec(WorkflowState):
+    """The last spec of a pool that wdrip did not refuse."""
+
+    spec: str
+    """As JSON, because another version of wdrip may not be able to parse it."""
+    size: int
+    """How many machines the pool was to have."""
+
+
+class SpotVolume(WorkflowState):
+    """A local volume on a spot instance."""
+
+    instance_id: str
+    name: str
+    claim: str
+    """`namespace/name` of its PersistentVolumeClaim."""
+    by_mount: bool = Field(False, exclude_if=lambda by_mount: not by_mount)
+    """See `LocalVolume.by_mount`."""
+    lost: AwareDatetime | None = Field(None, exclude_if=lambda lost: lost is None)
+    """When wdrip noticed that the machine is gone; None while it exists."""
+
+
+class SpotVolumes(WorkflowState):
+    """The local volumes that are, or were, on a pool's spot instances."""
+
+    read: AwareDatetime
+    volumes: tuple[SpotVolume, ...] = ()

@@ -35,7 +35,10 @@ def observe_pools(
     facts = {pool.name: _observe_pool(ecs, plane, view, pool, nodes, type_by_node) for pool in pools}
     if not any(_can_autoscale(pool, observation) for pool in pools):
         return facts, None
-    workload = Workload(nodes=nodes, pods=view.pods, budgets=view.budgets, node_labels=_node_labels(record))
+    labels = _node_labels(record)
+    workload = Workload(
+        nodes=nodes, pods=view.pods, budgets=view.budgets, volumes=view.volumes, node_labels=labels
+    )
     return facts, workload
 
 

@@ -27,7 +27,7 @@ from wdrip.clients.kubernetes.objects.nodes import (
     starts_by_node,
 )
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state, ready_api_server_node
-from wdrip.clients.kubernetes.objects.volumes import with_volumes
+from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
 from wdrip.clients.kubernetes.transport import REQUEST_SECONDS, Json
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
@@ -42,7 +42,7 @@ from wdrip.models.observation.cluster import (
     NodePoolState,
     NodeState,
 )
-from wdrip.models.observation.workload import BudgetState, NodeCapacity, NodeLoad, PodState
+from wdrip.models.observation.workload import BudgetState, NodeCapacity, NodeLoad, PodState, VolumeState
 from wdrip.planning.pools.drain import loads_by_node, node_load
 from wdrip.planning.pools.shrink import MAX_REMOVALS
 
@@ -125,6 +125,8 @@ class ApiView:
     pods: tuple[PodState, ...] = ()
     budgets: tuple[BudgetState, ...] = ()
     """Like `node_capacities` and `pods`, empty unless a pool is autoscaled."""
+    volumes: tuple[VolumeState, ...] = ()
+    """Empty unless one of `pods` has claims."""
     attachable: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     """The volume attach limits by Node name; empty unless a pod has claims."""
     leaders: Mapping[str, datetime | None] | None = None
@@ -287,8 +289,8 @@ def _with_pods(api: ClusterApi, reads: ApiReads, view: ApiView, pods: tuple[PodS
     volumes = reads.get(ApiRead.VOLUMES, lambda: _read_volumes(api, pods))
     budgets = reads.get(ApiRead.BUDGETS, lambda: tuple(map(budget_state, api.list_budgets())))
     # Without the volumes, it is unknown in which zone a pending pod with claims can run.
-    usable_pods, attachable = volumes or (tuple(pod for pod in pods if pod.node or not pod.claims), {})
-    return replace(view, pods=usable_pods, attachable=attachable, budgets=budgets or ())
+    usable, attachable, states = volumes or (tuple(pod for pod in pods if pod.node or not pod.claims), {}, ())
+    return replace(view, pods=usable, attachable=attachable, volumes=states, budgets=budgets or ())
 
 
 def _with_control_plane(
@@ -332,13 +334,13 @@ def _read_addons(api: ClusterApi) -> tuple[str, ...]:
 
 def _read_volumes(
     api: ClusterApi, pods: tuple[PodState, ...]
-) -> tuple[tuple[PodState, ...], dict[str, dict[str, int]]]:
-    """Return the pods with their volumes, and the attach limits of each Node."""
+) -> tuple[tuple[PodState, ...], dict[str, dict[str, int]], tuple[VolumeState, ...]]:
+    """Return the pods with their volumes, the attach limits of each Node, and the volumes that have data."""
     if not any(pod.claims for pod in pods):
-        return pods, {}
+        return pods, {}, ()
     attachable = {node["metadata"]["name"]: attachable_volumes(node) for node in api.list_csi_nodes()}
-    volumes = api.list_claims(), api.list_volumes(), api.list_storage_classes()
-    return with_volumes(pods, *volumes), attachable
+    claims, volumes, classes = api.list_claims(), api.list_volumes(), api.list_storage_classes()
+    return with_volumes(pods, claims, volumes, classes), attachable, volume_states(volumes, claims)
 
 
 def read_crds(api: ClusterApi) -> tuple[CrdState, ...]:

@@ -7,7 +7,13 @@ from dataclasses import dataclass
 from activities.api.admission import why_pods_cannot_move
 from activities.api.session import cluster_api
 from activities.machine.drain import drain, read_pods, read_unready, write_evicted
-from activities.machine.local_data import MachineHeldError, check_local_volumes, read_node_data, read_workload
+from activities.machine.local_data import (
+    MachineHeldError,
+    check_local_volumes,
+    read_node_data,
+    read_workload,
+    recall_mounts,
+)
 from activities.machine.lookup import delete_and_await, find_machine, machines_in_service
 from activities.machine.node_labels import (
     carry_over,
@@ -159,7 +165,8 @@ class _Removal:
 
     def _check_local_volumes(self) -> str:
         user_requested = self.task.act.target.ordered or self.pool.deleting
-        return check_local_volumes(self.api, self.machine, user_requested=user_requested)
+        mounts = recall_mounts(self.clients, self.task.cluster)
+        return check_local_volumes(self.api, self.machine, user_requested=user_requested, mounts=mounts)
 
     def _drain(self, should_stop: Callable[[], bool]) -> DrainRound:
         """Check that the pods can move, prepare the Node, and drain it. Return the drain's last round."""

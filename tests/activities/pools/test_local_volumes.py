@@ -251,6 +251,35 @@ def test_autoscaler_keeps_an_empty_machine_that_has_a_volume(cluster):
     assert "default/unused" in cluster.status().autoscaling_reason
 
 
+def unmount_host_path_volume(cluster):
+    """Return the Node on which the autoscaler saw a pod mount a hostPath volume. The pod is gone."""
+    node, other = cluster.start(2, autoscaling={"min": 0, "max": 2})
+    cluster.add_database(node, HOST_PATH, "")
+    # Neither pod fits elsewhere, so neither Node is ever due for removal.
+    cluster.deploy("web", [other], nodeSelector={HOSTNAME: other})
+    cluster.pods_of("db")[0]["spec"]["nodeSelector"] = {HOSTNAME: node}
+    cluster.run(20)
+    cluster.api.pods, cluster.api.replicas["db"] = cluster.pods_of("web"), 0
+    return node
+
+
+def test_autoscaler_keeps_the_machine_of_a_host_path_volume_whose_pod_was_scaled_to_zero(cluster):
+    node = unmount_host_path_volume(cluster)
+    cluster.run(20)
+    assert (node in cluster.nodes(), cluster.count(StepKind.SHRINK_POOL)) == (True, 0)
+    cluster.api.volumes = []
+    cluster.run(3)
+    assert node not in cluster.nodes()
+
+
+def test_history_names_a_host_path_volume_whose_pod_was_gone(cluster):
+    node = unmount_host_path_volume(cluster)
+    cluster.consent(node)
+    cluster.run(20)
+    assert node not in cluster.nodes()
+    assert "pv-data-db (claim default/data-db)" in cluster.details()
+
+
 @pytest.mark.parametrize("kind", ["zonal", "ephemeral", "released"])
 def test_volume_without_local_data_holds_no_machine(cluster, kind):
     [node] = cluster.start(1)

@@ -29,7 +29,7 @@ from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.infrastructure.template import parse_stack_outputs
 from wdrip.models.api.resources import MASTER_SET_CRD
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.observation.cluster import ClusterObservation, MachineState, Observed
+from wdrip.models.observation.cluster import ClusterObservation, MachineState, MasterSetState, Observed
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.system_events import SystemEvents
@@ -105,7 +105,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         split=etcd.split,
         commands_refused=etcd.refused,
         lookup_failure="; ".join(sorted(set(looked_up.failed.values())))[:300],
-        master_set=view.master_set if view else None,
+        master_set=_with_accepted_replicas(view.master_set, memory, machines) if view else None,
         node_pools=view.node_pools if view else None,
         crds=view.crds if view else None,
         addons=view.addons if view else None,
@@ -130,6 +130,16 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         vswitch_ids=parse_stack_outputs(stack.stack_id, stack.outputs).vswitch_ids if stack else {},
     )
     return with_node_data(clients, record, memory, observed)
+
+
+def _with_accepted_replicas(
+    master_set: MasterSetState | None, memory: Memory, machines: Sequence[MachineState]
+) -> MasterSetState | None:
+    """Give a MasterSet that cannot be parsed the last accepted number, so that healing continues."""
+    if master_set is None or not master_set.problem:
+        return master_set
+    existing = sum(machine.role == names.ROLE_MASTER for machine in machines)
+    return master_set.model_copy(update={"replicas": memory.masters_scaled_from or existing or 1})
 
 
 def _observe_api_and_etcd(

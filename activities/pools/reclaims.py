@@ -15,7 +15,7 @@ from activities.machine.drain import drain
 from activities.machine.local_data import read_node_data
 from activities.machine.lookup import cluster_tags, find_machine, machines_in_service
 from activities.machine.node_labels import leave_load_balancers
-from activities.pools.specs import read_usable_pool
+from activities.machine.pool_spec import read_usable_pool
 from activities.pools.steps import PoolSteps, name_machine
 from activities.runtime.step_activity import StepCall
 from activities.store.memory import read_memory

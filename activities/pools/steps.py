@@ -19,6 +19,7 @@ from activities.machine.lookup import (
 )
 from activities.machine.node_labels import record_registration
 from activities.machine.node_setup import MachineSetup
+from activities.machine.pool_spec import read_usable_pool
 from activities.observation.pools import list_suitable_types
 from activities.pools.removal import (
     begin_batch,
@@ -27,7 +28,6 @@ from activities.pools.removal import (
     keep_for_workloads,
     remove_machine,
 )
-from activities.pools.specs import read_usable_pool
 from activities.runtime.step_activity import (
     StepCall,
     make_attempt,

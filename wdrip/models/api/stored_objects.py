@@ -26,15 +26,24 @@ _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 def explicit_capacity(spec: Mapping[str, Any]) -> int | None:
-    """Return `desiredCapacity` from a NodePool's JSON spec; None if it is not set."""
-    number = (spec.get("infra") or {}).get("desiredCapacity")
-    return None if number is None else int(number)
+    """Return `desiredCapacity` from a NodePool's JSON spec; None if it is not set, or not a number."""
+    return _read_number(spec.get("infra"), "desiredCapacity")
 
 
 def desired_capacity(spec: Mapping[str, Any]) -> int:
     """Return `desiredCapacity` from a NodePool's JSON spec, or else `autoscaling.min`."""
     number = explicit_capacity(spec)
-    return int((spec.get("autoscaling") or {}).get("min") or 0) if number is None else number
+    return (_read_number(spec.get("autoscaling"), "min") or 0) if number is None else number
+
+
+def parse_replicas(spec: object) -> int:
+    """Return `replicas` from a MasterSet's JSON spec; 0 if it is not a positive number."""
+    return max(_read_number(spec, "replicas") or 0, 0)
+
+
+def _read_number(section: object, key: str) -> int | None:
+    value = section.get(key) if isinstance(section, Mapping) else None
+    return value if type(value) is int else None
 
 
 class _Frozen(Stored):
@@ -64,7 +73,7 @@ class StoredObject(_Frozen):
                 if key not in (_LAST_APPLIED, names.ANNOTATION_EVICTED)
                 and len(value) <= MAX_ANNOTATION_LENGTH
             },
-            spec=manifest["spec"],
+            spec=manifest.get("spec") or {},
         )
 
     @property
@@ -116,7 +125,7 @@ class StoredObjects(_Frozen):
             name
             for pool in manifests
             if "deletionTimestamp" in pool["metadata"]
-            and not pool["spec"].get("deletionProtection")
+            and not (pool.get("spec") or {}).get("deletionProtection")
             and (name := pool["metadata"]["name"]) not in ended
         ]
         pools = [StoredObject.of(pool) for pool in manifests if pool["metadata"]["name"] not in deleted]
@@ -147,7 +156,10 @@ class StoredObjects(_Frozen):
         if crds_changed and missing:
             return self
         deleted_earlier = set(self.deleted).intersection(ended)
-        return new.model_copy(update={"deleted": tuple(sorted({*new.deleted, *deleted_earlier}))})
+        deleted = tuple(sorted({*new.deleted, *deleted_earlier}))
+        # A recovery needs a number of masters, so a refused MasterSet does not replace the accepted one.
+        master_set = new.master_set if parse_replicas(new.master_set.spec) else self.master_set
+        return new.model_copy(update={"deleted": deleted, "master_set": master_set})
 
     def with_terminating(self, terminating: Iterable[StoredObject]) -> "StoredObjects":
         """Return this copy updated with the NodePools that are terminating because their CRD was deleted.
@@ -163,8 +175,8 @@ class StoredObjects(_Frozen):
 
     @property
     def replicas(self) -> int:
-        """The requested number of masters."""
-        return int(self.master_set.spec["replicas"])
+        """The requested number of masters; 1 if no valid number was ever observed."""
+        return parse_replicas(self.master_set.spec) or 1
 
     @property
     def desired(self) -> dict[str, int]:

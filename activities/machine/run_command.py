@@ -48,6 +48,9 @@ _CONTEXT_BYTES = 300
 
 _CHECK_LOG = "check the machine's log under /var/lib/wdrip/operations"
 
+_KILLED = (-1, 137, 143)
+"""The exit codes of a process that a signal has ended. Without the launcher's report, they are its own."""
+
 _TRANSFERS: Mapping[int, str] = {ExitCode.DOWNLOAD_FAILED: "download", ExitCode.UPLOAD_FAILED: "upload"}
 """Exit codes that are retried with a new URL, with their meaning."""
 
@@ -108,6 +111,10 @@ def run_operation(
             reason = f"{result.error_code or result.status} {result.error_info}".strip()
             timer.check(reason)
             raise TemporaryError(f"{operation.name} on {instance_id}: {reason}")
+        if result.exit_code in _KILLED and f"wdrip {operation.name}: " not in result.output:
+            raise TemporaryError(
+                f"{operation.name} on {instance_id}: the command was killed, e.g. by a reboot"
+            )
         if result.exit_code == 0:
             return result.output
         if result.exit_code in (ExitCode.STILL_RUNNING, ExitCode.INTERRUPTED):

@@ -87,7 +87,8 @@ def _render_file(file: SetupFile) -> str:
 
 
 def run_before_join(folder: str, seconds: int, phase_seconds: int) -> NodeOperation:
-    """Write the files and run the `preKubeadmCommands` that `setup_files` delivered to that folder."""
+    """Write the files and run the `preKubeadmCommands` that `setup_files` delivered to that folder. Then
+    restart containerd."""
     return _render(BEFORE_JOIN, "pre", folder, seconds, phase_seconds)
 
 
@@ -99,6 +100,7 @@ def run_after_join(seconds: int, phase_seconds: int) -> NodeOperation:
 def _render(name: str, phase: str, folder: str, seconds: int, phase_seconds: int) -> NodeOperation:
     parameters = {
         "ROOT": f"/{_FOLDER}",
+        "UNIT": f"wdrip-{name}.service",
         "PHASE": phase,
         "FOLDER": folder,
         "SECONDS": str(seconds),  # The timeout of each command.

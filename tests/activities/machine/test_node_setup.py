@@ -37,6 +37,38 @@ TEXT = 'it\'s "swordfish" $HOME `id` \\n\n监控：好\n\n'
 FAILED = "wdrip-setup failed the command failed"
 SIMPLE = {"all": {"preKubeadmCommands": ["true"]}}
 
+DROP_IN = "/etc/systemd/system/containerd.service.d/proxy.conf"
+# containerd runs with the drop-in of the last reload, unless that is broken.
+_SYSTEMCTL = f"""
+case $* in
+    daemon-reload) cat {DROP_IN} >/run/loaded 2>/dev/null ;;
+    restart*containerd) cp /run/loaded /run/containerd-settings; echo >>/run/containerd-restarts ;;
+    list-jobs*) [[ ! -e /run/stopping ]] || echo "7 shutdown.target start waiting" ;;
+esac
+"""
+_PROGRAMS = {
+    "ctr": "! grep -qs broken /run/containerd-settings || echo io.containerd.grpc.v1 cri linux error",
+    "busctl": "[[ ! -e /run/inhibited ]] || echo b true",
+    "journalctl": "true",
+    "reboot": "touch /run/stopping",
+    # Ends the unit's processes, and the given ones.
+    "shut-down": f"""
+        unit=$(</run/units/wdrip-{BEFORE_JOIN}.service.pid)
+        echo reboot >>/etc/order
+        kill -TERM -- "-$unit" "$@"
+    """,
+    # The machine reboots once the script waits for that.
+    "sleep": """
+        [[ $1 != 330 ]] || { rm -rf /run/stopping /run/inhibited /run/systemd/shutdown; exec shut-down; }
+        exec /bin/sleep "$@"
+    """,
+}
+
+
+def schedule_reboot(seconds):
+    folder = "/run/systemd/shutdown"
+    return f"mkdir -p {folder}; echo USEC=$(($(date +%s) + {seconds}))000000 >{folder}/scheduled"
+
 
 def with_setup(record, section):
     return with_value(record, "config.nodeSetup", NodeSetup.model_validate(section))
@@ -67,6 +99,10 @@ def apply(cloud, run):
 def seen(cloud, sandbox):
     """Run the cloud's commands in the sandbox. Return every command and output that Cloud Assistant sees."""
     texts = []
+    systemctl = sandbox.path("/usr/local/sbin/systemctl").read_text()
+    sandbox.program("systemctl", systemctl.replace("\n", _SYSTEMCTL, 1))
+    for name, text in _PROGRAMS.items():
+        sandbox.program(name, f"#!/bin/bash\n{text}\n")
 
     def presign(key, _seconds):
         (sandbox.folder / "transit").write_bytes(cloud.oss.objects[key])
@@ -130,7 +166,7 @@ def test_only_wdrip_logs_shows_the_output_of_a_failure(
     ("command", "seconds", "reason"),
     [
         ("sleep 600", 1, "exceeded the time limit of 1 s"),
-        # Ends the unit's own process group, as a reboot would.
+        # Ends the unit's own process group, as a power failure would.
         (f"kill -KILL -- -$(</run/units/wdrip-{BEFORE_JOIN}.service.pid)", 300, "was interrupted"),
     ],
 )
@@ -138,6 +174,74 @@ def test_command_that_never_ends_fails(cloud, record, machine, apply, run, seen,
     record = apply(record, {"all": {"preKubeadmCommands": [command]}, "timeoutSeconds": seconds})
     with pytest.raises(SetupFailedError, match=reason):
         run(MachineSetup(cloud, NodeTask(record=record, machine=machine)).run_before_join)
+
+
+@pytest.mark.parametrize(
+    "reboot",
+    [
+        "reboot",
+        "touch /run/inhibited",
+        schedule_reboot(60),
+    ],
+    ids=["at once", "inhibited", "scheduled"],
+)
+def test_setup_continues_only_after_the_reboot_that_a_command_asks_for(
+    cloud, record, machine, apply, run, seen, sandbox, reboot
+):
+    commands = [f"echo driver >>/etc/order; {reboot}", "echo next >>/etc/order", reboot]
+    record = apply(record, {"all": {"preKubeadmCommands": commands}})
+    run(MachineSetup(cloud, NodeTask(record=record, machine=machine)).run_before_join)
+    assert sandbox.path("/etc/order").read_text().split() == ["driver", "reboot", "next", "reboot"]
+
+
+def test_reboot_that_is_scheduled_for_much_later_is_not_awaited(
+    cloud, record, machine, apply, run, seen, sandbox
+):
+    commands = [schedule_reboot(9000), "echo next >>/etc/order"]
+    record = apply(record, {"all": {"preKubeadmCommands": commands}})
+    run(MachineSetup(cloud, NodeTask(record=record, machine=machine)).run_before_join)
+    assert sandbox.path("/etc/order").read_text().split() == ["next"]
+
+
+CUT_SHORT = "reboot; shut-down $$; sleep 600"
+
+
+def test_command_that_a_reboot_cuts_short_runs_again(cloud, record, machine, apply, run, seen, sandbox):
+    first = f"touch /etc/installed; {CUT_SHORT}"
+    command = f"if [[ -e /etc/installed ]]; then rm /run/stopping; echo rest >>/etc/order; else {first}; fi"
+    record = apply(record, {"all": {"preKubeadmCommands": [command]}})
+    run(MachineSetup(cloud, NodeTask(record=record, machine=machine)).run_before_join)
+    assert sandbox.path("/etc/order").read_text().split() == ["reboot", "rest"]
+
+
+def test_reboot_loop_fails(cloud, record, machine, apply, run, seen, sandbox):
+    record = apply(record, {"all": {"preKubeadmCommands": [CUT_SHORT, "echo too far >>/etc/order"]}})
+    with pytest.raises(SetupFailedError, match=r"preKubeadmCommands\[0\] .* reboot the machine only once"):
+        run(MachineSetup(cloud, NodeTask(record=record, machine=machine)).run_before_join)
+    assert sandbox.path("/etc/order").read_text().split() == ["reboot", "reboot"]
+
+
+def test_containerd_is_restarted_once_with_its_drop_in_before_the_join(
+    cloud, record, machine, apply, run, seen, sandbox
+):
+    record = apply(record, {"all": {"files": [{"path": DROP_IN, "content": "proxy"}]}})
+    setup = MachineSetup(cloud, NodeTask(record=record, machine=machine))
+    for phase in (setup.run_before_join, setup.run_before_join, setup.run_after_join):
+        run(phase)
+        assert sandbox.path("/run/containerd-settings").read_text() == "proxy"
+    assert sandbox.path("/run/containerd-restarts").read_text() == "\n"
+
+
+def test_containerd_gets_its_settings_back_if_the_setup_breaks_it(
+    cloud, record, machine, apply, run, seen, sandbox
+):
+    sandbox.run(f"mkdir -p $(dirname {DROP_IN}) && printf working >{DROP_IN}")
+    record = apply(record, {"all": {"files": [{"path": DROP_IN, "content": "broken"}]}})
+    setup = MachineSetup(cloud, NodeTask(record=record, machine=machine))
+    for phase in (setup.run_before_join, setup.run_before_join, setup.run_after_join):
+        with pytest.raises(SetupFailedError, match="containerd did not start"):
+            run(phase)
+        assert sandbox.path("/run/containerd-settings").read_text() == "working"
 
 
 def test_each_command_has_the_whole_time_limit(cloud, record, machine, apply, run, seen, sandbox):

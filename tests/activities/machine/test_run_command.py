@@ -42,6 +42,13 @@ def test_failure_is_permanent_and_quotes_the_log(cloud: MemoryCloud, run: Run) -
         run(run_to_end, cloud)
 
 
+def test_script_that_a_signal_ended_has_failed(cloud: MemoryCloud, run: Run) -> None:
+    cloud.machines.answers = [answer(137, "wdrip etcd: finished with exit code 137")]
+
+    with pytest.raises(PermanentError, match="code 137"):
+        run(run_to_end, cloud)
+
+
 def test_corrupted_package_is_permanent_and_says_what_to_do(cloud: MemoryCloud, run: Run) -> None:
     cloud.machines.answers = [answer(ExitCode.PACKAGE_CORRUPTED, "sha256 differs")]
 
@@ -56,6 +63,7 @@ def test_corrupted_package_is_permanent_and_says_what_to_do(cloud: MemoryCloud, 
         answer(ExitCode.UPLOAD_FAILED, "503"),
         answer(None, error_code="ClientNotResponse", status="Failed"),
         answer(None, status="Timeout"),
+        answer(143, "Terminated"),
     ],
 )
 def test_unresponsive_machine_is_a_temporary_error(cloud: MemoryCloud, run: Run, result: object) -> None:

@@ -154,6 +154,17 @@ class InstanceActions:
         page = page_of(found, request, "DiskId")
         return {"Disks": {"Disk": page.records}, **page.fields}
 
+    @action("ResizeDisk")
+    async def resize_disk(self, request: RpcRequest) -> dict[str, Any]:
+        disk = self.instances.disks.get(request.string("DiskId", required=True))
+        if disk.get("Type") != "data":
+            raise ApiError(400, "InvalidParameter", "The local cloud does not resize system disks.")
+        request.string("NewSize", required=True)
+        gigabytes = request.integer("NewSize", minimum=1, maximum=65536)
+        online = request.string("Type", "offline", choices=("offline", "online")) == "online"
+        await self.instances.enlarge_data_disk(disk, gigabytes, online=online)
+        return {}
+
     async def _delete(self, ids: list[str], force: bool) -> None:
         for instance_id in ids:
             self.instances.get(instance_id)

@@ -184,6 +184,20 @@ class Instances:
             self._context.idempotency.remember(request, {"DiskId": disk_id})
         return disk_id
 
+    async def enlarge_data_disk(self, disk: Document, gigabytes: int, *, online: bool) -> None:
+        """Enlarge a disk of RunInstances. Unless `online`, the machine sees its size at the next boot.
+
+        Raises InvalidDiskSize.TooSmall (403).
+        """
+        if gigabytes <= disk["Size"]:
+            raise ApiError(403, "InvalidDiskSize.TooSmall", "The new size must exceed the original size.")
+        self.disks.save({**disk, "Size": gigabytes})
+        if online:
+            async with self._lock(disk["InstanceId"]):
+                await self._runtime.enlarge_data_disk(
+                    disk["InstanceId"], disk["SerialNumber"], gigabytes * 2**30
+                )
+
     async def wipe_disk(self, instance_id: str) -> None:
         """Erase the system disk to simulate its failure. The machine goes down and stays Stopped."""
         if self.get(instance_id)["Status"] == "Running":

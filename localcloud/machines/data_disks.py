@@ -25,6 +25,11 @@ class DataDisks:
             devices[Path(device.strip())] = f"/dev/disk/by-id/virtio-{serial}"
         return devices
 
+    async def enlarge(self, serial: str, size: int) -> None:
+        """Enlarge a disk's file, and its loop device if it has one."""
+        for device in await _list_devices(self._create(serial, size)):
+            await netns.run(("losetup", "--set-capacity", device))
+
     async def detach(self) -> None:
         """Release the loop devices of a machine that is off. The files keep their content."""
         end = time.monotonic() + _DETACH_SECONDS

@@ -127,6 +127,12 @@ class NspawnRuntime:
             raise MachineError(f"{machine_id} is on; its disk cannot be erased")
         await self._disk(machine_id).erase()
 
+    async def enlarge_data_disk(self, machine_id: str, serial: str, size: int) -> None:
+        try:
+            await self._data_disks(machine_id).enlarge(serial, size)
+        except (CommandFailedError, OSError) as error:
+            raise MachineError(f"disk {serial} of {machine_id} cannot be enlarged: {error}") from error
+
     async def remove(self, machine_id: str) -> None:
         await self.power_off(machine_id, force=True)
         await self._disk(machine_id).erase()

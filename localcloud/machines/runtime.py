@@ -89,6 +89,9 @@ class MachineRuntime(Protocol):
     async def erase_disk(self, machine_id: str) -> None:
         """Discard the system disk; the machine must be off. The next boot is a first boot."""
 
+    async def enlarge_data_disk(self, machine_id: str, serial: str, size: int) -> None:
+        """Give a data disk this many bytes. A running machine sees the new size at once."""
+
     async def remove(self, machine_id: str) -> None:
         """Power off at once and remove everything of the machine."""
 

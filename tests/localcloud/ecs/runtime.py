@@ -25,6 +25,7 @@ class InMemoryRuntime:
         self.on: set[str] = set()
         self.booted: list[Machine] = []
         self.erased: list[str] = []
+        self.enlarged: dict[str, int] = {}
         self.commands: dict[str, Command] = {}
         self.results: dict[str, CommandResult] = {}
         self.allow_boot = threading.Event()
@@ -54,6 +55,9 @@ class InMemoryRuntime:
 
     async def erase_disk(self, machine_id: str) -> None:
         self.erased.append(machine_id)
+
+    async def enlarge_data_disk(self, machine_id: str, serial: str, size: int) -> None:
+        self.enlarged[serial] = size
 
     async def remove(self, machine_id: str) -> None:
         self.on.discard(machine_id)

@@ -54,6 +54,26 @@ def test_power_actions_in_the_wrong_state_are_rejected(ecs: Ecs) -> None:
         ecs.client.reboot_instance(models.RebootInstanceRequest(instance_id=instance_id))
 
 
+def test_data_disk_only_grows_and_at_once_only_online(ecs: Ecs) -> None:
+    ecs.running(data_disk=[models.RunInstancesRequestDataDisk(category="cloud_essd", size=20)])
+
+    def data_disk():
+        disks = ecs.client.describe_disks(models.DescribeDisksRequest(region_id=REGION)).body.disks.disk
+        return next(disk for disk in disks if disk.type == "data")
+
+    def resize(size: int, kind: str | None = None) -> None:
+        ecs.client.resize_disk(
+            models.ResizeDiskRequest(disk_id=data_disk().disk_id, new_size=size, type=kind)
+        )
+
+    with refused("InvalidDiskSize.TooSmall", 403):
+        resize(20)
+    resize(30)
+    assert (data_disk().size, ecs.runtime.enlarged) == (30, {})
+    resize(40, "online")
+    assert (data_disk().size, ecs.runtime.enlarged) == (40, {data_disk().serial_number: 40 * 2**30})
+
+
 def test_new_disk_is_not_smaller_than_the_old_one(ecs: Ecs) -> None:
     instance_id = ecs.running(system_disk=models.RunInstancesRequestSystemDisk(size="100"))
     ecs.stop(instance_id)

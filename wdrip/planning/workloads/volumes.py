@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.base.text import abbreviate_list
+from wdrip.models.base.text import MAX_TEXT_LENGTH, abbreviate_list, truncate_bytes
 from wdrip.models.observation.cluster import NodeState
 from wdrip.models.observation.workload import (
     DELETED_VOLUMES,
@@ -157,15 +157,24 @@ def consent_command(node: str) -> str:
     return f"kubectl annotate node {node} {names.ANNOTATION_DELETE_LOCAL_VOLUMES}=true"
 
 
-def why_held(instance_id: str, node: str, data: NodeData) -> str:
-    """Return why the machine must not be destroyed without consent; empty if it has no data."""
+def why_held(instance_id: str, node: str, data: NodeData, alternative: str = "") -> str:
+    """Return why the machine must not be destroyed without consent; empty if it has no data.
+
+    alternative: advice that keeps the data.
+    """
     if data.volumes:
         cause = f"it has local data ({abbreviate_list([volume.describe() for volume in data.volumes], 1)})"
     elif data.unknown:
         cause = f"it may have local data ({data.unknown})"
     else:
         return ""
-    return f"{instance_id} is held and still billed: {cause}; to delete it, run `{consent_command(node)}`"
+    start = f"{instance_id} is held and still billed: "
+    remedies = f"; to delete it, run `{consent_command(node)}`"
+    if alternative:
+        remedies = f"; {alternative}{remedies}"
+        # A longer message would be cut in the middle, where the alternative is.
+        cause = truncate_bytes(cause, MAX_TEXT_LENGTH - len(start + remedies))
+    return start + cause + remedies
 
 
 def describe_deleted(data: NodeData) -> str:

@@ -23,6 +23,7 @@ from activities.machine.lookup import (
     start_when_possible,
 )
 from activities.machine.node_labels import carry_over
+from activities.machine.pool_spec import read_usable_pool
 from activities.machine.run_command import DELIVERY_TIMEOUT, run_operation
 from activities.masters.drain import drain_working_master
 from activities.masters.held import hold_master, release
@@ -191,12 +192,12 @@ class MachineSteps:
         """Install the software, join the machine to its pool, and wait until its Node is Ready."""
         machine = self._require_machine(task)
         with cluster_api(self._clients, task.record) as api:
-            pool = api.node_pool(machine.node_pool)
+            pool = read_usable_pool(self._clients, task, api, machine.node_pool)
         if pool is None:
-            raise PermanentError(f"there is no node pool {machine.node_pool}")
+            raise PermanentError(f"there is no node pool {machine.node_pool} with a valid spec")
         # Mount the data disks first: the join would treat them as new disks, and might format them.
         prepare_disks(self._clients, _node_task(task, machine), were_used=True)
-        self.join_and_await(task, machine.instance_id, machine.node_pool, node_pool_state(pool).spec)
+        self.join_and_await(task, machine.instance_id, machine.node_pool, pool.spec)
 
     @attempt_activity("delete_machine")
     def delete_machine(self, task: StepCall) -> str:
@@ -307,8 +308,8 @@ class MachineSteps:
         pool = None
         if machine.node_pool:
             with cluster_api(self._clients, task.record) as api:
-                pool = api.node_pool(machine.node_pool)
-        disk = node_pool_state(pool).spec.infra.disk if pool else None
+                pool = read_usable_pool(self._clients, task, api, machine.node_pool)
+        disk = pool.spec.infra.disk if pool else None
         return (disk or task.record.config.iaas.disk).gigabytes
 
     def join_and_await(self, task: StepCall, instance_id: str, pool: str, spec: NodePoolSpec) -> None:

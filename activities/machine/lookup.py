@@ -278,6 +278,7 @@ def _to_state(instance: Instance, record: ClusterRecord) -> MachineState:
         data_disks=instance.data_disks,
         lock="" if has_expired and instance.lock == DEBT else instance.lock,
         spot=instance.spot,
+        spot_strategy=instance.spot_strategy,
         subscribed_until=_subscribed_until(instance),
         spec=tags.get(names.TAG_SPEC, ""),
         discovery=Discovery.LISTED if has_all_tags else Discovery.BY_ID,

@@ -100,6 +100,8 @@ class Instance:
     """`PrePaid` if someone has converted it to a subscription."""
     expires: datetime | None = None
     spot: bool = False
+    spot_strategy: str = ""
+    """`NoSpot`, `SpotAsPriceGo` or `SpotWithPriceLimit`."""
 
     @property
     def data_disks(self) -> int:
@@ -528,6 +530,7 @@ def _parse_instance(entry: Any) -> Instance:
         charge_type=entry.instance_charge_type or "PostPaid",
         expires=parse_time(entry.expired_time),
         spot=(entry.spot_strategy or "NoSpot") != "NoSpot",
+        spot_strategy=entry.spot_strategy or "NoSpot",
         # Of several locks, always report the same one.
         lock=min(
             (str(lock.lock_reason).lower() for lock in sdk_list(entry.operation_locks, "lock_reason")),

@@ -25,7 +25,7 @@ from wdrip.clients.kubernetes.objects.fields import Json, get_list, get_map
 from wdrip.clients.kubernetes.objects.nodes import node_capacity, node_state
 from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
-from wdrip.errors import WdripError
+from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.observation.cluster import MachineState, NodePoolState
 from wdrip.models.observation.workload import Amounts, PodState, VolumeState
 from wdrip.models.sandbox.dump import ApiResource
@@ -117,7 +117,12 @@ class Reads(ExitStack):
         pools = [
             node_pool_state(pool) for pool in manifests if self.scope.all_pools or "strategy" in pool["spec"]
         ]
-        return [pool for pool in pools if not pool.deleting]
+        pools = [pool for pool in pools if not pool.deleting]
+        for pool in pools:
+            if pool.problems:
+                problem = pool.problems[0].in_pool(pool.name)
+                raise InvalidInput(problem.field, problem.message, problem.remedy)
+        return pools
 
     @_once
     def nodes(self) -> list[NodeFacts]:

@@ -16,7 +16,6 @@ from wdrip.clients.kubernetes.objects.nodes import (
 )
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state
 from wdrip.clients.kubernetes.objects.volumes import with_volumes
-from wdrip.errors import InvalidInput
 from wdrip.models.observation.workload import (
     ATTACHABLE_VOLUMES_PREFIX,
     SAFE_LOCAL_VOLUMES,
@@ -308,9 +307,12 @@ def test_a_node_pool() -> None:
     assert found.deleting
 
 
-def test_node_pool_of_another_crd_version_is_rejected() -> None:
-    with pytest.raises(InvalidInput):
-        node_pool_state({"metadata": {"name": "p"}, "spec": {"infra": {"desiredCapacity": "3"}}})
+def test_invalid_fields_of_a_node_pool_are_named_and_left_out() -> None:
+    spec = {"infra": {"desiredCapacity": "3", "cpu": 4}, "deletionProtection": "yes"}
+    found = node_pool_state({"metadata": {"name": "p", "deletionTimestamp": AT}, "spec": spec})
+    fields = [problem.field for problem in found.problems]
+    assert fields == ["spec.infra.desiredCapacity", "spec.deletionProtection"]
+    assert (found.spec.infra.cpu, found.deleting) == (4, False)
 
 
 @pytest.mark.parametrize(

@@ -23,6 +23,7 @@ from wdrip.models.observation.workload import (
     INSTANCE_TYPE,
     REGION,
     SCALE_DOWN_DISABLED,
+    SPOT_STRATEGY,
     ZONE,
     NodeCapacity,
     NodeTaint,
@@ -77,7 +78,7 @@ def node_state(
         created=parse_time(node["metadata"].get("creationTimestamp")),
         lease_renewed=lease_renewed,
         node_pool=labels.get(names.TAG_NODE_POOL, ""),
-        topology_labels=tuple(key for key in (REGION, ZONE, INSTANCE_TYPE) if key in labels),
+        topology_labels=tuple(key for key in (REGION, ZONE, INSTANCE_TYPE, SPOT_STRATEGY) if key in labels),
         deleted=deleted_at(node),
         finalizers=tuple(node["metadata"].get("finalizers") or ()),
         volumes_attached=tuple(

@@ -85,6 +85,7 @@ def pod_state(pod: Json) -> PodState:
         not_ready=_why_not_ready(pod),
         pinned=_is_pinned(metadata),
         host_path=_find_writable_host_path(spec),
+        grace_seconds=spec.get("terminationGracePeriodSeconds", 30),
     )
 
 

@@ -108,7 +108,8 @@ def _list_briefly(items: Sequence[Item], room: int) -> tuple[list[str], int]:
         line = f"- {title}" + (f" (x{len(repeats) + 1})" if repeats else "")
         if not item.event.is_good and not item.event.kind.is_operation:
             # Append the command to run. For a held machine, that command is part of `item.what`.
-            line += f": {item.what if item.event.reason == Reason.MACHINE_HELD else item.command}"
+            names_data = item.event.reason in (Reason.MACHINE_HELD, Reason.LOCAL_VOLUME_LOST)
+            line += f": {item.what if names_data else item.command}"
         room -= len(line.encode()) + 1
         if room >= 0:
             lines.append(line)
@@ -294,6 +295,19 @@ _HELD = Wording(
     _STATUS,
 )
 _NO_LONGER_HELD = Wording(_both("{subject} is no longer held", "{subject} 已不再被保留"), _WATCHING, _STATUS)
+_VOLUME_LOST = Wording(
+    _both("a local volume was lost with spot instance {subject}", "本地卷已随抢占式实例 {subject} 丢失"),
+    _both(
+        "Nothing: wdrip cannot restore the data. The pool gets a new machine without it.",
+        "wdrip 无法恢复这些数据。节点池会获得一台不含这些数据的新机器。",
+    ),
+    _STATUS,
+)
+_VOLUME_UNUSED = Wording(
+    _both("no claim waits for a lost volume of {subject}", "已没有 PVC 在等待 {subject} 上丢失的卷"),
+    _WATCHING,
+    _STATUS,
+)
 _EXPIRING = Wording(
     _both("the subscription of {subject} expires soon", "{subject} 的包年包月即将到期"),
     _both(
@@ -307,6 +321,12 @@ _NO_LONGER_EXPIRING = Wording(
     _WATCHING,
     _STATUS,
 )
+_OF_REASON: dict[str, tuple[Wording, Wording]] = {
+    Reason.MACHINE_HELD: (_HELD, _NO_LONGER_HELD),
+    Reason.LOCAL_VOLUME_LOST: (_VOLUME_LOST, _VOLUME_UNUSED),
+    Reason.SUBSCRIPTION_EXPIRING: (_EXPIRING, _NO_LONGER_EXPIRING),
+}
+"""The wordings for the beginning and the end of a problem."""
 _NOT_REPEATED = _both("Nothing: wdrip does not try again by itself.", "wdrip 不会自动重试。")
 _OF_OPERATION = {
     ("create", False): Wording(_FAILED, _NOT_REPEATED, "wdrip get operations {cluster}"),
@@ -322,10 +342,8 @@ def _choose_wording(event: Event) -> Wording:
         return _APPROVED
     if event.kind is EventKind.APPROVAL_NEEDED and event.until:
         return _APPROVED_BY_POLICY_LATER
-    if event.reason == Reason.MACHINE_HELD:
-        return _NO_LONGER_HELD if event.resolved else _HELD
-    if event.reason == Reason.SUBSCRIPTION_EXPIRING:
-        return _NO_LONGER_EXPIRING if event.resolved else _EXPIRING
+    if wordings := _OF_REASON.get(event.reason):
+        return wordings[event.resolved]
     if event.kind.is_operation and (special := _OF_OPERATION.get((event.reason, event.is_good))):
         return special
     return (_RESOLVED if event.resolved else _BEGUN).get(event.kind, _UNKNOWN)

@@ -28,6 +28,7 @@ _RENEWED_BY = RENEW_BEFORE_EXPIRY - timedelta(days=10)
 """A certificate with less time left should have been renewed, even with a weekly maintenance window."""
 
 _BREAKERS = (Reason.CIRCUIT_BREAKER, Reason.THROTTLED)
+_ABOUT_ONE_MACHINE = (Reason.MACHINE_HELD, Reason.LOCAL_VOLUME_LOST)
 _URGENT_BACKUPS = (Reason.BACKUP_BAD, Reason.BACKUPS_PUBLIC)
 _MASTER_SYMPTOMS = {
     symptoms.STOPPED: "is stopped",
@@ -43,11 +44,11 @@ def list_actions_needed(plane: ControlPlane, plan: Plan) -> tuple[ActionNeeded, 
         for wait in (plan.chosen, plan.masters, *plan.waits)
         if isinstance(wait, Wait) and wait.reason_code in NEEDS_USER
     }
-    held = {action for action in actions if action.reason == Reason.MACHINE_HELD}
+    held = {action for action in actions if action.reason in _ABOUT_ONE_MACHINE}
     others = actions - held
     if not held and not plan.complete:
         # This pass could not check for held machines. Report the last known ones, which are still billed.
-        held = {action for action in plane.memory.actions_needed if action.reason == Reason.MACHINE_HELD}
+        held = {action for action in plane.memory.actions_needed if action.reason in _ABOUT_ONE_MACHINE}
     return (*sorted(others, key=_rank)[:MAX_ACTIONS], *sorted(held, key=_rank)[:MAX_ACTIONS])
 
 
@@ -131,7 +132,7 @@ def _find_lost_quorum(decision: Decision) -> Problem | None:
 
 def _find_blocked(actions: Sequence[ActionNeeded]) -> Problem | None:
     """Return the first needed user action as a problem, ignoring held machines."""
-    first = next((action for action in actions if action.reason != Reason.MACHINE_HELD), None)
+    first = next((action for action in actions if action.reason not in _ABOUT_ONE_MACHINE), None)
     if first is None:
         return None
     return Problem(kind=EventKind.UNHEALTHY, reason=first.reason, message=first.message)
@@ -148,7 +149,7 @@ def _find_held(actions: Sequence[ActionNeeded]) -> list[Problem]:
             urgent=True,
         )
         for action in actions
-        if action.reason == Reason.MACHINE_HELD
+        if action.reason in _ABOUT_ONE_MACHINE
     ]
 
 

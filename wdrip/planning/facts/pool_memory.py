@@ -65,6 +65,9 @@ def _pool_memory(
         ordered_removals=_count_requested_removals(before, limit, machines),
         unready_since=unready_since if observed.workload_wait else None,
         stall=_update_stall(before.stall, pool, observed, at),
+        accepted=observed.accepted,
+        disk_zones=observed.disk_zones,
+        spot_volumes=observed.spot_volumes,
     )
 
 

@@ -287,7 +287,10 @@ def retain_workers(memory: Memory) -> Memory:
     }
     joined = tuple(id_ for id_ in memory.joined if id_ in workers)
     # Keep `first_spec`: it is the only record of the spec of machines that have no spec tag.
-    pools = {name: PoolMemory(first_spec=pool.first_spec) for name, pool in (memory.pools or {}).items()}
+    pools = {
+        name: PoolMemory(first_spec=pool.first_spec, accepted=pool.accepted)
+        for name, pool in (memory.pools or {}).items()
+    }
     return Memory(
         machines=workers,
         joined=joined,

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from wdrip import names
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState, RetiredMachine
-from wdrip.models.observation.workload import INSTANCE_TYPE, REGION, ZONE
+from wdrip.models.observation.workload import INSTANCE_TYPE, REGION, SPOT_STRATEGY, ZONE
 from wdrip.models.reconcile.decision import Act, Target
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import MASTERS
@@ -186,9 +186,9 @@ def describe_masters(masters: Sequence[Master]) -> str:
 
 
 def missing_labels(observation: ClusterObservation, region: str) -> dict[str, dict[str, str]]:
-    """Return the region, zone and instance type labels that each Node lacks, by Node name.
+    """Return the region, zone, instance type and spot strategy labels that each Node lacks, by Node name.
 
-    Nodes created before 0.4.0 were registered without them. An existing label is never changed: a cloud
+    Earlier versions registered Nodes without them. An existing label is never changed: a cloud
     controller manager writes these labels too.
     """
     machines = {machine.node_name: machine for machine in observation.machines if machine.zone_id}
@@ -198,6 +198,8 @@ def missing_labels(observation: ClusterObservation, region: str) -> dict[str, di
         if machine is None or node.topology_labels is None:
             continue
         wanted = {REGION: region, ZONE: machine.zone_id, INSTANCE_TYPE: machine.instance_type}
+        if machine.node_pool:
+            wanted[SPOT_STRATEGY] = machine.spot_strategy
         labels = {key: value for key, value in wanted.items() if value and key not in node.topology_labels}
         if labels:
             missing[node.name] = labels

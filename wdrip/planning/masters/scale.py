@@ -44,7 +44,11 @@ def plan_masters(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
     if (wait := _check_preconditions(plane)) is not None:
         return wait
     decision = first_of(gate(guard_step(plane, step)) for step in _plan(plane) if step is not None)
-    decision = first_of((decision, *held))
+    master_set = plane.observation.master_set
+    # A refused MasterSet is reported, and the masters are kept at the last accepted number meanwhile.
+    problem = master_set.problem if master_set else ""
+    refusal = gate(Wait(message=problem, reason_code=Reason.REPLICAS_REFUSED)) if problem else Settled()
+    decision = first_of((refusal, decision, *held))
     return decision if isinstance(decision, Act | Wait) else Settled()
 
 

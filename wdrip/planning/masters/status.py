@@ -11,7 +11,7 @@ from wdrip.models.base.parsing import Document
 from wdrip.models.base.text import Text
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Decision, Wait
-from wdrip.models.reconcile.master_replicas import check_replicas
+from wdrip.models.reconcile.master_replicas import ReplicasCheck, check_replicas
 from wdrip.planning.etcd.consistency import describe_data_difference
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 from wdrip.planning.facts import blockers
@@ -60,6 +60,8 @@ def masters_status(
     if master_set is None:
         raise ValueError("the observation has no MasterSet")
     check = check_replicas(master_set.replicas)
+    if master_set.problem:
+        check = ReplicasCheck(False, Reason.REPLICAS_REFUSED, master_set.problem)
     ready = len(plane.serving_masters)
     phase = _PHASES[decision.kind] if check.accepted else Reason.REFUSED
     message = getattr(decision, "reason", "") if check.accepted else check.message

@@ -100,6 +100,7 @@ class Surface:
         self.lines = set()
         self.paths = {}
         self._values = {}
+        self._recorded = set(recorded)
         for line in sorted(recorded):
             if match := re.fullmatch(r"python ([\w.]+:\w+)", line):
                 self._publish(load(match[1]), match[1])
@@ -314,7 +315,9 @@ class Surface:
             self.add_payloads(*call)
         for function in load("worker:activities")(MagicMock()):
             definition = activity._Definition.must_from_callable(function)
-            self.add_payloads(f"activity {definition.name}", definition.arg_types, definition.ret_type)
+            # Activities that were added after 0.5.0 are internal, so no later release records them.
+            if (label := f"activity {definition.name}") in self._recorded:
+                self.add_payloads(label, definition.arg_types, definition.ret_type)
         for file, path in CONFIG_FILES.items():
             self.add_type(f"config {file}", load(path))
         for kind, model in current.MODELS.items():

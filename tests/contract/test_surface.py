@@ -41,10 +41,17 @@ def test_everything_that_a_release_offered_is_still_there(described):
 async def test_commands_print_every_key_and_column_that_a_release_printed(tmp_path, monkeypatch):
     for variable in [name for name in os.environ if name.startswith(("WDRIP_", "TEMPORAL_", "ALIBABA_"))]:
         monkeypatch.delenv(variable)
-    async with serving(releases_with("surface.txt")[-1], tmp_path) as environment:
-        for variable, value in environment.items():
-            monkeypatch.setenv(variable, value)
-        assert_all_hold(OUTPUTS, await asyncio.to_thread(describe_outputs, run))
+    printed = set()
+    # What a command prints depends on the data, and no release's data makes it print everything.
+    for release in reversed(releases_with("surface.txt")):
+        folder = tmp_path / release.name
+        async with serving(release, folder) as environment:
+            for variable, value in environment.items():
+                monkeypatch.setenv(variable, value)
+            printed |= await asyncio.to_thread(describe_outputs, run)
+        if printed >= OUTPUTS:
+            break
+    assert_all_hold(OUTPUTS, printed)
 
 
 def test_every_command_with_json_output_is_run_by_the_contract(described):

@@ -10,6 +10,9 @@ parameters:
   type: cloud_essd
   # Outside ACK the driver does not tag a disk with its cluster. `wdrip delete` finds disks by this tag.
   diskTags/ack.aliyun.com: CLUSTER_NAME
+# With the default, Delete, a deleted claim or namespace takes its disks with it, and `wdrip restore` can only bring back
+# empty claims. A retained disk is billed until you release it.
+reclaimPolicy: Retain
 # A disk belongs to one zone, so it is created in the zone of its pod.
 volumeBindingMode: WaitForFirstConsumer
 allowVolumeExpansion: true

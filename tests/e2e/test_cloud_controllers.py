@@ -79,9 +79,10 @@ def test_the_controller_manager_may_serve_services_and_no_more(plane, request_: 
     assert plane.try_kubectl("auth", "can-i", account, *request_.split()).stdout.strip() == answer
 
 
-def test_a_claim_gets_the_class_that_tags_its_disk(plane) -> None:
+def test_a_claim_gets_the_class_that_tags_and_retains_its_disk(plane) -> None:
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "20Gi"}}}
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": spec}
     plane.kubectl("create", "-f", "-", stdin=json.dumps(claim))
     storage_class = plane.get("storageclass", plane.get("pvc", "data")["spec"]["storageClassName"])
     assert storage_class["parameters"]["diskTags/ack.aliyun.com"] == "prod"
+    assert storage_class["reclaimPolicy"] == "Retain"

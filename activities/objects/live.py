@@ -1,8 +1,8 @@
 """Reads objects and workload readiness from the running cluster, tolerating errors of single resources."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import TypeVar
 
@@ -10,6 +10,7 @@ from activities.api.session import cluster_api
 from activities.backup.backups import read_running_cluster
 from activities.support.clients import Clients
 from activities.support.waiting import pause, raise_if_cancelled
+from wdrip.clients.errors import NotFoundError
 from wdrip.clients.kubernetes.any_objects import ObjectsApi
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.errors import PermanentError, TemporaryError
@@ -19,10 +20,13 @@ from wdrip.models.objects.requests import DiffRequest
 from wdrip.models.objects.steps import Expectation, RestoreStep
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
-from wdrip.planning.objects.kinds import Json
+from wdrip.planning.objects.kinds import Json, Key, Ref
 from wdrip.planning.objects.readiness import describe_unready, find_cause, index_warnings, needs_pods
 
 _RETRY_SECONDS = 0.5
+
+MAX_SINGLE_READS = 5
+"""Above this number of objects of one resource, one list request replaces the single reads."""
 
 Result = TypeVar("Result")
 
@@ -58,6 +62,45 @@ def open_cluster(clients: Clients, request: DiffRequest) -> Iterator[LiveObjects
     record = read_running_cluster(clients, request.as_backup_request())
     with cluster_api(clients, record) as session:
         yield LiveObjects(record, session)
+
+
+class LiveMetadata:
+    """Looks up the identity and the owners of the cluster's objects, with few requests."""
+
+    def __init__(self, cluster: LiveObjects, served: Iterable[ApiResource], namespace: str) -> None:
+        """Prepare the lookups. Most of the objects are expected in `namespace`, unless it is empty."""
+        self._cluster, self._namespace = cluster, namespace
+        self._served = {resource.name: resource for resource in served}
+        self._reads = Counter[tuple[str, str]]()
+        self._lists: dict[tuple[str, str], dict[Key, Json]] = {}
+
+    def find(self, ref: Ref) -> Json | None:
+        """Return the object with only that metadata; None if it is missing. Raises PermanentError."""
+        raise_if_cancelled()
+        result = self._cluster.try_read(partial(self._find, ref))
+        if isinstance(result, str):
+            raise PermanentError(result)
+        return result
+
+    def _find(self, ref: Ref) -> Json | None:
+        resource, key = self._served[ref.resource], (ref.namespace, ref.name)
+        namespace = ref.namespace if ref.namespace == self._namespace else ""
+        scope = ref.resource, namespace
+        self._reads[scope] += 1
+        if self._reads[scope] <= MAX_SINGLE_READS:
+            item = self._cluster.api.read(kinds.object_path(resource, key))
+            return item and _pick_identity(item)
+        if scope not in self._lists:
+            listed = {}
+            with suppress(NotFoundError):  # The resource's CRD is missing.
+                items = self._cluster.api.iterate_metadata(kinds.collection_path(resource, namespace), "")
+                listed = {kinds.key_of(item): _pick_identity(item) for item in items}
+            self._lists[scope] = listed
+        return self._lists[scope].get(key)
+
+
+def _pick_identity(item: Json) -> Json:
+    return {"metadata": kinds.pick(item["metadata"], "uid", "deletionTimestamp", "ownerReferences")}
 
 
 class Workloads:

@@ -1,6 +1,8 @@
 """Chooses the point in time that a sandbox opens: the requested one, or the one just before a deletion."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from time import monotonic
 
@@ -13,20 +15,23 @@ from activities.support.clients import ActivityGroup
 from activities.support.waiting import pause, raise_if_cancelled
 from wdrip import names
 from wdrip.clients.kubernetes.any_objects import ObjectsApi
-from wdrip.errors import PermanentError
+from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.deltas import HEARTBEAT_SECONDS, UPLOAD_SECONDS, DeltaEvent
 from wdrip.models.backup.index import BackupIndex
+from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.objects.requests import FindRequest
 from wdrip.models.objects.tasks import BackupSearch, PointTask
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.backup.timeline import Chain
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.changes import (
+    BEFORE_RELATED,
     LOOKBACK,
     Deletion,
     Pattern,
     add_undo_point,
     find_deletion,
+    find_deletion_after,
     list_changes,
 )
 from wdrip.planning.objects.selection import UnknownKindError, resolve_kind
@@ -46,6 +51,22 @@ SEARCH_SECONDS = 600
 """How long one search reads deltas. Two searches must end before the activity's deadline."""
 
 _NAMESPACES = kinds.core_resource(kinds.NAMESPACES, "Namespace", namespaced=False)
+
+
+@dataclass(frozen=True)
+class _Targets:
+    """The objects whose deletion is searched for. See `find_deletion`."""
+
+    missing: list[Pattern]
+    existing: list[Pattern]
+
+
+@dataclass(frozen=True)
+class _Found:
+    chain: Chain
+    deletion: Deletion
+    is_partial: bool
+    """True if only the chain's newer deltas were read."""
 
 
 class ObjectPoints(ActivityGroup):
@@ -74,29 +95,47 @@ class ObjectPoints(ActivityGroup):
         if at <= clock.now() + UPLOAD_WAIT:
             _await_deltas(store, at, _IDLE_WAIT)
         point = store.resolve_time(at, clock.now())
+        # The point is valid even if the deltas after it cannot be read.
+        with suppress(PermanentError, InvalidInput):
+            point = _advance_to_deletion(store, point, task.request)
         return task.search.model_copy(update={"point": point}).with_notes(point.warning)
 
     def _add_undo(self, task: PointTask) -> BackupSearch:
         """Add the revision just before the objects' deletion to the search, if a delta records it."""
         request = task.request
         with open_cluster(self._clients, request) as cluster:
-            targets = cluster.try_read(lambda: list(_list_deleted(cluster.api, request)))
+            targets = cluster.try_read(lambda: _find_targets(cluster.api, task))
         if isinstance(targets, str):  # The read failed, and this is its error message.
             raise PermanentError(targets)
-        if not targets:
+        if not (targets.missing or targets.existing):
             return task.search
         now = clock.now()
         store = TimelineStore(self._clients.bucket(request.provider), request.cluster, request.uid)
-        found = _search(store, targets, _WINDOWS[:1])  # Only the most recent deltas.
+        # Begin with only the most recent deltas.
+        found = _search(store, targets, _WINDOWS[-1:] if task.reads_all else _WINDOWS[:1])
         if found is None:
             # The deletion is either older, or so recent that its delta is not uploaded yet.
             _await_deltas(store, now, UPLOAD_WAIT)
             found = _search(store, targets, _WINDOWS)
         if found is None:
             return task.search.with_notes("only snapshots are searched: no delta records the deletion")
-        chain, deletion = found
-        point = store.resolve_revision(chain.history, deletion.first.revision - 1)
-        return add_undo_point(task.search, chain, deletion, point)
+        point = store.resolve_revision(found.chain.history, found.deletion.first.revision - 1)
+        search = task.search.model_copy(update={"is_partial": found.is_partial})
+        return add_undo_point(search, found.chain, found.deletion, point)
+
+
+def _advance_to_deletion(store: TimelineStore, point: PointInTime, request: FindRequest) -> PointInTime:
+    """Return the state just before a deletion if an undo prints this point's time for it; else the point."""
+    chain = store.load().find_chain(point.history, point.revision)
+    if chain is None:
+        return point
+    later = (span for span in chain.spans if span.end > point.time + BEFORE_RELATED)
+    until = min((span.last_revision for span in later), default=chain.last_revision)
+    changes = list_changes(store.events(point.history, point.revision, until))
+    before = find_deletion_after(point.time, changes, request) - 1
+    if point.time != request.at or before <= point.revision:
+        return point
+    return store.resolve_revision(point.history, before).model_copy(update={"time": point.time})
 
 
 def _choose_deleted_cluster(index: BackupIndex, at: datetime) -> str:
@@ -110,22 +149,26 @@ def _choose_deleted_cluster(index: BackupIndex, at: datetime) -> str:
     return index.entries[-1].cluster_uid if index.entries else ""
 
 
-def _list_deleted(api: ObjectsApi, request: FindRequest) -> Iterator[Pattern]:
-    """Yield the request's namespace and named objects that are missing or terminating in the cluster."""
-    namespace = request.namespace
+def _find_targets(api: ObjectsApi, task: PointTask) -> _Targets:
+    """Sort the request's namespace and named objects by whether they exist in the cluster."""
+    namespace = task.request.namespace
+    named = [argument.split("/") for argument in task.request.named_objects]
+    missing, existing = list[Pattern](), list[Pattern]()
     if namespace and not _exists(api, _NAMESPACES, "", namespace):
-        yield Pattern(_NAMESPACES, namespace, namespace)
-    named = [argument.split("/") for argument in request.resources if "/" in argument]
+        missing.append(Pattern(_NAMESPACES, namespace, namespace))
+    elif namespace and not named:
+        existing.append(Pattern(_NAMESPACES, namespace, namespace))
     served = {resource.name: resource for resource in (api.list_resources() if named else ())}
     for kind, name in named:
         try:
             resource = served[resolve_kind(kind, list(served.values()))]
         except UnknownKindError:
             # Its CRD may have been deleted too.
-            yield Pattern(kind, namespace, name)
+            missing.append(Pattern(kind, namespace, name))
         else:
-            if not _exists(api, resource, namespace, name):
-                yield Pattern(resource, namespace, name)
+            targets = existing if _exists(api, resource, namespace, name) else missing
+            targets.append(Pattern(resource, namespace, name))
+    return _Targets(missing, existing if task.finds_restored else [])
 
 
 def _exists(api: ObjectsApi, resource: ApiResource, namespace: str, name: str) -> bool:
@@ -151,9 +194,7 @@ def _await_deltas(store: TimelineStore, time: datetime, longest: timedelta) -> N
         store.refresh()
 
 
-def _search(
-    store: TimelineStore, targets: Sequence[Pattern], windows: Sequence[timedelta | None]
-) -> tuple[Chain, Deletion] | None:
+def _search(store: TimelineStore, targets: _Targets, windows: Sequence[timedelta | None]) -> _Found | None:
     """Find the targets' deletion in the deltas of the current etcd history.
 
     A chain is a series of deltas without a gap. Only the newest chain is searched, unless `windows` includes
@@ -163,8 +204,8 @@ def _search(
     for chain in reversed(timeline.chains):
         if chain.history != timeline.snapshots[0].history:
             continue
-        if deletion := _search_chain(store, chain, targets, windows, deadline):
-            return chain, deletion
+        if found := _search_chain(store, chain, targets, windows, deadline):
+            return found
         if None not in windows:
             break
     return None
@@ -173,34 +214,35 @@ def _search(
 def _search_chain(
     store: TimelineStore,
     chain: Chain,
-    targets: Sequence[Pattern],
+    targets: _Targets,
     windows: Sequence[timedelta | None],
     deadline: float,
-) -> Deletion | None:
+) -> _Found | None:
     """Find the targets' deletion in one chain of deltas, looking further back from its end with each window.
 
     A window of None covers the whole chain.
     """
 
     def find_since(since: datetime | None) -> Deletion | None:
-        return find_deletion(list_changes(_read_events(store, chain, since, deadline)), targets)
+        events = store.events(chain.history, chain.first_revision, chain.last_revision, since)
+        return find_deletion(list_changes(read_events(events, deadline)), targets.missing, targets.existing)
 
     for window in windows:
         if not window or chain.end - window <= chain.spans[0].end:
             # This window covers the whole chain, so a longer one would find nothing more.
-            return find_since(None)
+            deletion = find_since(None)
+            return _Found(chain, deletion, is_partial=False) if deletion else None
         window_start = chain.end - window
         deletion = find_since(window_start)
         # If the deletion may have begun before this window, try the next one.
         if deletion and deletion.is_certain(window_start):
-            return deletion
+            return _Found(chain, deletion, is_partial=True)
     return None
 
 
-def _read_events(
-    store: TimelineStore, chain: Chain, since: datetime | None, deadline: float
-) -> Iterator[DeltaEvent]:
-    for event in store.events(chain.history, chain.first_revision, chain.last_revision, since):
+def read_events(events: Iterable[DeltaEvent], deadline: float) -> Iterator[DeltaEvent]:
+    """Yield the events until the activity is cancelled. Raises PermanentError at the monotonic deadline."""
+    for event in events:
         raise_if_cancelled()
         if monotonic() >= deadline:
             raise PermanentError("the deltas take too long to search")

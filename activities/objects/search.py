@@ -1,11 +1,12 @@
 """Validates a request before a sandbox is launched, and finds the backup that has the selected objects."""
 
+from collections.abc import Sequence
 from itertools import islice
 
 from temporalio import activity
 
 from activities.backup.drills import check_object_size
-from activities.objects.live import open_cluster
+from activities.objects.live import LiveMetadata, open_cluster
 from activities.objects.store import OVERWRITTEN, delete_expired_lists
 from activities.store.index import parse_uid
 from activities.store.records import find_backup_bucket
@@ -19,13 +20,16 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.objects.requests import DiffRequest, FindRequest, RestoreRequest
 from wdrip.models.objects.tasks import MAX_SEARCHED_BACKUPS, BackupSearch, Inspection, InspectTask
-from wdrip.models.sandbox.dump import DumpRequest
+from wdrip.models.sandbox.dump import ApiResource, DumpRequest
 from wdrip.planning.objects import kinds
+from wdrip.planning.objects.cascade import is_deleted
 from wdrip.planning.objects.plan import terminating_error
 from wdrip.planning.objects.search import (
+    BackupScan,
     choose_dates,
     describe_missing_namespace,
     describe_missing_objects,
+    list_dates_with_same_objects,
     list_missing_resources,
     scan_objects,
 )
@@ -36,6 +40,9 @@ from wdrip.store.dumps import open_dump
 
 _HEALTH_ATTEMPTS = 4
 """How often an unhealthy API server is tried before the waiting user gets an error."""
+
+_MAX_SKIPPED_DATES = 50
+"""More than a search opens, including the base snapshots."""
 
 
 class ObjectSearches(ActivityGroup):
@@ -138,9 +145,39 @@ class ObjectSearches(ActivityGroup):
                 f"objects that are left out unless you name them: {scan.withheld} (those in kube-system, "
                 "MasterSet, NodePools, webhooks, admission policies and the pod network's allocations)"
             )
-        if not request.namespace and selection.resources == {kinds.NAMESPACES}:
+        if not request.namespace and selection.resources == {kinds.NAMESPACES} and not task.finds_restored:
             notes.append("only the Namespace itself is selected; for the objects in it, use --namespace")
-        return Inspection(lack=describe_missing_objects(selection, scan, dump.unreadable), notes=tuple(notes))
+        lack = describe_missing_objects(selection, scan, dump.unreadable)
+        inspection = Inspection(lack=lack, notes=tuple(notes))
+        if lack or not task.finds_cascade:
+            return inspection
+        return inspection.model_copy(update=self._look_for_deletions(task, scan, dump.resources))
+
+    def _look_for_deletions(
+        self, task: InspectTask, scan: BackupScan, served: Sequence[ApiResource]
+    ) -> dict[str, object]:
+        """Return the fields of an `Inspection` that depend on what was deleted since the backup."""
+        request = task.request
+        with open_cluster(self._clients, request) as cluster:
+            live = LiveMetadata(cluster, served, request.namespace)
+            try:
+                # The dump of a namespace lacks the dependents that a cluster-scoped object has elsewhere.
+                needs_whole_dump = bool(request.namespace) and any(
+                    is_deleted(scan.restorable, live.find(ref)) for ref in scan.selected
+                )
+                is_after_deletion = task.finds_restored and not any(
+                    is_deleted([identity["uid"]], live.find(ref)) for ref, identity in scan.named.items()
+                )
+            except PermanentError:
+                # Assume a deletion. The plan reads the same objects, and reports the error.
+                return {"needs_whole_dump": bool(request.namespace)}
+        dates: tuple[str, ...] = ()
+        if is_after_deletion and scan.named:
+            index = BackupStore(self._clients.bucket(request.provider), request.cluster).index()
+            opened = index.find_entry(task.dump.date)
+            older = list_dates_with_same_objects(scan, opened, index.entries) if opened else ()
+            dates = (task.dump.date, *older[:_MAX_SKIPPED_DATES])
+        return {"needs_whole_dump": needs_whole_dump, "after_deletion": dates}
 
 
 def _list_candidates(

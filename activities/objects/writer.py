@@ -17,7 +17,13 @@ from wdrip.models.objects.reports import Action, ListedObject, Outcome, Restored
 from wdrip.models.objects.steps import FIELD_MANAGER, Binding, RestoreStep
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.comparison import digest
-from wdrip.planning.objects.content import build_replacement, clean, hide_values, plan_owner_patch
+from wdrip.planning.objects.content import (
+    build_replacement,
+    clean,
+    hide_values,
+    plan_detachment,
+    plan_owner_patch,
+)
 from wdrip.planning.objects.kinds import Json
 from wdrip.planning.objects.plan import TERMINATING
 from wdrip.planning.objects.rules.cluster import is_plain_default_account
@@ -84,6 +90,8 @@ class ObjectWriter:
 
     def _create(self, step: RestoreStep) -> Json:
         """Create the object and return it. If an earlier attempt has created it, return the live object."""
+        if step.is_stranded and (stranded := self._detach(step)):
+            return stranded
         if step.binding and self._api.read(step.path) is None:
             self._reserve_volume(step, step.binding)
         if step.account:
@@ -104,6 +112,17 @@ class ObjectWriter:
         if not _is_restored(step, live):
             raise _NotRestoredError(Outcome.SKIPPED, "it was created after the plan was made")
         return live
+
+    def _detach(self, step: RestoreStep) -> Json | None:
+        """Remove the references to deleted owners, so that the garbage collector leaves the object alone.
+
+        Return the object; None if the garbage collector has deleted it since the plan was made.
+        """
+        live = self._api.read(step.path)
+        if live is None or kinds.is_terminating(live):
+            return None
+        patch = plan_detachment(step, live)
+        return self._api.merge(step.path, patch) if patch else live
 
     def _await_account(self, step: RestoreStep) -> None:
         """Skip a token Secret if its ServiceAccount does not exist.
@@ -169,7 +188,7 @@ class ObjectWriter:
 
     def _overwrite(self, step: RestoreStep) -> Json:
         """Replace the live object and return it, unless it has changed since the plan was made."""
-        live = self._api.read(step.path)
+        live = self._detach(step) if step.is_stranded else self._api.read(step.path)
         if live is None or kinds.is_terminating(live):
             raise _NotRestoredError(
                 Outcome.REFUSED, "it was deleted after the plan was made; restore it again"

@@ -31,6 +31,12 @@ _PLAN = {
     "warnings": ["a warning"],
     "counts": {"create": 1, "overwrite": 0, "skip": 0, "refuse": 0},
     "shared_resources": {"load_balancers": _SAMPLE, "volumes": _SAMPLE, "cron_jobs": _SAMPLE},
+    "cascade": {
+        "included": False,
+        "recorded": True,
+        "counts": {"create": 1, "overwrite": 0, "skip": 0, "refuse": 0},
+        "objects": _REPORT["objects"],
+    },
 }
 
 

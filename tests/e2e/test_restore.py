@@ -1,8 +1,9 @@
-"""A deleted namespace comes back with one command, on real machines, also if the worker is killed."""
+"""A deleted namespace, CRD or owner comes back on real machines, also if the worker is killed."""
 
 import base64
 import json
 import re
+import shlex
 import subprocess
 
 import pytest
@@ -10,10 +11,12 @@ import pytest
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left
 from tests.e2e.live_cluster import LiveCluster
+from tests.e2e.recording import start_recording
 from tests.e2e.serving import back_up
 from tests.e2e.stack import BIN
 from tests.objects.held import assert_still_held, hold_rollouts, list_images
-from tests.objects.shop import PASSWORD, assert_child_is_owned, await_bound, open_shop
+from tests.objects.items import owned_by
+from tests.objects.shop import CRD, PASSWORD, assert_child_is_owned, await_bound, open_shop
 from tests.world.examples import with_version
 from wdrip import names
 from wdrip.clients.oss import Bucket
@@ -199,3 +202,87 @@ def test_the_same_pods_run_with_the_same_images_after_a_restore(cluster):
     )
     assert user == "system:serviceaccount:held:robot"
     assert_still_held(cluster, "held", images)
+
+
+def create(cluster, version, kind, name, namespace, owner=None, **fields):
+    """Create an object, and return it as the API server has it."""
+    metadata = {"name": name, "namespace": namespace}
+    if owner:
+        metadata |= owned_by(owner)
+        metadata["ownerReferences"][0]["blockOwnerDeletion"] = True
+    manifest = json.dumps({"apiVersion": version, "kind": kind, "metadata": metadata, **fields})
+    return json.loads(cluster.kubectl("create", "-f", "-", "-o", "json", stdin=manifest))
+
+
+def list_taken(printed):
+    cascade = json.loads(printed.out).get("cascade", {"objects": []})
+    return {f"{found['namespace']}/{found['name']}" for found in cascade["objects"]}
+
+
+def await_garbage_collector(cluster, version, kind, namespace):
+    """Return once the garbage collector watches this kind, and has processed what was written before."""
+    owner = create(cluster, version, kind, "probe", namespace)
+    create(cluster, "v1", "ConfigMap", "probe-child", namespace, owner)
+    # A foreground deletion ends only when the garbage collector removes its finalizer.
+    cluster.kubectl("-n", namespace, "delete", "--cascade=foreground", "-f", "-", stdin=json.dumps(owner))
+    cluster.kubectl("-n", namespace, "wait", "configmap/probe-child", "--for=delete", "--timeout=120s")
+
+
+def test_a_crd_that_no_snapshot_has_comes_back_with_its_objects_and_their_secret(cluster):
+    base, crd, version = start_recording(cluster), "crd/carts.example.com", "example.com/v1"
+    cluster.kubectl("apply", "-f", "-", stdin=CRD.replace("GROUP", "example.com"))
+    cluster.kubectl("wait", crd, "--for=condition=Established", "--timeout=60s")
+    carts = []
+    for namespace in ("east", "west"):
+        cluster.kubectl("create", "namespace", namespace)
+        carts += [create(cluster, version, "Cart", f"c{n}", namespace, spec={"items": n}) for n in range(3)]
+    secret = create(cluster, "v1", "Secret", "card", "east", carts[0], stringData={"password": PASSWORD})
+    await_garbage_collector(cluster, version, "Cart", "east")
+    cluster.kubectl("delete", crd)
+    cluster.kubectl("-n", "east", "wait", "secret/card", "--for=delete", "--timeout=120s")
+
+    planned = cluster.stack.wdrip("restore", NAME, crd, "--dry-run", "--yes", "-o", "json")
+    assert list_taken(planned) == {"east/card", *(f"{ns}/c{n}" for ns in ("east", "west") for n in range(3))}
+    printed = cluster.stack.wdrip(*shlex.split(json.loads(planned.out)["cascade"]["command"])[1:])
+
+    result = json.loads(printed.out)
+    assert (result["backup"], result["counts"]) == (base, {"restored": 8, "skipped": 0, "refused": 0})
+    await_garbage_collector(cluster, version, "Cart", "east")
+    restored = cluster.get("carts.example.com", "-A")["items"]
+    assert [found["spec"] for found in restored] == [found["spec"] for found in carts]
+    card = cluster.get("-n", "east", "secret/card")
+    assert card["data"] == secret["data"]
+    assert [owner["uid"] for owner in card["metadata"]["ownerReferences"]] == [restored[0]["metadata"]["uid"]]
+
+
+@pytest.mark.parametrize("policy", ["background", "foreground", "orphan"])
+def test_the_dependents_of_an_owner_that_is_restored_already_come_back_unless_orphaned(cluster, policy):
+    start_recording(cluster)
+    cluster.kubectl("create", "namespace", policy)
+    owner = create(cluster, "v1", "ConfigMap", "owner", policy)
+    child = create(cluster, "v1", "ConfigMap", "child", policy, owner)
+    for name, parent in (("grandchild", child), ("key", owner), ("revoked", owner)):
+        create(cluster, "v1", "Secret", name, policy, parent)
+    cluster.kubectl("-n", policy, "delete", "secret/revoked")
+    cluster.kubectl("-n", policy, "delete", "configmap/owner", f"--cascade={policy}")
+    if policy == "orphan":
+        cluster.kubectl("-n", policy, "delete", "configmap/child", "secret/key")
+    cluster.kubectl("-n", policy, "wait", "secret/grandchild", "secret/key", "--for=delete", "--timeout=120s")
+    taken = set() if policy == "orphan" else {f"{policy}/{name}" for name in ("child", "grandchild", "key")}
+    restore = ("restore", NAME, "--namespace", policy, "configmap/owner", "--yes", "-o", "json")
+
+    alone = cluster.stack.wdrip(*restore)
+    assert (json.loads(alone.out)["counts"]["restored"], list_taken(alone)) == (1, taken)
+    back_up(cluster)
+    cluster.stack.wdrip(*restore, "--cascade")
+
+    await_garbage_collector(cluster, "v1", "ConfigMap", policy)
+    listed = cluster.get("-n", policy, "configmaps,secrets")["items"]
+    uids = {found["metadata"]["name"]: found["metadata"]["uid"] for found in listed}
+    owners = {
+        f"{policy}/{found['metadata']['name']}": reference
+        for found in listed
+        for reference in found["metadata"].get("ownerReferences", ())
+    }
+    assert (set(owners), len(listed)) == (taken, len(taken) + len({"owner", "kube-root-ca.crt"}))
+    assert all(reference["uid"] == uids[reference["name"]] for reference in owners.values())

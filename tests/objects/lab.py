@@ -72,6 +72,8 @@ class Cluster:
     closed: int = 0
     failures: dict[str, WdripError] = field(default_factory=dict)
     """Why the sandbox cannot open a backup, by date."""
+    whole_dump_failure: WdripError | None = None
+    """Why the sandbox cannot dump all namespaces."""
     corrupt: set[str] = field(default_factory=set)
     """The dates of the backups that the sandbox finds to be bad."""
     states: dict[int, tuple] = field(default_factory=dict)
@@ -180,13 +182,17 @@ class Lab(ConfiguredClients):
     @activity.defn
     def request_dump(self, request: DumpRequest) -> ObjectDump:
         source = self._clusters[request.source or request.cluster]
-        source.opened.append(request.date)
+        # A sandbox keeps a backup open for further dumps.
+        if source.opened[-1:] != [request.date]:
+            source.opened.append(request.date)
         if request.date in source.corrupt:
             (verdict,) = entry(request.date, Quality.BAD).verdicts
             BackupStore(self.user.bucket, source.name).record_verification(request.date, verdict)
             raise InvalidInput("--backup", verdict.reason, "choose another")
         if request.date in source.failures:
             raise source.failures[request.date]
+        if source.whole_dump_failure and not request.namespace:
+            raise source.whole_dump_failure
         point = request.point
         resources, objects, unreadable = (
             source.states[point.revision] if point else source.backups[request.date]

@@ -1,6 +1,8 @@
 """Changes the objects of a lab's cluster, and writes the deltas that its masters would."""
 
 import json
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 
 from tests import deltas
@@ -8,7 +10,9 @@ from tests.objects.items import RESOURCES
 from tests.objects.lab import Cluster
 from tests.objects.memory_api import MemoryApi
 from wdrip import names
-from wdrip.planning.objects.kinds import is_custom, key_of
+from wdrip.planning.objects.kinds import CRDS, is_custom, key_of
+
+ENCRYPTED = b"k8s:enc:secretbox:v1:key:\xff"
 
 
 class Recording:
@@ -17,6 +21,7 @@ class Recording:
     def __init__(self, cluster: Cluster, api: MemoryApi, password: str) -> None:
         self.cluster, self.api, self._password = cluster, api, password
         self.bucket, self.written = cluster.lab.user.bucket, []
+        self._batch = None
         self.revision, self.time = 100, datetime.now(UTC).replace(microsecond=0) - timedelta(hours=12)
         record = cluster.record.model_dump(mode="json", by_alias=True)
         record["config"]["backup"]["continuous"] = True
@@ -32,20 +37,38 @@ class Recording:
     def put(self, *items: dict) -> str:
         """Create or change the objects, and return the time of the last change."""
         for item in items:
-            created, value = int(bool(self.api.find(item))), json.dumps(item).encode()
+            created = int(bool(self.api.find(item)))
+            value = ENCRYPTED if item["kind"] == "Secret" else json.dumps(item).encode()
             self.api.put(item)
-            self._record(1, deltas.put(self.revision + 1, self._next, _key(item), value, created=created))
+            self._record(
+                1, deltas.put(self.revision + 1, self._next, storage_key(item), value, created=created)
+            )
         return self.time.isoformat()
 
-    def terminate(self, item: dict) -> dict:
-        marked = item | {"metadata": item["metadata"] | {"deletionTimestamp": self._next.isoformat()}}
+    def terminate(self, item: dict, *finalizers: str) -> dict:
+        marks = {"deletionTimestamp": self._next.isoformat(), "finalizers": list(finalizers)}
+        marked = item | {"metadata": item["metadata"] | marks}
         self.put(marked)
         return marked
 
     def delete(self, *items: dict) -> None:
         for item in items:
             self.api.delete(item)
-            self._record(1, deltas.delete(self.revision + 1, self._next, _key(item)))
+            self._record(1, deltas.delete(self.revision + 1, self._next, storage_key(item)))
+
+    def record_restored(self, *items: dict) -> None:
+        """Record the creation of objects that a restore has written."""
+        for restored in map(self.api.find, items):
+            self.api.delete(restored)
+            self.put(restored)
+
+    @contextmanager
+    def received_together(self) -> Iterator[None]:
+        """Give the changes of the `with` block one time and one delta."""
+        first, self._batch = self.revision + 1, []
+        yield
+        events, self._batch = self._batch, None
+        self._write(first, 1, events)
 
     def idle(self, minutes: int) -> None:
         self._record(minutes)
@@ -55,14 +78,21 @@ class Recording:
         return self.time + timedelta(minutes=1)
 
     def _record(self, minutes: int, *events) -> None:
-        times = self.time, self.time + timedelta(minutes=minutes)
-        self.revision, self.time = self.revision + 1, times[1]
+        self.revision += 1
         self.cluster.states[self.revision] = self.cluster.list_objects()
+        if self._batch is None:
+            self._write(self.revision, minutes, events)
+        else:
+            self._batch += events
+
+    def _write(self, first: int, minutes: int, events) -> None:
+        times = self.time, self.time + timedelta(minutes=minutes)
+        self.time = times[1]
         where = self.bucket, self.cluster.name, self.cluster.record.uid, self._password
-        self.written.append(deltas.write_delta(*where, events, revisions=(self.revision,) * 2, times=times))
+        self.written.append(deltas.write_delta(*where, events, revisions=(first, self.revision), times=times))
 
 
-def _key(item: dict) -> str:
+def storage_key(item: dict) -> str:
     resource = RESOURCES[item["kind"]]
-    group = resource.group if is_custom(resource.name) else ""
+    group = resource.group if is_custom(resource.name) or resource.name == CRDS else ""
     return "/".join(filter(None, ("/registry", group, resource.plural, *key_of(item))))

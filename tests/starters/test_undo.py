@@ -105,6 +105,25 @@ def test_the_printed_times_complete_a_restore(cluster, api, etcd):
 
 
 @slow
+def test_the_printed_times_omit_no_change_that_was_received_with_the_deletion(cluster, api, etcd):
+    etcd.put(NAMESPACE, OLD)
+    with etcd.received_together():
+        etcd.put(CART)
+        etcd.delete(CART)
+        etcd.put(NEW)
+        etcd.terminate(NAMESPACE)
+        etcd.delete(NEW, NAMESPACE)
+    api.intercept = lambda _, path, respond: (403, {}) if path.endswith("configmaps") else respond()
+    printed = cluster.restore(*SHOP, "--yes", fails=1)
+    api.intercept = lambda _, __, respond: respond()
+
+    cluster.restore(*SHOP, "--yes", *printed.error.split()[-2:])
+    assert (api.find(NEW)["data"], api.find(CART)) == (NEW["data"], None)
+    cluster.restore(*SHOP, "--yes", "--at", re.search(r"add --at (\S+): carts/one", printed.err)[1])
+    assert api.find(CART)
+
+
+@slow
 def test_a_snapshot_after_a_gap_is_preferred_to_an_earlier_deletion(cluster, api, etcd):
     etcd.put(NAMESPACE, OLD)
     etcd.delete(OLD)

@@ -75,7 +75,7 @@ class RestoreObjects:
         """
         with self._run.start(request, "restore"):
             await run_check(ObjectSearches.check_restore, request, f"Check {request.cluster}", CHECK_DEADLINE)
-            backup = await self._run.find_backup(FindRequest.of(request), undo=request.may_undo_deletion)
+            backup = await self._run.find_backup(FindRequest.of(request), restore=request)
             try:
                 result = await self._restore(await self._plan(PlanTask(request=request, found=backup)))
             except (FailureError, asyncio.CancelledError):

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from temporalio import workflow
 from temporalio.common import SearchAttributeKey
-from temporalio.exceptions import ActivityError, ApplicationError, FailureError
+from temporalio.exceptions import ActivityError, ApplicationError, FailureError, is_cancelled_exception
 
 with workflow.unsafe.imports_passed_through():
     from activities.objects.points import ObjectPoints
@@ -16,8 +16,8 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.errors import InvalidInput
     from wdrip.failures import INVALID_INPUT
     from wdrip.models.cluster.reference import find_missing_field
-    from wdrip.models.objects.reports import FoundBackup, ObjectsState, describe_origin
-    from wdrip.models.objects.requests import DiffRequest, FindRequest
+    from wdrip.models.objects.reports import UNKNOWN_CASCADE, FoundBackup, ObjectsState, describe_origin
+    from wdrip.models.objects.requests import DiffRequest, FindRequest, RestoreRequest
     from wdrip.models.objects.tasks import BackupSearch, Inspection, InspectTask, PointTask, blame_field
     from wdrip.models.sandbox.dump import DumpRequest, ObjectDump
     from wdrip.models.sandbox.machine import MACHINE_LIFETIME
@@ -63,20 +63,29 @@ class ObjectsRun:
             raise unwrap(error) from error
 
     async def find_backup(
-        self, request: FindRequest, *, namespace_only: bool = False, undo: bool = False
+        self,
+        request: FindRequest,
+        *,
+        namespace_only: bool = False,
+        restore: RestoreRequest | None = None,
+        reads_all: bool = False,
     ) -> FoundBackup:
         """Return the newest backup that has the selected objects. If none has, close the sandbox.
 
         The candidates are snapshots and at most one point in time of continuous backup. That is the time
-        `request.at` or, with `undo`, the moment just before the objects were deleted.
+        `request.at` or, for a `restore`, the moment just before the objects were deleted.
         """
-        search = await self._plan_search(request, undo)
+        search = await self._plan_search(request, restore, reads_all=reads_all)
         problems: dict[str, str] = {}
+        # With --cascade, a backup whose named objects still exist is used only if no older one has them.
+        fallback: FoundBackup | None = None
         for candidate in search.list_dumps():
+            if candidate.point is None and candidate.date in problems:
+                continue
             origin = describe_origin(candidate.date, candidate.point)
             self.show(waiting_for=f"{origin} of {request.source_name} to be opened in a sandbox")
             try:
-                dump, inspection = await _inspect(request, candidate, namespace_only)
+                dump, inspection = await _inspect(request, candidate, namespace_only, restore)
                 why_unusable = inspection.lack
             except ActivityError as error:
                 # Continue only if this backup is to blame, and the search has others.
@@ -86,8 +95,14 @@ class ObjectsRun:
                 why_unusable = "the snapshot is bad"
             if not why_unusable:
                 notes = _explain_choice(search, candidate, problems)
-                return FoundBackup(dump=dump, notes=(*notes, *inspection.notes))
-            if candidate.point is None:
+                found = FoundBackup(dump=dump, notes=(*notes, *inspection.notes))
+                if not inspection.after_deletion:
+                    return await _add_whole_dump(found, candidate, restore, inspection)
+                fallback = fallback or found
+                problems |= dict.fromkeys(
+                    inspection.after_deletion, "the named objects were not deleted since"
+                )
+            elif candidate.point is None:
                 problems[candidate.date] = why_unusable
             elif request.at:
                 # The user asked for this exact time, so do not fall back to a snapshot.
@@ -95,22 +110,31 @@ class ObjectsRun:
                 problem = f"{why_unusable} in {origin} of {request.source_name}"
                 field = blame_field(request, [why_unusable])
                 raise await self._give_up(request, InvalidInput(field, problem, remedy))
+            elif search.is_partial and not reads_all:
+                # The objects may have been terminating for a long time, waiting for a finalizer.
+                return await self.find_backup(request, restore=restore, reads_all=True)
             else:
                 note = f"the state just before the deletion is not used: {why_unusable}"
                 search = search.model_copy(update={"point": None}).with_notes(note)
+        if fallback:
+            return fallback
         raise await self._give_up(request, search.not_found_error(request, problems))
 
-    async def _plan_search(self, request: FindRequest, undo: bool) -> BackupSearch:
+    async def _plan_search(
+        self, request: FindRequest, restore: RestoreRequest | None, *, reads_all: bool
+    ) -> BackupSearch:
         """List the backups to search. For --at, or to undo a deletion, also choose the point in time."""
         search = await run_check(
             ObjectSearches.list_backups_to_search, request, "List the backups", CHECK_DEADLINE
         )
-        if not (request.at or (undo and search.is_continuous)):
+        if not (request.at or (restore and restore.may_undo_deletion and search.is_continuous)):
             return search
         self.show(waiting_for="the recorded changes to be read")
-        task, summary = PointTask(request=request, search=search), "Choose the point in time"
+        task = PointTask(
+            request=request, search=search, finds_restored=_finds_restored(restore), reads_all=reads_all
+        )
         return await run_activity(
-            ObjectPoints.choose_point_in_time, task, summary, READ_DEADLINE, Queue.BACKUPS
+            ObjectPoints.choose_point_in_time, task, "Choose the point in time", READ_DEADLINE, Queue.BACKUPS
         )
 
     async def _give_up(self, request: FindRequest, error: InvalidInput) -> ApplicationError:
@@ -135,8 +159,29 @@ def _explain_choice(search: BackupSearch, chosen: DumpRequest, problems: dict[st
     return (*unused, *notes)
 
 
+def _finds_restored(restore: RestoreRequest | None) -> bool:
+    """True if the search is for the state before a deletion even if the objects exist again."""
+    return restore is not None and restore.cascade and restore.identifies_deletion
+
+
+async def _add_whole_dump(
+    found: FoundBackup, candidate: DumpRequest, restore: RestoreRequest | None, inspection: Inspection
+) -> FoundBackup:
+    """Add a dump of all namespaces if the plan needs one. Without --cascade, a failure is only a note."""
+    if restore is None or not inspection.needs_whole_dump:
+        return found
+    try:
+        whole = await _request_dump(candidate.model_copy(update={"namespace": "", "cluster_resources": ()}))
+    except ActivityError as error:
+        if restore.cascade or is_cancelled_exception(error):
+            raise
+        note = f"{UNKNOWN_CASCADE} outside of {restore.namespace}: {describe_failure(error)}"
+        return FoundBackup(dump=found.dump, notes=(*found.notes, note))
+    return found.model_copy(update={"whole_dump": whole})
+
+
 async def _inspect(
-    request: FindRequest, candidate: DumpRequest, namespace_only: bool
+    request: FindRequest, candidate: DumpRequest, namespace_only: bool, restore: RestoreRequest | None
 ) -> tuple[ObjectDump, Inspection]:
     """Dump a backup in the sandbox, and check whether it has the selected objects."""
     dump = await _request_dump(candidate)
@@ -145,6 +190,8 @@ async def _inspect(
         dump=dump,
         cluster_resources=candidate.cluster_resources,
         namespace_only=namespace_only,
+        finds_cascade=restore is not None and restore.may_cascade,
+        finds_restored=_finds_restored(restore),
     )
     summary = f"Look for the objects in {describe_origin(dump.date, dump.point)}"
     inspection = await run_activity(
@@ -154,7 +201,8 @@ async def _inspect(
         return dump, inspection
     # Dump again with the selected cluster-scoped kinds, which only the first dump could identify.
     more = (*candidate.cluster_resources, *inspection.missing_resources)
-    return await _inspect(request, candidate.model_copy(update={"cluster_resources": more}), namespace_only)
+    candidate = candidate.model_copy(update={"cluster_resources": more})
+    return await _inspect(request, candidate, namespace_only, restore)
 
 
 async def _is_backup_bad(candidate: DumpRequest, error: ActivityError) -> bool:

@@ -16,6 +16,8 @@ from wdrip.models.sandbox.dump import ObjectDump
 MAX_SAMPLES = 20
 """How many objects a plan or a result names inline, for clients that cannot read the bucket."""
 
+UNKNOWN_CASCADE = "it is not known what the deletion took with it"
+
 
 class _Model(BaseModel):
     model_config = ConfigDict(frozen=True)
@@ -97,6 +99,8 @@ class FoundBackup(_Model):
     dump: ObjectDump
     notes: tuple[Text, ...] = ()
     """Why newer backups are not used, and which kinds could not be read."""
+    whole_dump: ObjectDump | None = Field(None, exclude_if=lambda dump: dump is None)
+    """The same backup with all namespaces, if a restore must look for dependents outside of `dump`."""
 
     @property
     def origin(self) -> str:
@@ -132,6 +136,24 @@ class BackupDiff(_Report):
     """How many kinds could not be listed, in the backup or in the cluster."""
 
 
+class PlannedCascade(_Model):
+    """What the deletion of the selected objects took with it. `objects` lists `PlannedObject`s."""
+
+    included: bool
+    """True if the plan includes these objects. If not, the actions are those that `cascade` would take."""
+    recorded: bool
+    """False if no delta has the deletion, so that dependents deleted separately may be among the objects."""
+    counts: dict[Action, int]
+    samples: tuple[Text, ...] = ()
+    """The first objects, except those that exist or are left to their controllers."""
+    objects: StoredList
+
+    @property
+    def left_out(self) -> int:
+        """The number of objects that only a request with `cascade` tries to restore."""
+        return 0 if self.included else sum(self.counts.values()) - self.counts[Action.SKIP]
+
+
 class RestorePlan(_Report):
     """What a restore will do. `objects` lists `PlannedObject`s, in the order of the restore."""
 
@@ -145,6 +167,8 @@ class RestorePlan(_Report):
     """For another cluster's backup: the planned objects that both clusters would act on."""
     warnings: tuple[Text, ...] = ()
     """The first warnings, each with the objects to which it applies."""
+    cascade: PlannedCascade | None = Field(None, exclude_if=lambda cascade: cascade is None)
+    """None if the deletion of the selected objects took no other objects with it."""
 
     @property
     def changes(self) -> int:

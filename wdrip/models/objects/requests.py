@@ -67,6 +67,11 @@ class FindRequest(DiffRequest):
     def source_name(self) -> str:
         return self.source or self.cluster
 
+    @property
+    def named_objects(self) -> list[str]:
+        """The arguments of the form `KIND/NAME`."""
+        return [argument for argument in self.resources if "/" in argument]
+
 
 class RestoreRequest(FindRequest):
     """Input of the `RestoreObjects` workflow."""
@@ -87,12 +92,35 @@ class RestoreRequest(FindRequest):
     # Omitted when unset, because an older worker rejects unknown fields.
     wait_seconds: float = Field(0, exclude_if=lambda seconds: not seconds)
     """How long to wait for the selected workloads to become Ready. With 0, they are only checked."""
+    cascade: bool = Field(default=False, exclude_if=lambda cascade: not cascade)
+    """Also restore what the deletion of the selected objects took with it: `cascade` of the plan."""
 
     @property
     def may_undo_deletion(self) -> bool:
         """True if the restore may use the point in time just before a namespace or object was deleted."""
-        is_named = self.namespace or any("/" in argument for argument in self.resources)
-        return bool(is_named) and not (self.date or self.at or self.overwrite or self.source)
+        is_named = self.namespace or self.named_objects
+        undoes_changes = self.overwrite and not self.cascade
+        return bool(is_named) and not (self.date or self.at or undoes_changes or self.source)
+
+    @property
+    def identifies_deletion(self) -> bool:
+        """True if `cascade` looks for the last deletion even if the selected objects exist again.
+
+        That needs a selection by name alone: a whole namespace, or only `KIND/NAME` arguments.
+        """
+        is_whole_namespace = self.namespace and not (self.resources or self.selector.strip())
+        is_named = self.resources and len(self.named_objects) == len(self.resources)
+        return bool(is_whole_namespace or is_named) and not (self.date or self.at or self.is_copy)
+
+    @property
+    def may_cascade(self) -> bool:
+        """True if the deletion of the selected objects may have taken others with it."""
+        return bool(self.namespace or self.resources or self.selector.strip()) and not self.is_copy
+
+    @property
+    def is_copy(self) -> bool:
+        """True if the objects are restored into another cluster or namespace than their own."""
+        return bool(self.source) or self.target_namespace != self.namespace
 
     @property
     def target_namespace(self) -> str:

@@ -65,5 +65,7 @@ class RestoreStep(_Model):
     """What to write to the status subresource as soon as the object exists."""
     is_autoscaled: bool = False
     """True if an autoscaler manages the workload, so that overwriting keeps its current replica count."""
+    is_stranded: bool = False
+    """True if the object existed at planning time, with references to owners that were deleted."""
     expected: Expectation | None = None
     """Set for a workload whose readiness is checked."""

@@ -36,6 +36,8 @@ class BackupSearch(_Model):
     """How many of `dates` are opened before `point`."""
     notes: tuple[Text, ...] = Field((), exclude_if=lambda notes: not notes)
     """What the user should know if `point` is used; without a point, why there is none."""
+    is_partial: bool = Field(default=False, exclude_if=lambda is_partial: not is_partial)
+    """True if `point` precedes a deletion that was found without reading the older deltas."""
 
     def with_notes(self, *notes: str) -> "BackupSearch":
         """Return a copy with these notes. Unlike `model_copy`, validation truncates them."""
@@ -82,6 +84,10 @@ def blame_field(request: FindRequest, problems: Iterable[str]) -> str:
 class PointTask(_Model):
     request: FindRequest
     search: BackupSearch
+    finds_restored: bool = False
+    """True to look for the deletion of named objects even if they exist again."""
+    reads_all: bool = False
+    """True to read all deltas, because the deletion began before the recent ones."""
 
 
 class InspectTask(_Model):
@@ -91,6 +97,10 @@ class InspectTask(_Model):
     """The cluster-scoped resources that the dump includes."""
     namespace_only: bool = False
     """True to check only that the backup has the request's namespace."""
+    finds_cascade: bool = False
+    """True to set `Inspection.needs_whole_dump`."""
+    finds_restored: bool = False
+    """True to set `Inspection.after_deletion`."""
 
 
 class Inspection(_Model):
@@ -99,6 +109,10 @@ class Inspection(_Model):
     missing_resources: tuple[str, ...] = ()
     """Selected cluster-scoped resources that the dump lacks. It must be requested again with them."""
     notes: tuple[Text, ...] = ()
+    needs_whole_dump: bool = False
+    """True if a selected cluster-scoped object was deleted, so that dependents may be in any namespace."""
+    after_deletion: tuple[str, ...] = ()
+    """If no named object was deleted since this backup: its date, and those of older ones like it."""
 
 
 class CompareTask(_Model):

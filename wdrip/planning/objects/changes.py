@@ -1,18 +1,21 @@
 """Turns the events of deltas into changes of objects, and finds the moment at which a deletion began."""
 
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
+from itertools import takewhile
 from typing import NamedTuple
 
 from wdrip.models.backup.deltas import DeltaEvent
 from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.base.text import abbreviate_list
+from wdrip.models.objects.reports import format_exact_time
+from wdrip.models.objects.requests import FindRequest
 from wdrip.models.objects.tasks import BackupSearch
 from wdrip.models.sandbox.dump import ApiResource
-from wdrip.planning.backup.timeline import Chain, format_time
+from wdrip.planning.backup.timeline import Chain
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.kinds import Ref
 from wdrip.planning.objects.selection import ALL
@@ -21,7 +24,12 @@ from wdrip.planning.objects.storage import is_stored_as, names_resource, parse_k
 LOOKBACK = timedelta(minutes=10)
 """How much of the time before a deletion is read: for an earlier beginning, and for related deletions."""
 
+BEFORE_DELETION, BEFORE_RELATED = timedelta(milliseconds=1), timedelta(milliseconds=2)
+"""How long before a deletion the times are that an undo prints: for its own state, and for the state before
+the related deletions. They differ so that `find_deletion_after` can tell them apart."""
+
 _MAX_RELATED = 10_000
+_MAX_ABSENCES = 100
 
 _ROUTINE = frozenset(
     {"pods", "replicasets", "controllerrevisions", "jobs", "endpoints", "endpointslices", "resourceclaims"}
@@ -80,14 +88,26 @@ class Deletion:
     first: ObjectChange
     related: tuple[ObjectChange, ...] = ()
     """The deletions of other objects in the namespace within `LOOKBACK` before it, oldest first."""
+    has_all_targets: bool = True
+    """False if a target was created later, and its earlier deletion is not among the changes."""
 
     def is_certain(self, read_since: datetime) -> bool:
         """True if the changes since `read_since` reach back far enough to show when the deletion began."""
         first = self.first
-        if first.ref.resource == kinds.NAMESPACES and first.verb is Verb.DELETED:
-            # A namespace is always terminating first, and may stay so for hours without a change.
+        if first.ref.resource in (kinds.NAMESPACES, kinds.CRDS) and first.verb is Verb.DELETED:
+            # These are always terminating first, and may stay so for hours without a change.
             return False
-        return min(first.time, first.deletion_timestamp or first.time) - read_since >= LOOKBACK
+        began = min(first.time, first.deletion_timestamp or first.time)
+        return self.has_all_targets and began - read_since >= LOOKBACK
+
+
+class _Absence(NamedTuple):
+    """A period in which a target did not exist."""
+
+    deletion: Deletion | None
+    """None if the period began before the changes that were read."""
+    created: int
+    """The revision that ended it."""
 
 
 def parse_patterns(namespace: str, arguments: Sequence[str]) -> list[Pattern]:
@@ -120,19 +140,26 @@ def list_changes(events: Iterable[DeltaEvent]) -> Iterator[ObjectChange]:
         yield ObjectChange(event.revision, event.received_at, verb, ref, timestamp)
 
 
-def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -> Deletion | None:
-    """Find the last deletion of each target, and return the one that began first.
+def find_deletion(
+    changes: Iterable[ObjectChange], missing: Sequence[Pattern], existing: Sequence[Pattern] = ()
+) -> Deletion | None:
+    """Find the last deletion of each missing target, and return the one that began first.
 
-    Returns None unless every target is deleted or terminating at the end of the changes.
+    Returns None unless each of them is deleted or terminating at the end of the changes.
+
+    existing: targets that may have been deleted and created again. If none is missing, the last of their
+    deletions counts. If one of them was absent at that moment, its own deletion counts instead.
     """
+    targets = [*missing, *existing]
     deletions: dict[Pattern, Deletion] = {}
+    absences = defaultdict[Pattern, deque[_Absence]](lambda: deque(maxlen=_MAX_ABSENCES))
     recently_deleted = deque[ObjectChange](maxlen=_MAX_RELATED)
     namespaces = {target.namespace for target in targets} - {""}
     for ref, change in _list_creations_and_deletions(changes):
         matching = [target for target in targets if target.matches(ref)]
         if change.verb is Verb.CREATED:
             for target in matching:
-                deletions.pop(target, None)
+                absences[target].append(_Absence(deletions.pop(target, None), change.revision))
             continue
         for target in matching:
             # For a Namespace, also report the objects that were deleted shortly before it.
@@ -141,9 +168,57 @@ def find_deletion(changes: Iterable[ObjectChange], targets: Sequence[Pattern]) -
             deletions[target] = Deletion(change, related)
         if ref.namespace in namespaces and ref.resource not in _ROUTINE:
             recently_deleted.append(change._replace(ref=ref))
-    if not deletions or deletions.keys() != set(targets):
+    if not deletions.keys() >= set(missing):
         return None
-    return min(deletions.values(), key=lambda deletion: deletion.first.revision)
+    ended = [absence for target in existing for absence in absences[target]]
+    if missing:
+        found = min((deletions[target] for target in missing), key=_first_revision, default=None)
+    else:
+        undone = (absence.deletion for absence in ended if absence.deletion)
+        found = max((*deletions.values(), *undone), key=_first_revision, default=None)
+    return found and _precede_absences(found, ended)
+
+
+def _first_revision(deletion: Deletion) -> int:
+    return deletion.first.revision
+
+
+def _precede_absences(found: Deletion, absences: Sequence[_Absence]) -> Deletion:
+    """Return the deletion, or the latest earlier one just before which no target was absent."""
+    # Latest first, so that one pass also follows absences that overlap.
+    for deletion, created in sorted(absences, key=lambda absence: absence.created, reverse=True):
+        if created < found.first.revision:
+            break
+        if deletion is None:
+            return replace(found, has_all_targets=False)
+        found = min(found, deletion, key=_first_revision)
+    return found
+
+
+def find_deletion_after(at: datetime, changes: Iterable[ObjectChange], request: FindRequest) -> int:
+    """Return the revision of the deletion for which an undo prints the time `at`; 0 if there is none.
+
+    Changes that the recorder received together share a time, so no time separates a deletion from the changes
+    just before it. changes: those that follow the state at `at`.
+    """
+    following = takewhile(lambda change: at < change.time <= at + BEFORE_RELATED, changes)
+    deleted = [pair for pair in _list_creations_and_deletions(following) if pair[1].verb is not Verb.CREATED]
+    namespace = request.namespace
+    named = parse_patterns(namespace, request.named_objects) if request.named_objects else []
+    parent = [Pattern("namespaces", namespace, namespace)] if namespace else []
+    # The short name of a custom kind matches no etcd key, and a CRD's objects may be deleted later than it.
+    for patterns in (named + parent, [Pattern("", namespace, one.name) for one in named], [Pattern("crd")]):
+        revisions = [
+            change.revision
+            for ref, change in deleted
+            if change.time <= at + BEFORE_DELETION and any(pattern.matches(ref) for pattern in patterns)
+        ]
+        if revisions:
+            return min(revisions)
+    related = (
+        change for ref, change in deleted if ref.namespace == namespace and ref.resource not in _ROUTINE
+    )
+    return min((change.revision for change in related), default=0) if namespace else 0
 
 
 def _list_creations_and_deletions(changes: Iterable[ObjectChange]) -> Iterator[tuple[Ref, ObjectChange]]:
@@ -188,7 +263,7 @@ def add_undo_point(
     notes.append(f"this is the state just before the deletion of {first.ref} began")
     if deletion.related:
         # `kubectl delete -f` and `helm uninstall` can delete a namespace's objects before the namespace.
-        before = format_time(min(deletion.related).time - timedelta(milliseconds=1))
+        before = format_exact_time(min(deletion.related).time - BEFORE_RELATED)
         listed = abbreviate_list(list(dict.fromkeys(str(change.ref) for change in deletion.related)), 3)
         notes.append(f"for what was deleted shortly before that, add --at {before}: {listed}")
     notes.append(point.warning)

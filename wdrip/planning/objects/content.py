@@ -137,6 +137,15 @@ def plan_owner_patch(
     return patch, notes
 
 
+def plan_detachment(step: RestoreStep, live: Json) -> Json | None:
+    """Return a merge patch that removes the references to the backup's owners; None if there are none."""
+    deleted = {owner.reference["uid"] for owner in step.owners}
+    references = [reference for reference in kinds.owners_of(live) if reference["uid"] not in deleted]
+    if references == kinds.owners_of(live):
+        return None
+    return {"metadata": {"ownerReferences": references} | pick(live["metadata"], "resourceVersion")}
+
+
 def _list_later_managers(step: RestoreStep, live: Json) -> list[Json]:
     """Return the live managedFields entries for status or scale, except wdrip's and those in the backup."""
     restored = (entry.get("manager") for entry in step.managed_fields if entry.get("subresource"))

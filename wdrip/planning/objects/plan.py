@@ -145,6 +145,8 @@ class Planner:
         # Add the state that `--wait` waits for. A workload that already exists gets it too, so that a
         # repeated restore does not succeed too early. So far, only a step that writes has a path.
         will_exist = bool(live or step.path)
+        if Ref(resource.name, *key) in self._cluster.stranded:
+            step = step.model_copy(update={"is_stranded": True})
         if will_exist and (expected := rule_for(resource.name).expect(item, self._scan.backup)):
             return step.model_copy(update={"expected": expected, "path": kinds.object_path(resource, key)})
         return step
@@ -175,8 +177,8 @@ class Planner:
         differs = digest(resource.name, draft.content) != live.digest
         if differs and self._request.overwrite:
             return self._plan_write(resource, draft, live)
-        if self._lacks_owners(item, live):
-            return self._plan_owner_repair(resource, draft)
+        if problem := self._describe_broken_owners(resource, item, live):
+            return self._plan_owner_repair(resource, draft, problem)
         if volume and volume != live.spec.get("volumeName"):
             return _omit(resource, key, Action.SKIP, f"it exists, but is not bound to its volume {volume}")
         if differs:
@@ -206,8 +208,7 @@ class Planner:
             draft.step["is_autoscaled"] = True
             draft.notes.append("its replica count is left to its HorizontalPodAutoscaler")
 
-    def _plan_owner_repair(self, resource: ApiResource, draft: Draft) -> RestoreStep:
-        message = "an earlier restore left it without its owners"
+    def _plan_owner_repair(self, resource: ApiResource, draft: Draft, message: str) -> RestoreStep:
         return RestoreStep(
             resource=resource.name,
             planned=describe_object(resource, draft.key, Action.CREATE, message),
@@ -258,6 +259,8 @@ class Planner:
     def _describe_exclusion(self, resource: ApiResource, item: Json, live: LiveObject | None) -> str:
         if self._scan.was_namespace_terminating(kinds.key_of(item)[0]):
             return "its namespace was being deleted at the backup"
+        if reason := self._selection.describe_unnamed(resource.name, item):
+            return reason
         if resource.name == kinds.VOLUMES and live is None:
             volumes = self._cluster.volumes
             return describe_lost_storage(Volume.of(item), volumes, other_cluster=self._other_cluster)
@@ -286,13 +289,16 @@ class Planner:
         specs = rule_for(draft.resource).list_unfinished_specs(draft, self._context)
         return any(digest(draft.resource, draft.content | {"spec": spec}) == live.digest for spec in specs)
 
-    def _lacks_owners(self, item: Json, live: LiveObject) -> bool:
-        """True if an earlier restore created the object, but did not set all of its owner references."""
-        return live.restored_owners is not None and any(
+    def _describe_broken_owners(self, resource: ApiResource, item: Json, live: LiveObject) -> str:
+        """Return why an existing object's owner references must be set again; empty if they need not."""
+        if Ref(resource.name, *kinds.key_of(item)) in self._cluster.stranded:
+            return "it still refers to its deleted owner, so the garbage collector would delete it"
+        lacks_owners = live.restored_owners is not None and any(
             owner["uid"] in self._scan.restorable
             and (owner["kind"], owner["name"]) not in live.restored_owners
             for owner in kinds.owners_of(item)
         )
+        return "an earlier restore left it without its owners" if lacks_owners else ""
 
     def _list_owners(self, item: Json, key: Key) -> tuple[Owner, ...]:
         """Return the object's owners with their API paths. The path is empty if the backup lacks the kind."""

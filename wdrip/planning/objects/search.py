@@ -30,6 +30,8 @@ class BackupScan:
     """The resources of the selected objects."""
     present: set[tuple[str, str]] = field(default_factory=set)
     """The objects given as `KIND/NAME` that exist and are not terminating."""
+    named: dict[Ref, Json] = field(default_factory=dict)
+    """The uid and resourceVersion of those objects, or else of the selected Namespace."""
     restorable: set[str] = field(default_factory=set)
     """The uids of the selected objects that can be restored."""
     has_content: bool = False
@@ -58,7 +60,8 @@ class BackupScan:
 def scan_objects(selection: Selection, served: Sequence[ApiResource], read: ReadObjects) -> BackupScan:
     """Read the backup, and summarize the selected objects and their dependencies."""
     scan = BackupScan(_gather_facts(served, read))
-    others = {resource.name for resource in served if selection.covers(resource)} - {kinds.NAMESPACES}
+    others = {resource.name for resource in served if selection.covers(resource)}
+    others = (others | {ref.resource for ref in selection.taken}) - {kinds.NAMESPACES}
     # Read the namespaces first, to know which of the other objects are in a terminating one.
     for resource, item in chain(read([kinds.NAMESPACES]), read(others)):
         namespace, name = kinds.key_of(item)
@@ -74,6 +77,9 @@ def scan_objects(selection: Selection, served: Sequence[ApiResource], read: Read
             continue
         if (resource.name, name) in selection.named and not kinds.is_terminating(item):
             scan.present.add((resource.name, name))
+        if (resource.name, name) in (selection.named or {(kinds.NAMESPACES, selection.namespace)}):
+            identity = kinds.pick(item["metadata"], "uid", "resourceVersion")
+            scan.named[Ref(resource.name, namespace, name)] = identity
         if reason := describe_omission(selection, scan.backup, resource.name, item):
             scan.excluded = scan.excluded or f"{resource.kind} {name}: {reason}"
             continue
@@ -102,6 +108,7 @@ def describe_omission(selection: Selection, backup: BackupFacts, resource: str, 
     """Return why a selected object is skipped regardless of the cluster's state; empty if it is not."""
     return (
         describe_controller(resource, item)
+        or selection.describe_unnamed(resource, item)
         or describe_exclusion(resource, item, is_named=selection.is_named(resource, item))
         # An object that would run again when created is restored only if the user named its kind.
         or ("" if resource in selection.resources else rule_for(resource).describe_rerun_risk(item, backup))
@@ -150,6 +157,18 @@ def list_missing_resources(
         return ()
     wanted = {resource.name for resource in served if not resource.namespaced} & selection.resources
     return tuple(sorted(wanted - set(dumped)))
+
+
+def list_dates_with_same_objects(
+    scan: BackupScan, opened: BackupEntry, entries: Sequence[BackupEntry]
+) -> tuple[str, ...]:
+    """Return the dates of the older backups that have the same named objects as the opened one.
+
+    An object's resourceVersion is the etcd revision of its last write, so each snapshot since then has it.
+    """
+    written = max(int(identity["resourceVersion"]) for identity in scan.named.values())
+    older = (entry for entry in entries if entry.date < opened.date and entry.history == opened.history)
+    return tuple(entry.date for entry in older if written <= entry.revision < opened.revision)
 
 
 def choose_dates(

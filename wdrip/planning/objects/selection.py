@@ -13,7 +13,7 @@ from wdrip.models.objects.requests import KIND_FIELD, MAX_WAIT_SECONDS, FindRequ
 from wdrip.models.observation.workload import Requirement, Selector
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
-from wdrip.planning.objects.kinds import Json, key_of, owners_of
+from wdrip.planning.objects.kinds import Json, Ref, key_of, owners_of
 from wdrip.planning.objects.rules.table import rule_for
 from wdrip.planning.workloads.scheduling import selects
 
@@ -116,6 +116,8 @@ class Selection:
     """The resources that were given without a name."""
     named: frozenset[tuple[str, str]]
     """Resource and name of each `KIND/NAME`."""
+    taken: frozenset[Ref] = frozenset()
+    """The objects that are selected because the deletion of the others took them with it."""
 
     @property
     def resources(self) -> frozenset[str]:
@@ -132,6 +134,8 @@ class Selection:
     def matches(self, resource: ApiResource, item: Json) -> bool:
         """True if the object fits the namespace, kinds, names and labels. It may still be withheld."""
         namespace, name = kinds.key_of(item)
+        if self.is_taken(resource.name, item):
+            return True
         if resource.name == kinds.NAMESPACES:
             namespace = name
         if self.namespace and namespace not in ("", self.namespace):
@@ -147,10 +151,25 @@ class Selection:
     def is_named(self, resource: str, item: Json) -> bool:
         return (resource, item["metadata"]["name"]) in self.named
 
+    def is_settled(self, resource: ApiResource, item: Json) -> bool:
+        """True if a cascade cannot add the object: it is included, or it matches and must be named."""
+        return self.matches(resource, item) and (
+            not self.withholds(resource, item) or _must_be_named(resource.name, item["metadata"]["name"])
+        )
+
+    def is_taken(self, resource: str, item: Json) -> bool:
+        return Ref(resource, *key_of(item)) in self.taken
+
+    def describe_unnamed(self, resource: str, item: Json) -> str:
+        """Return why an object of the cascade is restored only if the user names it; empty if it is not."""
+        if self.is_taken(resource, item) and _must_be_named(resource, item["metadata"]["name"]):
+            return "it can affect the whole cluster; to restore it, name it as KIND/NAME"
+        return ""
+
     def withholds(self, resource: ApiResource, item: Json) -> bool:
         """True if a matching object is left out because the user did not name it."""
         namespace, name = kinds.key_of(item)
-        if (resource.name, name) in self.named:
+        if (resource.name, name) in self.named or self.is_taken(resource.name, item):
             return False
         home_namespace = name if resource.name == kinds.NAMESPACES else namespace
         if home_namespace in _SYSTEM_NAMESPACES:
@@ -196,6 +215,10 @@ def _check_restore(request: RestoreRequest) -> None:
         )
     if not 0 <= request.wait_seconds <= MAX_WAIT_SECONDS:
         raise InvalidInput("--timeout", "is out of range", f"write at most {MAX_WAIT_SECONDS} seconds")
+    if request.cascade and request.is_copy:
+        option = "--from" if request.source else "--to-namespace"
+        problem = f"conflicts with {option}: it undoes a deletion where that happened"
+        raise InvalidInput("--cascade", problem, "leave it out, and name the dependents or their kinds")
     if request.allow_shared_resources and not request.source:
         raise InvalidInput("--allow-shared-resources", "applies only with --from", "leave it out")
 

@@ -2,9 +2,11 @@
 
 import json
 import re
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import lru_cache
+from typing import NamedTuple
 
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
@@ -59,8 +61,21 @@ _SHORT_NAMES = {
 
 _PROTOBUF = b"k8s\0"
 _LENGTH_DELIMITED = 2
-_DELETION_SECONDS = (2, 1, 9, 1)
-"""The field numbers of `Unknown.raw`, `metadata`, `deletionTimestamp` and `seconds`."""
+_METADATA = (2, 1)
+"""The field numbers of `Unknown.raw` and `metadata`."""
+_DELETION_SECONDS = (*_METADATA, 9, 1)
+"""The field numbers that lead to `deletionTimestamp.seconds`."""
+_OWNER_REFERENCES, _OWNER_UID, _FINALIZERS = 13, 4, 14
+
+_UNDECODABLE = (ValueError, LookupError, TypeError, AttributeError, OverflowError, OSError, RecursionError)
+
+
+class Ownership(NamedTuple):
+    """The metadata that the garbage collector acts on."""
+
+    owners: tuple[str, ...]
+    """The uids in the owner references."""
+    finalizers: tuple[str, ...]
 
 
 def parse_key(key: bytes) -> Ref | None:
@@ -96,21 +111,45 @@ def names_resource(written: str, stored: str) -> bool:
 def read_deletion_timestamp(value: bytes) -> datetime | None:
     """Return a stored object's `deletionTimestamp`; None if it has none, or is encrypted at rest."""
     # The value can be any bytes. One that cannot be decoded counts as having no timestamp.
-    with suppress(ValueError, LookupError, TypeError, OverflowError, OSError, RecursionError):
+    with suppress(*_UNDECODABLE):
         if value.startswith(_PROTOBUF):
-            field = memoryview(value)[len(_PROTOBUF) :]
-            for number in _DELETION_SECONDS:
-                field = _find_field(field, number)
+            field = _find_field(memoryview(value)[len(_PROTOBUF) :], *_DELETION_SECONDS)
             return datetime.fromtimestamp(_read_varint(field)[0], UTC)
         if b'"deletionTimestamp"' in value:
             return datetime.fromisoformat(json.loads(value)["metadata"]["deletionTimestamp"]).astimezone(UTC)
     return None
 
 
-def _find_field(message: memoryview, number: int) -> memoryview:
-    """Return the content of a protobuf field, or for a varint the bytes that start with it.
+def read_ownership(value: bytes) -> Ownership | None:
+    """Return a stored object's owners and finalizers; None if it is encrypted at rest, or malformed."""
+    with suppress(*_UNDECODABLE):
+        if value.startswith(_PROTOBUF):
+            message = _find_field(memoryview(value)[len(_PROTOBUF) :], *_METADATA)
+            uids = (_find_field(owner, _OWNER_UID) for owner in _list_fields(message, _OWNER_REFERENCES))
+            finalizers = _list_fields(message, _FINALIZERS)
+            return Ownership(
+                tuple(str(uid, "utf-8") for uid in uids), tuple(str(name, "utf-8") for name in finalizers)
+            )
+        item = json.loads(value)
+        owners = tuple(owner["uid"] for owner in kinds.owners_of(item))
+        return Ownership(owners, tuple(item["metadata"].get("finalizers") or ()))
+    return None
 
-    The message must have only varints and byte strings. Raises LookupError if it lacks the field.
+
+def _find_field(message: memoryview, *path: int) -> memoryview:
+    """Return the nested protobuf field with these numbers. Raises LookupError if it is missing."""
+    for number in path:
+        field = next(_list_fields(message, number), None)
+        if field is None:
+            raise LookupError(number)
+        message = field
+    return message
+
+
+def _list_fields(message: memoryview, number: int) -> Iterator[memoryview]:
+    """Yield each value of a protobuf field: its content, or for a varint the bytes that start with it.
+
+    The message must have only varints and byte strings.
     """
     rest = message
     while rest:
@@ -122,8 +161,7 @@ def _find_field(message: memoryview, number: int) -> memoryview:
         else:
             _, rest = _read_varint(value)
         if field_number == number:
-            return value
-    raise LookupError(number)
+            yield value
 
 
 def _read_varint(data: memoryview) -> tuple[int, memoryview]:

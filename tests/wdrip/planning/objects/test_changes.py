@@ -6,8 +6,8 @@ import pytest
 
 from tests.deltas import delete, put
 from tests.objects.items import RESOURCES
-from wdrip.planning.objects.changes import Pattern, find_deletion, list_changes, parse_patterns
-from wdrip.planning.objects.storage import parse_key, read_deletion_timestamp
+from wdrip.planning.objects.changes import LOOKBACK, Pattern, find_deletion, list_changes, parse_patterns
+from wdrip.planning.objects.storage import parse_key, read_deletion_timestamp, read_ownership
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 MARKED = b'{"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}}'
@@ -72,6 +72,32 @@ def test_only_the_objects_own_deletion_timestamp_counts(value, expected):
 
 
 @pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        (
+            protobuf(b"\x38\x07\x6a\x06\x1a\x01a\x22\x01u\x6a\x03\x22\x01v\x72\x06orphan"),
+            (("u", "v"), ("orphan",)),
+        ),
+        (protobuf(b"\x0a\x04shop"), ((), ())),
+        (
+            b'{"metadata": {"ownerReferences": [{"uid": "u"}], "finalizers": ["orphan"]}}',
+            (("u",), ("orphan",)),
+        ),
+        (b'{"metadata": 1}', None),
+        (b"k8s:enc:secretbox:v1:key:\xff", None),
+    ],
+)
+def test_owners_and_finalizers_are_read_unless_they_are_encrypted(value, expected):
+    assert read_ownership(value) == expected
+
+
+def play(history):
+    """In a history, `+` creates an object, `~` writes it as terminating, and `-` deletes it."""
+    verbs = {"+": put, "-": delete, "~": lambda *where: put(*where, MARKED, created=1)}
+    return list_changes(verbs[step[0]](10 + n, NOW, KEYS[step[1:]]) for n, step in enumerate(history.split()))
+
+
+@pytest.mark.parametrize(
     ("history", "targets", "position"),
     [
         ("~ns -a ~ns -ns", "ns/shop", 0),
@@ -85,8 +111,33 @@ def test_only_the_objects_own_deletion_timestamp_counts(value, expected):
     ],
 )
 def test_the_beginning_of_the_last_deletion_is_found(history, targets, position):
-    """In a history, `+` creates an object, `~` writes it as terminating, and `-` deletes it."""
-    verbs = {"+": put, "-": delete, "~": lambda *where: put(*where, MARKED, created=1)}
-    events = [verbs[step[0]](10 + n, NOW, KEYS[step[1:]]) for n, step in enumerate(history.split())]
-    found = find_deletion(list_changes(events), parse_patterns("shop", targets.split()))
+    found = find_deletion(play(history), parse_patterns("shop", targets.split()))
     assert (found and found.first.revision - 10) == position
+
+
+@pytest.mark.parametrize(
+    ("history", "missing", "existing", "position"),
+    [
+        ("-a +a -a +a", "", "cart/a", 2),
+        ("~crd -a -crd +crd +a", "", "cart/a", 0),
+        ("-a -b +a +b", "", "cart/a cart/b", 0),
+        ("-a +a -b +b", "", "cart/a cart/b", 2),
+        ("-a +a", "", "cart/a cart/b", 0),
+        ("-a -b +a", "cart/b", "cart/a", 0),
+        ("-a +a -b", "cart/b", "cart/a", 2),
+        ("-b -a +a", "cart/b", "cart/a", 0),
+        ("+a", "", "cart/a", None),
+    ],
+)
+def test_the_deletion_of_restored_objects_is_found(history, missing, existing, position):
+    targets = [[Pattern("cart", "shop", one[-1]) for one in group.split()] for group in (missing, existing)]
+    found = find_deletion(play(history), *targets)
+    assert (found and found.first.revision - 10) == position
+
+
+@pytest.mark.parametrize(
+    ("history", "certain"), [("~crd -crd", True), ("-crd", False), ("~crd +a -crd", False)]
+)
+def test_older_deltas_are_needed_if_a_deletion_began_before_those_that_were_read(history, certain):
+    found = find_deletion(play(history), [Pattern("crd")], [Pattern("cart", "shop", "a")])
+    assert found.is_certain(NOW - LOOKBACK) is certain

@@ -49,6 +49,8 @@ class LiveCluster:
     """Kind and key of the targets of HorizontalPodAutoscalers."""
     releases: Mapping[Key, Collection[int]] = field(default_factory=dict)
     """The revisions of each Helm release."""
+    stranded: Collection[Ref] = ()
+    """The objects whose owners were deleted, but which the garbage collector has not deleted yet."""
 
     def lacks(self, ref: Ref) -> bool:
         """True if a related object is known not to exist."""

@@ -14,7 +14,7 @@ from pathlib import PurePosixPath
 
 from wdrip.models.base.log_reference import log_script
 from wdrip.models.config.node_setup import Setup, SetupFile
-from wdrip.nodes.launcher import NodeOperation, render
+from wdrip.nodes.launcher import NodeOperation, read_unit, render
 
 BEFORE_JOIN = "pre-kubeadm-commands"
 AFTER_JOIN = "post-kubeadm-commands"
@@ -101,6 +101,7 @@ def _render(name: str, phase: str, folder: str, seconds: int, phase_seconds: int
     parameters = {
         "ROOT": f"/{_FOLDER}",
         "UNIT": f"wdrip-{name}.service",
+        "DROP_IN": read_unit("setup-shutdown.conf"),
         "PHASE": phase,
         "FOLDER": folder,
         "SECONDS": str(seconds),  # The timeout of each command.

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from wdrip.nodes.node_setup import run_after_join
 from wdrip.nodes.operations import configure_pod_network, install_package, prepare_disks
 from wdrip.nodes.recorder_operations import install_recorder
 from wdrip.nodes.sandbox_operations import isolate_services
@@ -25,6 +26,7 @@ SINCE = {
         "ExecStart": 1,
         "ExecStartPost": 1,
         "ExecStartPre": 1,
+        "ExecStop": 1,
         "KillMode": 1,
         "LimitNOFILE": 1,
         "OOMScoreAdjust": 1,
@@ -118,6 +120,7 @@ def test_every_unit_file_is_checked_and_installed() -> None:
         + prepare_disks([]).script
         + configure_pod_network("node", "172.16.0.0/16").script
         + install_recorder().script
+        + run_after_join(1, 1).script
         + isolate_services("192.168.0.1").script
     )
     # As a quoted parameter, in which an apostrophe looks otherwise.

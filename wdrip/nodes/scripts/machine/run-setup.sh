@@ -7,8 +7,6 @@ phase=$current/$WDRIP_PHASE
 # In base64, this fits into what the launcher returns.
 output_bytes=10000
 has_run=no
-# How long a shutdown waits for the running command, which may be the one that asked for it.
-shutdown_seconds=30
 containerd_files=(etc/containerd etc/systemd/system/containerd.service etc/systemd/system/containerd.service.d)
 
 # finish RESULT
@@ -43,16 +41,14 @@ await_reboot() {
     # The launch after the reboot prints the output, even if it has nothing left to run.
     : >"$phase/reboot"
     # With logind's delay for inhibitors, a reboot can begin a little after its time.
-    sleep "$((WDRIP_SECONDS + shutdown_seconds))"
+    sleep "$((WDRIP_SECONDS + 30))"
     finish_failed "$1 asked for a reboot, which did not happen in time"
 }
 
 # Makes systemd wait for the lock of run_entry before it stops this unit. Otherwise it would be a matter of chance
 # whether `reboot` returns before it is killed.
 delay_shutdown() {
-    printf '[Service]\nExecStop=%s %s /bin/true\nTimeoutStopSec=%s\n' \
-        "$(command -v flock)" "$WDRIP_ROOT/lock" "$shutdown_seconds" |
-        write_file "/run/systemd/system/$WDRIP_UNIT.d/shutdown.conf" 644 >/dev/null
+    write_file "/run/systemd/system/$WDRIP_UNIT.d/shutdown.conf" 644 <<<"$WDRIP_DROP_IN" >/dev/null
     systemctl daemon-reload
 }
 

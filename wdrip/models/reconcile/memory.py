@@ -317,6 +317,9 @@ class Memory(WorkflowState):
     """The maintenance that the cloud plans; None: not read yet."""
     shortfalls: dict[str, Shortfall] = Field(default_factory=dict, exclude_if=lambda groups: not groups)
     """The masters and the pools that are short of their declared state, by `Attempt.group`."""
+    credentials: str = Field("", exclude_if=lambda digest: not digest)
+    """A digest of the access key's id and the source of credentials, to notice when they are replaced."""
+    credentials_changed: AwareDatetime | None = Field(None, exclude_if=lambda changed: changed is None)
 
     def not_before_resume(self, moment: datetime, instance_id: str = "") -> datetime:
         """Return `moment`, or the end of the cluster's or the machine's pause if that is later."""

@@ -1,7 +1,7 @@
 """Chooses the point in time of a recovery, and makes it fall back to the snapshot if the deltas fail."""
 
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from time import monotonic
 from typing import TypeVar
 
@@ -14,6 +14,7 @@ from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.failures import BACKUP_REFUSED
 from wdrip.models.backup.deltas import Delta, deltas_folder
 from wdrip.models.backup.index import BackupEntry, BackupIndex
+from wdrip.models.backup.last_recovery import RestoredState
 from wdrip.models.backup.timeline import PointInTime, Span
 from wdrip.models.base.text import truncate
 from wdrip.models.recovery.plan import RecoveryPlan
@@ -46,7 +47,13 @@ class _TimeLimitedStore(TimelineStore):
 
 
 def find_newest_point(
-    bucket: Bucket, base: BackupEntry, index: BackupIndex, *, split: bool = False, upgraded: bool = False
+    bucket: Bucket,
+    base: BackupEntry,
+    index: BackupIndex,
+    *,
+    split: bool = False,
+    upgraded: bool = False,
+    until: RestoredState | None = None,
 ) -> PointInTime | None:
     """Return the newest point in time that the deltas after snapshot `base` reach; None if it has none.
 
@@ -54,11 +61,12 @@ def find_newest_point(
 
     split: True if etcd is split now.
     upgraded: True if some deltas were written after an upgrade, so that the target cannot read them.
+    until: the state that the last recovery restored. The deltas after it are what that recovery undid.
     """
-    if not base.history:
+    if not base.history or (until and (until.history != base.history or until.revision <= base.revision)):
         return None
     doubted = find_doubt(index.of_cluster(base.cluster_uid).entries, base.history)
-    if doubted or split:
+    if (doubted or split) and until is None:
         doubt = doubted.delta_doubt if doubted else "etcd is split, so the deltas of both sides may be mixed"
         return _without_deltas(base, f"{doubt}; `--at TIME` replays them anyway")
     if upgraded:
@@ -66,22 +74,29 @@ def find_newest_point(
     try:
         if (earlier_replay_failure := bucket.get(_failure_key(base))) is not None:
             return _without_deltas(base, earlier_replay_failure.decode(errors="replace"))
-        return _read_newest_point(bucket, base, index)
+        store = _TimeLimitedStore(bucket, base, index)
+        return _read_restored_point(store, base, until) if until else _read_newest_point(store, base)
     except WdripError as error:
         if isinstance(error, TemporaryError) and activity.info().attempt < OFFER_ATTEMPTS:
             raise
         return _without_deltas(base, str(error))
 
 
-def _read_newest_point(bucket: Bucket, base: BackupEntry, index: BackupIndex) -> PointInTime | None:
+def _read_newest_point(store: TimelineStore, base: BackupEntry) -> PointInTime | None:
     """Return the newest point in time after `base`, and verify its deltas if that can be done quickly."""
-    store = _TimeLimitedStore(bucket, base, index)
     try:
         return store.resolve_newest(base)
     except TemporaryError:
         pass
     # The deltas could not be verified now. Use them unverified, because the replay verifies them anyway.
     return resolve_newest(store.load(), base)
+
+
+def _read_restored_point(store: TimelineStore, base: BackupEntry, restored: RestoredState) -> PointInTime:
+    """Return the state that the last recovery restored. Raises InvalidInput if its deltas are lost."""
+    with suppress(TemporaryError):
+        store.resolve_revision(restored.history, restored.revision)
+    return PointInTime(date=base.date, history=base.history, revision=restored.revision, time=restored.time)
 
 
 @contextmanager

@@ -2,6 +2,7 @@
 
 from activities.api.admission import fail_on_refusal
 from activities.api.session import cluster_api
+from activities.recovery.last_recovery import forget_recovery, remember_recovery
 from activities.recovery.offers import read_backup_record
 from activities.recovery.old_machines import list_previous_masters
 from activities.runtime.stage_activity import StageCall, stage_activity
@@ -37,6 +38,7 @@ class RecoveryEndpoint(ActivityGroup):
                 f"node {name} through the load balancer", check_served, "check the stack's load balancer"
             )
         ecs.tag_instances([machine.instance_id], {names.TAG_ROLE: names.ROLE_MASTER})
+        remember_recovery(self._clients.bucket(record.provider), task)
 
     @stage_activity("switch_back")
     def switch_back(self, task: StageCall) -> None:
@@ -46,6 +48,7 @@ class RecoveryEndpoint(ActivityGroup):
         previous = [master.instance_id for master in list_previous_masters(ecs, task)]
         ros = self._clients.ros(task.record.provider)
         update_backends(ros, task.record, previous, f"recovery/{task.attempt_id}/back")
+        forget_recovery(self._clients.bucket(task.record.provider), task)
 
     @stage_activity("bind_pools")
     def bind_pools(self, task: StageCall) -> tuple[str, ...]:

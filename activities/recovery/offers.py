@@ -8,7 +8,7 @@ from temporalio import activity
 from activities.api.session import cluster_api
 from activities.backup.shared_resources import sample_shared_resources
 from activities.backup.timeline import has_mixed_deltas
-from activities.machine.local_data import read_workload
+from activities.machine.local_data import read_workload, recall_mounts
 from activities.machine.lookup import list_by_tags, machines_in_service
 from activities.recovery.deltas import find_newest_point
 from activities.store.index import parse_uid, read_stored_objects
@@ -24,14 +24,16 @@ from wdrip.clients.kubernetes.api import REACH_SECONDS
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError, WdripError
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex
+from wdrip.models.backup.last_recovery import RestoredState
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.workload import LocalVolume
 from wdrip.models.reconcile.decision import Wait
-from wdrip.models.recovery.plan import RecoveryPlan
+from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan
 from wdrip.planning.facts.topology import instance_of
 from wdrip.planning.recovery.approval import decide_auto_approval
 from wdrip.planning.recovery.plan import (
+    as_repeated,
     has_unreadable_deltas,
     plan_recovery,
     require_transfer_target,
@@ -72,6 +74,11 @@ class RecoveryOffers(ActivityGroup):
         record = read_record(self._clients, task.cluster)
         store = BackupStore(self._clients.bucket(record.provider), task.request.source or record.name)
         plan = self._choose_state(task, record, store)
+        if task.request.date is None and task.request.at is None:
+            restored = store.last_recovery(plan.backup.cluster_uid).restored
+            if restored is not None and plan.backup.date <= restored.replaced_until:
+                store = BackupStore(store.bucket, restored.source)
+                plan = self._repeat_recovery(task, record, store, restored)
         if not plan.in_place:
             self._require_transfer_target(record, plan.backup)
         current = read_stored_objects(self._clients, record)
@@ -82,11 +89,33 @@ class RecoveryOffers(ActivityGroup):
         plan = self._add_local_volumes(plan, record)
         return self._add_source_details(plan, record).model_copy(update={"sizes": sizes})
 
-    def _choose_state(self, task: OfferTask, record: ClusterRecord, store: BackupStore) -> RecoveryPlan:
+    def _repeat_recovery(
+        self, task: OfferTask, record: ClusterRecord, store: BackupStore, restored: RestoredState
+    ) -> RecoveryPlan:
+        """Plan to restore what the last recovery restored, because every backup has what it replaced."""
+        backup = store.index().find_entry(restored.date)
+        is_own = restored.source == record.name and (backup is None or backup.cluster_uid == record.uid)
+        request = RecoverRequest(
+            source="" if is_own else restored.source, date=restored.date, sizes=task.request.sizes
+        )
+        try:
+            plan = self._choose_state(task.model_copy(update={"request": request}), record, store, restored)
+        except (InvalidInput, PermanentError) as error:
+            raise PermanentError(
+                f"no backup was taken since the last recovery, whose state cannot be restored again: "
+                f"{error}. `--backup DATE` restores a backup from before that recovery"
+            ) from error
+        return as_repeated(plan, is_backed_up=not task.request.source)
+
+    def _choose_state(
+        self, task: OfferTask, record: ClusterRecord, store: BackupStore, until: RestoredState | None = None
+    ) -> RecoveryPlan:
         """Plan the recovery of the requested snapshot or time, or else of the newest state.
 
         The source is the cluster that was backed up, and the target is the one to recover. A recovery to a
         point in time restores a snapshot, and then replays the deltas (recorded etcd changes) after it.
+
+        until: choose the newest state that is not after this one.
         """
         request, index, now = task.request, store.index(), clock.now()
         provider, bucket = self._clients.provider(record.provider), self._clients.bucket(record.provider)
@@ -96,6 +125,9 @@ class RecoveryOffers(ActivityGroup):
         target = describe_target(record, task.wanted_masters)
         sizes = self._list_object_sizes(record.provider, store, index)
         point = None
+        if until is not None:
+            index = index.without([entry.date for entry in index.entries if entry.date > until.date])
+            request = request.model_copy(update={"date": None})
         if request.at and index.entries:
             # Leave out the backups whose snapshot is missing or has the wrong size.
             lost = {entry.date for entry in index.entries if entry.describe_mismatch(sizes.get(entry.path))}
@@ -118,7 +150,9 @@ class RecoveryOffers(ActivityGroup):
         if point is None and request.date is None:
             etcd_is_split = plan.in_place and has_mixed_deltas(self._clients, record)
             too_new = has_unreadable_deltas(plan.backup, source, target, index)
-            point = find_newest_point(bucket, plan.backup, index, split=etcd_is_split, upgraded=too_new)
+            point = find_newest_point(
+                bucket, plan.backup, index, split=etcd_is_split, upgraded=too_new, until=until
+            )
         return with_deltas(plan.model_copy(update={"at": request.at}), point, now, task.last_revision)
 
     def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:
@@ -154,7 +188,10 @@ class RecoveryOffers(ActivityGroup):
             with cluster_api(self._clients, record) as api:
                 api.request_seconds = REACH_SECONDS
                 api.check_health()
-                by_node = assess_removal(read_workload(api), nodes).volumes if api.list_volumes() else {}
+                if not api.list_volumes():
+                    return {}
+                mounts = recall_mounts(self._clients, record.key)
+                by_node = assess_removal(read_workload(api), nodes, mounts=mounts).volumes
         except WdripError:
             return None
         return {instance_of(node): volumes for node, volumes in by_node.items()}

@@ -15,6 +15,7 @@ from wdrip.models.api.conditions import ConditionType, Reason
 from wdrip.models.api.resources import master_set_crd, node_pool_crd
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, FailedDrills
+from wdrip.models.backup.last_recovery import LastRecovery
 from wdrip.models.backup.recorder import RecorderState
 from wdrip.models.backup.requests import BackupClaim, BackupRequest
 from wdrip.models.backup.timeline import DeltaManifest
@@ -48,6 +49,7 @@ MODELS = {
     "backup-claim": BackupClaim,
     "failed-drills": FailedDrills,
     "recorder": RecorderState,
+    "last-recovery": LastRecovery,
     "delta-manifest": DeltaManifest,
     "full-drills": FullDrills,
     "sandbox": SandboxMachine,

@@ -21,6 +21,7 @@ DOCUMENTS = {
     "backup-claim": f"bucket/wdrip/backup/{CLUSTER}/{BACKUP_DATE}/claim.json",
     "failed-drills": f"bucket/wdrip/backup/{CLUSTER}/drills.json",
     "recorder": f"bucket/wdrip/backup/{CLUSTER}/recorder.json",
+    "last-recovery": f"bucket/wdrip/backup/{CLUSTER}/last-recovery.json",
     "delta-manifest": f"bucket/wdrip/timeline/{CLUSTER}/{UID}/manifest.json",
     "full-drills": f"bucket/wdrip/backup/{CLUSTER}/full-drills.json",
     "sandbox": f"bucket/wdrip/backup/{CLUSTER}/sandbox-objects.json",

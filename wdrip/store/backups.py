@@ -18,6 +18,7 @@ from wdrip import names
 from wdrip.clients.oss import Bucket, ObjectInfo
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, FailedDrills, Verification
+from wdrip.models.backup.last_recovery import LastRecovery, last_recovery_key
 from wdrip.models.backup.requests import BackupClaim
 from wdrip.models.base.stored import NotUnderstoodError, is_json, read_stored
 from wdrip.planning.backup.schedule import next_date
@@ -131,6 +132,15 @@ class BackupStore:
         except NotUnderstoodError:
             return None
         return failed if failed.cluster_uid == uid else None
+
+    def last_recovery(self, uid: str) -> LastRecovery:
+        """Return the cluster's last recovery. A damaged document is ignored, so that it prevents nothing."""
+        key = last_recovery_key(self._cluster)
+        with suppress(NotUnderstoodError):
+            last = read_stored(LastRecovery, self._bucket.get(key) or b"", key)
+            if last.cluster_uid == uid:
+                return last
+        return LastRecovery(cluster_uid=uid, restored=None)
 
     def begin_drill(self, uid: str, now: datetime) -> None:
         """Count a drill as failed until it succeeds: its machine or worker may die without reporting."""

@@ -49,6 +49,17 @@ def test_switch_makes_the_new_master_the_only_backend(
     assert recovery.machine("i-m1") == (names.ROLE_MASTER, "Running")
 
 
+def test_only_a_switch_that_is_not_rolled_back_counts_as_the_last_recovery(recovery, endpoint, in_place_task):
+    def read_restored():
+        return recovery.store(recovery.record.name).last_recovery(recovery.record.uid).restored
+
+    becomes_ready(recovery)
+    recovery.run(endpoint.switch_endpoint, in_place_task)
+    assert read_restored().date == in_place_task.plan.backup.date
+    recovery.run(endpoint.switch_back, in_place_task)
+    assert read_restored() is None
+
+
 def test_machine_that_does_not_serve_is_not_tagged_as_a_master(
     recovery: Recovery, run_late: Run, endpoint: RecoveryEndpoint, in_place_task: RecoverTask
 ) -> None:

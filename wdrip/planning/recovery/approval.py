@@ -61,6 +61,9 @@ def decide_auto_approval(
             f"because neither the API server nor Cloud Assistant of {', '.join(lost.silent)} answers"
         )
         return Wait(message=message, reason_code=Reason.APPROVAL_NEEDED)
+    if not plan.in_place:
+        message += f"; the backup is of {plan.source}, and wdrip does not replace all machines automatically"
+        return Wait(message=message, reason_code=Reason.APPROVAL_NEEDED)
     if last_automatic is not None and now - last_automatic < _MIN_INTERVAL:
         ago = format_duration(now - last_automatic)
         message += f"; wdrip recovered it automatically {ago} ago and does not do so again this soon"

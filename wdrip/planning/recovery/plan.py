@@ -18,7 +18,7 @@ from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.models.observation.workload import LocalVolume
-from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, SizesChoice
+from wdrip.models.recovery.plan import RecoverRequest, RecoveryPlan, SizesChoice, Stage
 from wdrip.models.recovery.stages import list_stages
 from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.backup.versions import Minors, can_read
@@ -292,6 +292,16 @@ def with_deltas(
         return plan
     loss = describe_loss(point, now, last_revision if plan.in_place else None)
     return plan.with_point(point).model_copy(update={"loss": loss})
+
+
+def as_repeated(plan: RecoveryPlan, *, is_backed_up: bool) -> RecoveryPlan:
+    """Return the plan for restoring the state of the last recovery again, with the reason for it.
+
+    is_backed_up: True if the offer has already tried to back up the target, whose etcd may be down.
+    """
+    reason = "no good backup has followed the last recovery, so the state that it restored is used again"
+    steps = tuple(stage for stage in plan.steps if stage is not Stage.BACK_UP_TARGET or not is_backed_up)
+    return plan.model_copy(update={"refused": (reason, *plan.refused), "steps": steps})
 
 
 def changes_version(plan: RecoveryPlan) -> bool:

@@ -1,0 +1,38 @@
+"""Remembers the state that a recovery has restored. Until the next backup, nothing else records it."""
+
+from activities.runtime.stage_activity import StageCall
+from wdrip import names
+from wdrip.clients.oss import Bucket
+from wdrip.models.backup.last_recovery import LastRecovery, RestoredState, last_recovery_key
+from wdrip.store.backups import BackupStore
+
+
+def remember_recovery(bucket: Bucket, task: StageCall) -> None:
+    """Store what this recovery restores, and which of the cluster's backups precede it."""
+    name, backup, point = task.record.name, task.backup, task.plan.point
+    last = BackupStore(bucket, name).last_recovery(task.record.uid)
+    if last.restored and last.restored.attempt_id == task.attempt_id:
+        return
+    # Count unfinished backups too, because their snapshots come from the old masters.
+    dates = (names.backup_date(name, key) for key in BackupStore(bucket, name).sizes())
+    restored = RestoredState(
+        attempt_id=task.attempt_id,
+        source=backup.name,
+        date=backup.date,
+        history=backup.history,
+        revision=(point or backup).revision,
+        time=point.time if point else backup.taken_at,
+        replaced_until=max(dates, default=""),
+    )
+    _write(bucket, name, LastRecovery(cluster_uid=task.record.uid, restored=restored, previous=last.restored))
+
+
+def forget_recovery(bucket: Bucket, task: StageCall) -> None:
+    """Roll back `remember_recovery`."""
+    last = BackupStore(bucket, task.record.name).last_recovery(task.record.uid)
+    if last.restored and last.restored.attempt_id == task.attempt_id:
+        _write(bucket, task.record.name, LastRecovery(cluster_uid=task.record.uid, restored=last.previous))
+
+
+def _write(bucket: Bucket, cluster: str, last: LastRecovery) -> None:
+    bucket.put(last_recovery_key(cluster), last.model_dump_json(indent=2).encode())

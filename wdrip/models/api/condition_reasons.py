@@ -68,6 +68,7 @@ MASTER_SET_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
         Reason.RECORDING_GAP,
         Reason.RECORDING_CLOCK_WRONG,
         Reason.RECORDING_BAD,
+        Reason.RECOVERY_WINDOW_NOT_MET,
         Reason.DRILL_MISSED,
         Reason.BACKUPS_NOT_UNDERSTOOD,
         Reason.BACKUPS_UNKNOWN,

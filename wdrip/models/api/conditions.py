@@ -253,6 +253,8 @@ class Reason(StrEnum):
     """The newest deltas have wrong times. Their changes can be recovered, but not selected with `--at`."""
     RECORDING_BAD = "RecordingBad"
     """A drill found the deltas damaged or different from the next snapshot, or etcd was split."""
+    RECOVERY_WINDOW_NOT_MET = "RecoveryWindowNotMet"
+    """The limit for deltas or base snapshots makes the recoverable range shorter than the recovery window."""
     DRILL_MISSED = "DrillMissed"
     """A restore test (drill) is overdue."""
     BACKUPS_NOT_UNDERSTOOD = "BackupsNotUnderstood"

@@ -3,12 +3,13 @@
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from itertools import groupby, takewhile
+from itertools import takewhile
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.timeline import Recording, RecoverableRange
 from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.backup.timeline import Timeline, find_doubt, format_time, resolve_newest
 
 MAX_LAG = timedelta(minutes=5)
@@ -19,6 +20,8 @@ BASES_PER_WINDOW = 6
 MAX_BASES = 24
 MAX_RETAINED_BYTES = 16 << 30
 """The limit for all deltas of a cluster. Those after its newest snapshot are retained in any case."""
+_BASES_PER_LIMIT = 8
+"""One snapshot is retained for each such part of that limit, so that the range shrinks in small steps."""
 MAX_REPLAY_BYTES = 2 << 30
 """More deltas than this after the newest snapshot cause another one, after which they can be deleted."""
 
@@ -30,7 +33,11 @@ def assess_recording(timeline: Timeline, policy: BackupPolicy | None, now: datet
     """Return the recoverable ranges and what is wrong. policy: None if the cluster is not running."""
     history = timeline.snapshots[0].history if timeline.snapshots else ""
     newest = max((span.end for span in timeline.spans if span.history == history), default=None)
-    reason, message = _find_problem(timeline, now) if policy and policy.continuous else ("", "")
+    reason = message = ""
+    if policy and policy.continuous:
+        reason, message = _find_problem(timeline, now)
+        if not reason and (message := _describe_short_window(timeline, policy.recovery_window, now)):
+            reason = Reason.RECOVERY_WINDOW_NOT_MET
     periods = timeline.ranges
     if reason and periods:
         message += f"; the newest recoverable range is {periods[-1]}"
@@ -121,6 +128,28 @@ def _find_bad_deltas(timeline: Timeline) -> tuple[str, str]:
     if proof is not None and proof.failed:
         return Reason.RECORDING_BAD, proof.describe()
     return "", ""
+
+
+def _describe_short_window(timeline: Timeline, window: timedelta, now: datetime) -> str:
+    """Say which limit keeps the recoverable times from reaching back as far as the window; empty if none."""
+    if not timeline.chains:
+        return ""
+    covered = now - min(chain.spans[0].start for chain in timeline.chains)
+    if covered >= window:
+        return ""
+    size = sum(span.size for chain in timeline.chains for span in chain.spans)
+    bases = _list_wanted_dates(timeline, now - window, window) | {timeline.snapshots[0].date}
+    # Retention deletes the deltas of a whole base, so the rest can be well below the limit.
+    if size > MAX_RETAINED_BYTES * 2 / 3 and size * window > MAX_RETAINED_BYTES * covered:
+        cause = f"etcd changes so much that the deltas exceed their limit of {MAX_RETAINED_BYTES >> 30} GiB"
+    elif len(bases) >= MAX_BASES:
+        cause = f"gaps, recoveries and changed settings need more than {MAX_BASES} base snapshots"
+    else:
+        return ""
+    return (
+        f"the recovery window of {format_duration(window)} is not met, because {cause}; remove the cause, or "
+        "lower `backup.recoveryWindowSeconds`"
+    )
 
 
 @dataclass(frozen=True)
@@ -216,14 +245,23 @@ def _find_expired_revisions(
 def _select_bases(timeline: Timeline, cutoff: datetime, window: timedelta) -> Iterator[BackupEntry]:
     """Yield the snapshots from which deltas are replayed to reach any time in the recovery window.
 
-    These are the first snapshot of each chain, of each part of the window, and after each change of settings.
+    These are the first snapshot of each chain, of each part of the window, after each change of settings, and
+    after each part of the limit for deltas.
     """
     seconds = (window / BASES_PER_WINDOW).total_seconds()
+
+    def find_group(entry: BackupEntry) -> tuple[float, str]:
+        return entry.taken_at.timestamp() // seconds, entry.settings_digest
+
     for chain in timeline.chains:
-        groups = groupby(
-            chain.bases, lambda entry: (entry.taken_at.timestamp() // seconds, entry.settings_digest)
-        )
-        bases = [next(group) for _, group in groups]
+        bases = [chain.bases[0]]
+        for entry in chain.bases[1:]:
+            between = (
+                span for span in chain.spans if bases[-1].revision < span.last_revision <= entry.revision
+            )
+            is_far = sum(span.size for span in between) >= MAX_RETAINED_BYTES / _BASES_PER_LIMIT
+            if is_far or find_group(entry) != find_group(bases[-1]):
+                bases.append(entry)
         # A base serves the times up to the next base, so one from before the cutoff may still be needed.
         ends = [*(base.uploaded_at for base in bases[1:]), chain.end]
         yield from (base for base, end in zip(bases, ends, strict=True) if end > cutoff)

@@ -26,13 +26,16 @@ def delete(revision: int, at: datetime, key: str) -> DeltaEvent:
     return DeltaEvent(revision, at, key.encode(), None)
 
 
-def encode_delta(key: str, events: Sequence[DeltaEvent], password: str) -> bytes:
+def encode_delta(key: str, events: Sequence[DeltaEvent], password: str, lineage: str = "") -> bytes:
     """Return the content of the object with this bucket key."""
     salt = os.urandom(8)
     secret = hashlib.sha256(password.encode() + salt).digest()
     vector = hashlib.sha256(secret + password.encode() + salt).digest()[:16]
     cipher, padding = Cipher(algorithms.AES256(secret), modes.CBC(vector)).encryptor(), PKCS7(128).padder()
-    padded = padding.update(gzip.compress(b"".join(map(_encode_event, events)), 1)) + padding.finalize()
+    compressed = gzip.compress(b"".join(map(_encode_event, events)), 1)
+    if lineage:
+        compressed = b"\x1f\x8b\x08\x10\0\0\0\0\0\x03%s\0%s" % (lineage.encode(), compressed[10:])
+    padded = padding.update(compressed) + padding.finalize()
     ciphertext = b"Salted__" + salt + cipher.update(padded) + cipher.finalize()
     return ciphertext + sign_delta(key, ciphertext, password)
 
@@ -47,12 +50,13 @@ def write_delta(
     history: str = HISTORY,
     revisions: tuple[int, int] | None = None,
     times: tuple[datetime, datetime] | None = None,
+    lineage: str = "",
 ) -> Delta:
     """Put a delta into the bucket. By default, it reaches from its first event to its last."""
     first, last = revisions or (events[0].revision, events[-1].revision)
     started_at, ended_at = times or (events[0].received_at, events[-1].received_at)
     key = delta_key(cluster, uid, history, first, last, started_at, ended_at)
-    content = encode_delta(key, events, password)
+    content = encode_delta(key, events, password, lineage)
     bucket.put(key, content)
     delta = Delta.parse(key, len(content), ended_at)
     assert delta is not None

@@ -8,6 +8,7 @@ from threading import Lock
 from tests.deltas import HISTORY, put, write_delta
 from tests.wdrip.backup_entries import CLUSTER, UID, entry
 from tests.world.cloud import MemoryBucket
+from wdrip import names
 from wdrip.clients.oss import ObjectInfo
 from wdrip.models.backup.index import DATE_FORMAT
 from wdrip.store.backups import BackupStore
@@ -60,12 +61,24 @@ class RecordedCluster:
     history: str = HISTORY
     revision: int = 100
     now: datetime = START
+    writer: str = ""
+    """The id in the checkpoints that it writes. Without one, it writes none, as 0.5.0."""
+    checkpoints: dict[str, int] = field(default_factory=dict)
+
+    def write_checkpoint(self):
+        """Return the lineage."""
+        if not self.writer:
+            return ""
+        self.checkpoints = {self.writer: 0} | self.checkpoints | {self.writer: self.revision}
+        return " ".join(f"{writer}:{revision}" for writer, revision in self.checkpoints.items())
 
     def snapshot(self, **changes):
         fields = {"name": self.name, "cluster_uid": self.uid, "taken_at": self.now, "uploaded_at": self.now}
         fields |= {"history": self.history, "revision": self.revision, "settings_digest": "first"}
         taken = entry(self.now.strftime(DATE_FORMAT), **fields | changes)
         self.bucket.put(taken.path, bytes(taken.size))
+        if lineage := self.write_checkpoint():
+            self.bucket.put(names.backup_lineage_key(self.name, taken.date), lineage.encode())
         BackupStore(self.bucket, self.name).write_entry(taken)
         return taken
 
@@ -77,7 +90,7 @@ class RecordedCluster:
             events = [put(self.revision + step, start + length * step / 2, "/key") for step in (1, 2)]
             self.now, self.revision = self.now + length, self.revision + 2
             self.bucket.now = self.now + timedelta(seconds=delay)
-            deltas.append(self.write(events, times=(start, start + length)))
+            deltas.append(self.write(events, times=(start, start + length), lineage=self.write_checkpoint()))
         return deltas
 
     def write(self, events, **options):

@@ -313,6 +313,11 @@ def backup_secrets_key(cluster: str, date: str) -> str:
     return f"{backup_folder(cluster)}{date}/secrets.sealed"
 
 
+def backup_lineage_key(cluster: str, date: str) -> str:
+    """Bucket key of the snapshot's lineage, which tells the deltas that continue it (text, no secrets)."""
+    return f"{backup_folder(cluster)}{date}/lineage"
+
+
 def backup_claim_key(cluster: str, date: str) -> str:
     """Bucket key of the claim that reserves the date for one backup attempt (JSON, no secrets)."""
     return f"{backup_folder(cluster)}{date}/claim.json"

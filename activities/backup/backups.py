@@ -7,7 +7,13 @@ from temporalio import activity
 
 from activities.backup.shared_resources import list_shared_resources
 from activities.backup.snapshots import LocalSnapshot, Snapshots
-from activities.backup.timeline import digest_settings, has_mixed_deltas, mark_bases, record_new_deltas
+from activities.backup.timeline import (
+    digest_settings,
+    has_gone_back,
+    has_mixed_deltas,
+    mark_bases,
+    record_new_deltas,
+)
 from activities.machine.recorders import Recorders
 from activities.store.index import require_own_entry
 from activities.store.memory import read_memory
@@ -34,6 +40,7 @@ from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.backup.continuous import plan_delta_retention
 from wdrip.planning.backup.health import uncopied_since
+from wdrip.planning.backup.lineage import derive_history
 from wdrip.planning.backup.retention import RetentionPlan, plan_retention
 from wdrip.planning.backup.versions import list_held_backups, record_of_master
 from wdrip.planning.ownership import require_installation
@@ -127,10 +134,17 @@ class Backups(ActivityGroup):
                 ciphertext=snapshot.ciphertext,
                 etags=snapshots.upload(machine, date, claim.upload_id, snapshot),
                 spec=machine.spec,
+                lineage=snapshot.lineage,
             )
             claim = claim.model_copy(update={"sent": uploaded})
             store.update_claim(date, claim)
         snapshots.complete_upload(date, claim.upload_id, uploaded.etags, uploaded.stored.size)
+        if record.config.backup.continuous and has_gone_back(self._clients, record, date, uploaded):
+            facts = uploaded.facts.model_copy(update={"history": derive_history(uploaded.facts)})
+            uploaded = uploaded.model_copy(update={"facts": facts})
+            # Without a marker, etcd accepts no writes. Its next snapshot then begins another history.
+            if facts.marker:
+                recorders.begin_history(claim.instance_id, facts.history)
         entry = self._write_entry(record, bucket, store, date, uploaded)
         if not local_file_deleted:
             snapshots.discard(claim.instance_id, date)
@@ -157,6 +171,8 @@ class Backups(ActivityGroup):
             digest = digest_settings(bucket, master_record, entry)
             split = has_mixed_deltas(self._clients, record)
             entry = entry.model_copy(update={"settings_digest": digest, "during_split": split})
+            if uploaded.lineage:
+                bucket.put(names.backup_lineage_key(record.name, date), uploaded.lineage.encode())
         else:
             # Omit `history`, which only deltas need. wdrip 0.4.0 does not know this field, and would
             # therefore ignore the backup's second copy.
@@ -388,4 +404,6 @@ def _hold_newest(store: BackupStore, cluster_uid: str) -> int:
     if newest is None:
         return 0
     store.hold(newest.date, "replaced")
-    return newest.revision
+    # The revisions from before a recovery say nothing about those after it.
+    restored = store.last_recovery(cluster_uid).restored
+    return 0 if restored and newest.date <= restored.replaced_until else newest.revision

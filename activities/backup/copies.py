@@ -34,6 +34,13 @@ from wdrip.store.timeline import TimelineStore
 _DELTAS_SECONDS = 300
 """How long one copy may spend on deltas, during which no snapshot is copied. The next one continues."""
 
+_COPIED_KEYS = (
+    names.backup_config_key,
+    names.backup_secrets_key,
+    names.backup_objects_key,
+    names.backup_lineage_key,
+)
+
 
 class Copies(ActivityGroup):
     @activity.defn(no_thread_cancel_exception=True)
@@ -93,7 +100,7 @@ class Copies(ActivityGroup):
         if copied_snapshot is None or copied_snapshot.size != entry.stored.size:
             self._copy_snapshot(record, entry, first, second, claim.upload_id)
         with lock_secrets(first, record.name, "copy"):
-            for make_key in (names.backup_config_key, names.backup_secrets_key, names.backup_objects_key):
+            for make_key in _COPIED_KEYS:
                 key = make_key(record.name, entry.date)
                 content = first.get(key)
                 if content is not None:

@@ -39,6 +39,7 @@ class LocalSnapshot:
     """The encrypted file, if the snapshot is encrypted."""
     etags: dict[int, str]
     """The ETags, by part number, of the parts that were uploaded while the snapshot was taken."""
+    lineage: str = ""
 
     @property
     def stored(self) -> ObjectFacts:
@@ -137,7 +138,8 @@ class Snapshots:
         with parsing_output(f"{machine.instance_id} did not report its snapshot"):
             facts = operations.parse_snapshot_facts(output)
             ciphertext = operations.parse_ciphertext_facts(output) if encrypt else None
-            return LocalSnapshot(facts, ciphertext, operations.parse_uploaded_parts(output))
+            etags = operations.parse_uploaded_parts(output)
+            return LocalSnapshot(facts, ciphertext, etags, operations.parse_lineage(output))
 
     def upload(
         self, machine: MachineState, date: str, upload_id: str, snapshot: LocalSnapshot

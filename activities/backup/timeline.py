@@ -13,12 +13,15 @@ from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError, WdripError
 from wdrip.models.backup.index import BackupEntry, BackupIndex
+from wdrip.models.backup.requests import UploadedSnapshot
 from wdrip.models.backup.timeline import Recording
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.planning.backup.lineage import is_same_branch, list_ends
 from wdrip.planning.backup.timeline import Timeline
 from wdrip.store.backups import BackupStore
 from wdrip.store.delta_maintenance import MANIFEST_DELTAS, record_hashes
-from wdrip.store.timeline import TimelineStore, read_backup_key
+from wdrip.store.delta_reader import read_backup_key
+from wdrip.store.timeline import TimelineStore
 
 _BACKUP_SECONDS = 180
 _CHECK_SECONDS = 5
@@ -28,6 +31,33 @@ _CHECK_SECONDS = 5
 def record_new_deltas(clients: Clients, record: ClusterRecord) -> None:
     """Store the hashes of the deltas since the last backup, even if continuous backup is now off."""
     _try_recording(_open(clients, record), _BACKUP_SECONDS)
+
+
+def has_gone_back(clients: Clients, record: ClusterRecord, date: str, snapshot: UploadedSnapshot) -> bool:
+    """True if the new snapshot lacks data that its history already has, because etcd went back to older data.
+
+    False if that cannot be checked. A recovery checks it again, so the two branches are never mixed.
+    """
+    facts = snapshot.facts
+    try:
+        store = _open(clients, record)
+        earlier = (entry for entry in store.index.entries if entry.date < date and entry.good)
+        previous = next((entry for entry in earlier if entry.history == facts.history), None)
+        if previous is None or not facts.history:
+            return False
+        # This marks where the deltas fork, if they do.
+        _try_recording(store, _CHECK_SECONDS)
+        of_previous = store.read_snapshot_lineage(previous)
+        # A snapshot of 0.5.0 has no lineage. Only a member without a quorum can lag behind it.
+        is_behind = not of_previous and bool(facts.marker) and facts.revision < previous.revision
+        lineages = [of_previous, *map(store.read_lineage, list_ends(store.load(), previous))]
+        has_forked = is_behind or not all(is_same_branch(snapshot.lineage, other) for other in lineages)
+    except WdripError as error:
+        activity.logger.warning("backup %s was not compared with the deltas before it: %s", date, error)
+        return False
+    if has_forked:
+        activity.logger.warning("etcd has gone back to older data, so backup %s begins a new history", date)
+    return has_forked
 
 
 def has_mixed_deltas(clients: Clients, record: ClusterRecord) -> bool:

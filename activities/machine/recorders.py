@@ -97,6 +97,11 @@ class Recorders:
             if self._enabled:
                 self._install(state, [instance_id])
 
+    def begin_history(self, instance_id: str, history: str) -> None:
+        """Make the recorders continue the snapshot that this master has just taken, in a new history."""
+        with self._logging_failure():
+            self._run(instance_id, operations.begin_history(history))
+
     def renew(self) -> None:
         """Renew a credential that would not last until the next snapshot."""
         if not self._enabled:

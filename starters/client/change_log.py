@@ -69,7 +69,7 @@ def _log_unknown_periods(chains: Sequence[Chain], since: datetime) -> None:
         if previous.history == chain.history:
             log(f"warning: the changes {period} are not known")
         else:
-            log(f"note: the cluster was recovered {period}, which may have undone earlier changes")
+            log(f"note: a recovery or a rollback of etcd {period} may have undone earlier changes")
     if datetime.now(UTC) - chains[-1].end > timedelta(seconds=2 * HEARTBEAT_SECONDS):
         log(f"warning: the changes after {format_time(chains[-1].end)} are not known")
     if any(not span.timed and span.end >= since for chain in chains for span in chain.spans):

@@ -48,7 +48,7 @@ def describe_recording(recording: Recording, limit: int = 5) -> list[str]:
     ranges, lag = recording.ranges, recording.lag_seconds
     lines = [f"older recoverable ranges: {len(ranges) - limit}, see `-o yaml`"] if len(ranges) > limit else []
     for period in ranges[-limit:]:
-        note = "" if period.history == ranges[-1].history else " (before a recovery)"
+        note = "" if period.history == ranges[-1].history else " (an earlier history)"
         lines.append(f"recoverable: {format_time(period.start)} to {format_time(period.end)}{note}")
     age = "none" if lag is None else f"{format_duration(timedelta(seconds=lag))} old"
     return [*lines, f"newest delta: {age}"]

@@ -38,6 +38,7 @@ REVISION_BUMP = 1_000_000_000
 _ETAGS = TypeAdapter(dict[int, str])
 _RESULT = re.compile(r"^wdrip-result (\{.*\})$", re.MULTILINE)
 _ENCRYPTED = re.compile(r"^wdrip-encrypted (\{.*\})$", re.MULTILINE)
+_LINEAGE = re.compile(r"^wdrip-lineage (.*)$", re.MULTILINE)
 _PARTS = re.compile(r"^wdrip-parts (\{.*\})$", re.MULTILINE)
 
 
@@ -99,7 +100,7 @@ def take_snapshot(
             "MARKER": f"{cluster_uid}/{date}",
             **upload_parameters(upload_id, urls, part_bytes),
         },
-        parts=("etcd", "snapshot", "upload", "recording"),
+        parts=("etcd", "snapshot", "upload", "recording", "checkpoints"),
         private=part_url_files(urls),
     )
 
@@ -241,6 +242,11 @@ def parse_snapshot_facts(output: str) -> SnapshotFacts:
 def parse_ciphertext_facts(output: str) -> ObjectFacts:
     """Parse the hash and size of the encrypted file from the output of `take_snapshot`."""
     return ObjectFacts.model_validate_json(_find_last(_ENCRYPTED, output))
+
+
+def parse_lineage(output: str) -> str:
+    """Parse the snapshot's lineage from the output of `take_snapshot`; empty if it has none."""
+    return "".join(_LINEAGE.findall(output)[-1:])
 
 
 def parse_uploaded_parts(output: str) -> dict[int, str]:

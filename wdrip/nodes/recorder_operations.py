@@ -33,7 +33,8 @@ def install_recorder(
         "HEARTBEAT_MS": str(int(heartbeat_seconds * 1000)),
         "SPOOL_KIB": str(spool_bytes // 1024),
     }
-    program = render("recorder", settings, parts=_LIBRARIES).script
+    parts = (*_LIBRARIES, "checkpoints", "recorder-upload", "recorder-watch")
+    program = render("recorder", settings, parts=parts).script
     parameters = {"PROGRAM": program, "UNIT": read_unit("recorder.service")}
     return render("install-recorder", parameters, caches_success=False)
 
@@ -53,6 +54,12 @@ def renew_recorder(credential: str) -> NodeOperation:
         private={"credential": credential},
         caches_success=False,
     )
+
+
+def begin_history(history: str) -> NodeOperation:
+    """On any master: make the recorders continue the newest snapshot in a history with this id."""
+    parameters = {"PREFIX": RECORDER_PREFIX, "HISTORY": history}
+    return render("begin-history", parameters, parts=_LIBRARIES, caches_success=False)
 
 
 def with_credential(snapshot: NodeOperation, credential: str) -> NodeOperation:

@@ -13,6 +13,7 @@ from dataclasses import replace
 from datetime import datetime
 from itertools import groupby, islice
 from logging import getLogger
+from typing import NamedTuple
 
 from wdrip.clients.errors import ImmutableError
 from wdrip.clients.oss import MAX_KEYS, Bucket
@@ -20,9 +21,11 @@ from wdrip.errors import PermanentError
 from wdrip.models.backup.deltas import Delta, deltas_prefix
 from wdrip.models.backup.timeline import DeltaManifest, Span, timeline_prefix
 from wdrip.planning.backup.continuous import DeltaRetention
+from wdrip.planning.backup.lineage import find_fork
 from wdrip.planning.backup.timeline import group_consecutive, place_deltas
-from wdrip.store.deltas import DamagedDeltaError, decode_delta
-from wdrip.store.timeline import PARALLEL_REQUESTS, TimelineStore, Unrecorded, require_unchanged
+from wdrip.store.delta_reader import PARALLEL_REQUESTS, Unrecorded, require_unchanged
+from wdrip.store.deltas import DamagedDeltaError, ForkedDeltaError, decode_delta, decode_lineage
+from wdrip.store.timeline import TimelineStore
 
 _log = getLogger(__name__)
 
@@ -31,6 +34,12 @@ MANIFEST_DELTAS = 300
 
 _REVISIONS = re.compile(r"([0-9a-f]{16})/(\d{19})-(\d{19})-", re.ASCII)
 """How the names of deltas, manifests and marks of damage begin."""
+
+
+class _Verified(NamedTuple):
+    delta: Delta
+    sha256: str
+    lineage: str
 
 
 def record_hashes(store: TimelineStore, seconds: float) -> None:
@@ -48,22 +57,46 @@ def record_hashes(store: TimelineStore, seconds: float) -> None:
         store.refresh()
 
 
-def _record_in_batches(store: TimelineStore, gap: Unrecorded, verified: Iterator[tuple[Delta, str]]) -> None:
-    """Write manifests for a gap in the timeline. `verified` yields the gap's deltas, each with its hash."""
-    previous = gap.previous
-    while batch := dict(islice(verified, MANIFEST_DELTAS)):
-        hash_by_key = {delta.key: sha256 for delta, sha256 in batch.items()}
-        # A span is a delta that is trimmed to the revisions which its neighbours do not cover.
-        spans = place_deltas(batch, previous, gap.following, store.index.entries)
-        _write_manifests(store, [replace(span, sha256=hash_by_key[span.key]) for span in spans])
+def _record_in_batches(store: TimelineStore, gap: Unrecorded, verified: Iterator[_Verified]) -> None:
+    """Write manifests for a gap in the timeline. `verified` yields the gap's intact deltas."""
+    previous, lineages = gap.previous, dict[str, str]()
+    if previous is not None:
+        lineages[previous.key] = ""
+        # No recovery gets past a damaged delta, so it does not matter which branch follows it.
+        with suppress(DamagedDeltaError):
+            lineages[previous.key] = store.read_lineage(previous)
+    while batch := {found.delta.key: found for found in islice(verified, MANIFEST_DELTAS)}:
+        lineages |= {key: found.lineage for key, found in batch.items()}
+        deltas = {key: found.delta for key, found in batch.items()}
+        snapshots = _read_snapshot_lineages(store, list(deltas.values()))
+        while True:
+            # A span is a delta that is trimmed to the revisions which its neighbours do not cover.
+            spans = place_deltas(deltas.values(), previous, gap.following, store.index.entries)
+            if (forked := find_fork(previous, spans, lineages, snapshots)) is None:
+                break
+            error = ForkedDeltaError(deltas.pop(forked.key))
+            _log.warning("%s: %s", forked.key, error)
+            store.mark_damaged(error)
+        _write_manifests(store, [replace(span, sha256=batch[span.key].sha256) for span in spans])
         if spans:
             previous = spans[-1]
+            lineages = {previous.key: lineages[previous.key]}
+
+
+def _read_snapshot_lineages(store: TimelineStore, deltas: Sequence[Delta]) -> dict[int, str]:
+    """Return the lineages of the good snapshots that these deltas may continue, by revision."""
+    first, last = deltas[0].first_revision - 1, max(delta.last_revision for delta in deltas)
+    return {
+        entry.revision: store.read_snapshot_lineage(entry)
+        for entry in store.index.entries
+        if entry.history == deltas[0].history and entry.good and first <= entry.revision < last
+    }
 
 
 def _verify(
     store: TimelineStore, deltas: Sequence[Delta], password: str, deadline: float
-) -> Iterator[tuple[Delta, str]]:
-    """Yield the good deltas with their hashes until the deadline, and mark the damaged ones."""
+) -> Iterator[_Verified]:
+    """Yield the good deltas until the deadline, and mark the damaged ones."""
     for delta, content in store.download(deltas):
         if content is None:
             continue
@@ -75,7 +108,7 @@ def _verify(
             _log.warning("%s: %s", delta.key, error)
             store.mark_damaged(error)
         else:
-            yield delta, hashlib.sha256(content).hexdigest()
+            yield _Verified(delta, hashlib.sha256(content).hexdigest(), decode_lineage(content, password))
         if time.monotonic() >= deadline:
             return
 
@@ -158,8 +191,8 @@ def delete_expired_deltas(store: TimelineStore, plan: DeltaRetention, *, only_ol
             last_revisions = [other.last_revision for other in known if other.history == span.history]
             is_beyond_known = span.last_revision > max([0, *last_revisions])
             if is_beyond_known and span.end < plan.cutoff:
-                store.bucket.delete(span.key)
-                store.bucket.delete(store.mark_key(span.key))
+                for key in (span.key, *store.mark_keys(span.key)):
+                    store.bucket.delete(key)
 
 
 def delete_all_deltas(bucket: Bucket, cluster: str) -> None:

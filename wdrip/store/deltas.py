@@ -3,23 +3,28 @@
 An object is `openssl enc` of gzipped lines, followed by 64 hex digits: the HMAC of the object's key and that
 ciphertext. So a delta is valid only under the key that names its cluster, history, revisions and times. Each
 line has the receive time in milliseconds, and etcd's KeyValue as JSON. A deletion has no create revision.
+The comment in the gzip header is the delta's lineage; see wdrip/planning/backup/lineage.py.
 """
 
 import base64
 import hashlib
 import hmac
+import re
 import zlib
 from collections.abc import Iterable, Iterator
+from itertools import islice
 
 from pydantic_core import from_json
 
 from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError
 from wdrip.models.backup.deltas import Delta, DeltaEvent, deltas_folder, from_milliseconds
+from wdrip.planning.backup.timeline import describe_fork
 from wdrip.security.snapshot_cipher import decrypt_bytes
 
 _SIGNATURE_BYTES = 64
 _CHUNK_BYTES = 1 << 20
+_GZIP_COMMENT = re.compile(rb"\x1f\x8b\x08\x10.{6}([ -~]*)\0", re.DOTALL)
 
 
 class DamagedDeltaError(PermanentError):
@@ -29,6 +34,14 @@ class DamagedDeltaError(PermanentError):
         revisions = f"{delta.first_revision} to {delta.last_revision}"
         super().__init__(f"the delta of revisions {revisions} is damaged: {problem}")
         self.delta = delta
+
+
+class ForkedDeltaError(DamagedDeltaError):
+    """A delta is intact, but the snapshot or delta before it has data that its etcd never had."""
+
+    def __init__(self, delta: Delta) -> None:
+        super().__init__(delta, "")
+        self.args = (describe_fork(delta.first_revision, delta.last_revision),)
 
 
 def list_deltas(bucket: Bucket, cluster: str, uid: str, history: str = "") -> list[Delta]:
@@ -50,6 +63,17 @@ def decode_delta(delta: Delta, content: bytes, password: str) -> Iterator[DeltaE
     if not hmac.compare_digest(signature, sign_delta(delta.key, ciphertext, password)):
         raise DamagedDeltaError(delta, "it is truncated, changed, renamed or from another cluster")
     return _read_events(delta, ciphertext, password)
+
+
+def decode_lineage(content: bytes, password: str) -> str:
+    """Return the lineage of a delta that `decode_delta` has authenticated; empty for one of 0.5.0."""
+    try:
+        start = b"".join(islice(decrypt_bytes(content[:-_SIGNATURE_BYTES], password), 2))
+    except (PermanentError, ValueError):
+        # Reading its events reports the damage.
+        return ""
+    found = _GZIP_COMMENT.match(start)
+    return found[1].decode() if found else ""
 
 
 def sign_delta(key: str, ciphertext: bytes, password: str) -> bytes:

@@ -11,6 +11,8 @@ from typing import Any
 import pytest
 
 from activities.backup.backups import Backups
+from activities.recovery.last_recovery import remember_recovery
+from activities.runtime.stage_activity import StageCall
 from activities.support import clock
 from tests.activities.backup.backed_up import cloud, harness, record
 from tests.activities.backup.harness import (
@@ -37,6 +39,7 @@ from wdrip.models.backup.index import DATE_FORMAT, BackupEntry, BackupIndex, Qua
 from wdrip.models.backup.requests import BackupRequest, RetentionResult
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.backup_policy import BackupPolicy
+from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.nodes.launcher import ExitCode
 from wdrip.store.backups import BackupStore
 
@@ -701,3 +704,14 @@ def test_survivor_backup_is_retried_if_the_cloud_is_throttled(
         survivors.take("first", from_survivor=True)
     monkeypatch.setattr(survivors.cloud.machines, "run_command", ask)
     assert survivors.take("first", from_survivor=True).good
+
+
+def test_a_survivor_is_backed_up_if_only_backups_from_before_a_recovery_have_higher_revisions(harness):
+    add_entry(harness, "20211002-1014", Quality.SOUND, revision=900)
+    harness.cloud.machines.report = WITHOUT_QUORUM
+    with pytest.raises(PermanentError, match="revision above 900"):
+        harness.take("first", from_survivor=True)
+    backup = harness.store.index().entries[0]
+    plan = RecoveryPlan(target="c1", source="c1", backup=backup, loss="all", wanted_masters=1, steps=())
+    remember_recovery(harness.cloud.oss, StageCall(harness.record, plan, "attempt", None))
+    assert harness.take("second", from_survivor=True).good

@@ -19,6 +19,7 @@ from tests.recorded import RecordedCluster, TimedBucket, at
 from wdrip import names
 from wdrip.models.backup.index import DeltaProof
 from wdrip.models.config.backup_policy import BackupPolicy, CopyTarget
+from wdrip.planning.backup.continuous import assess_recording
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import encrypt_object, load_key
 from wdrip.store.backups import BackupStore
@@ -113,13 +114,54 @@ def test_a_limit_shortens_the_range_unless_its_base_is_in_use(cluster, record, m
     assert count(cluster.bucket, ".delta") == 0
 
 
+def assess(cluster, record):
+    return assess_recording(cluster.store().load(), with_policy(record).config.backup, cluster.now)
+
+
+@pytest.mark.parametrize("hours_that_fit", [3.5, 12])
+def test_a_window_that_the_deltas_do_not_fit_is_reported_and_shrinks_gradually(
+    cluster, record, monkeypatch, hours_that_fit
+):
+    store, lengths, reasons = BackupStore(cluster.bucket, cluster.name), [], []
+    limit = int(cluster.record(1, HOUR / 4)[0].size * 4 * hours_that_fit)
+    monkeypatch.setattr("wdrip.planning.backup.continuous.MAX_RETAINED_BYTES", limit)
+    for _ in range(int(8 * hours_that_fit)):
+        cluster.record(1, HOUR / 4)
+        cluster.snapshot()
+        apply_retention(store, with_policy(record))
+        [(start, end)] = cluster.ranges()
+        lengths.append((end - start) / HOUR)
+        reasons.append(assess(cluster, record).reason)
+    full = len(lengths) // 2
+    assert min(lengths[full:]) >= 0.75 * hours_that_fit
+    assert (reasons[0], set(reasons[full:])) == ("", {"RecoveryWindowNotMet"})
+    assert "the deltas exceed their limit" in assess(cluster, record).message
+
+
+def test_a_window_that_just_fits_is_not_reported(cluster, record, monkeypatch):
+    limit = cluster.record(1, HOUR / 2)[0].size * 2 * 29
+    monkeypatch.setattr("wdrip.planning.backup.continuous.MAX_RETAINED_BYTES", limit)
+    for _ in range(30):
+        run_hours(cluster, record, 1)
+        assert assess(cluster, record).reason == ""
+
+
+def test_a_window_that_needs_too_many_bases_is_reported(cluster, record, monkeypatch):
+    monkeypatch.setattr("wdrip.planning.backup.continuous.MAX_BASES", 5)
+    for number in range(7):
+        run_hours(cluster, record, 1, settings_digest=str(number))
+    cluster.record()
+    assert "more than 5 base snapshots" in assess(cluster, record).message
+
+
 def test_status_and_backups_touch_only_new_deltas(cluster, record):
     cluster.record(1500, 4)
     run_hours(cluster, record, 1)
     cluster.bucket.deltas.clear()
     run_hours(cluster, record, 1)
     assert cluster.ranges() == [(0, 6000 + 2 * HOUR)]
-    assert cluster.bucket.deltas["read"] == 2
+    # The delta before the two new ones is read for its lineage.
+    assert cluster.bucket.deltas["read"] == 3
     assert cluster.bucket.deltas["listed"] < 20
 
 

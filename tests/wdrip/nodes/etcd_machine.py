@@ -19,7 +19,11 @@ case $1 in
     show)
         state=inactive
         lives "$(cat "/run/units/${!#}.pid" 2>/dev/null)" && state=active
-        echo "ActiveState=$state" ;;
+        if [[ $2 == *MainPID ]]; then
+            [[ $state == active ]] && echo "MainPID=$(cat $pid_file)" || echo MainPID=0
+        else
+            echo "ActiveState=$state"
+        fi ;;
     stop) lives "$(cat $pid_file 2>/dev/null)" && kill -9 "$(cat $pid_file)"; rm -f $pid_file ;;
     start)
         lives "$(cat $pid_file 2>/dev/null)" && exit 0

@@ -41,6 +41,11 @@ class Recording:
         master.program("systemctl", systemctl.replace("\n", "\n[[ ${!#} != wdrip-recorder ]] || exit 0\n", 1))
         if len(self.masters) == 1:
             master.start_etcd()
+        else:
+            master.path("/run/units").mkdir()
+            master.path("/run/units/etcd.pid").write_text(
+                self.masters[0].path("/run/units/etcd.pid").read_text()
+            )
         result = master.launch(recorder_operations.install_recorder(0.4, 1, spool_bytes))
         assert result.code == 0, result.output
         return master

@@ -42,19 +42,25 @@ class Delta:
 
     key: str
     history: str
-    """etcd's cluster id as 16 hex digits. It is derived from a token that is new for each recovery."""
+    """16 hex digits: etcd's cluster id, which is new after each recovery, or the id that wdrip chose after
+    etcd went back to older data."""
     first_revision: int
     last_revision: int
     """Inclusive, and at least `first_revision`."""
     started_at: datetime
-    """The previous delta's `ended_at`, or the time when the recorder started. In that case, changes from
-    before its start have the time at which it caught up with them."""
+    """The previous delta's `ended_at`. It equals its own `ended_at` if the changes were received late, for
+    example after the recorder's start, so that their times are unknown."""
     ended_at: datetime
     """When `last_revision` was received."""
     size: int
     """Bytes."""
     uploaded_at: datetime
     """By the bucket's clock, in whole seconds."""
+
+    @property
+    def has_times(self) -> bool:
+        """False if the master had not compared its clock with the bucket's yet."""
+        return self.ended_at > _EPOCH
 
     @classmethod
     def parse(cls, key: str, size: int, uploaded_at: datetime) -> "Delta | None":

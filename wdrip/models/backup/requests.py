@@ -99,6 +99,8 @@ class UploadedSnapshot(Stored):
     """The ETag of each part, by part number."""
     spec: str = Field("", exclude_if=lambda spec: not spec)
     """The `names.TAG_SPEC` of the member's machine."""
+    lineage: str = Field("", exclude_if=lambda lineage: not lineage)
+    """etcd's newest checkpoints at the snapshot; empty without continuous backup."""
 
     @property
     def stored(self) -> ObjectFacts:

@@ -68,8 +68,10 @@ class Chain:
     @property
     def ranges(self) -> list[Range]:
         """The chain's recoverable periods, without those in which the recording master's clock was wrong."""
-        # A snapshot has the state of some time between `taken_at` and `uploaded_at`.
-        earliest = self.bases[0].uploaded_at
+        # etcd had the first snapshot's revision during the first span. The clock that dated the snapshot is
+        # not the one of the deltas, so it is trusted only within that period.
+        first = self.spans[0]
+        earliest = min(max(self.bases[0].uploaded_at, first.start), first.end)
         ranges = []
         # `timed` is False for the spans that were recorded with a wrong clock.
         for position, (timed, group) in enumerate(groupby(self.spans, lambda span: span.timed)):
@@ -101,6 +103,8 @@ class Timeline:
     spans: tuple[Span, ...] = ()
     damaged: tuple[Span, ...] = ()
     """What is known to be damaged. It is not among `spans`."""
+    forked: frozenset[str] = frozenset()
+    """The keys of those in `damaged` that are intact, but belong to another branch of etcd's data."""
 
     @cached_property
     def chains(self) -> list[Chain]:
@@ -141,8 +145,17 @@ class Timeline:
         """Say why the changes that directly follow this revision cannot be recovered."""
         for span in self.damaged:
             if span.history == history and span.overlaps(revision + 1, revision + 1):
+                if span.key in self.forked:
+                    return describe_fork(span.first_revision, span.last_revision)
                 return f"the delta of revisions {span.first_revision} to {span.last_revision} is damaged"
         return f"the delta that follows revision {revision} is missing"
+
+
+def describe_fork(first_revision: int, last_revision: int) -> str:
+    return (
+        f"etcd has gone back to older data, so the delta of revisions {first_revision} to {last_revision} "
+        "does not continue the changes before it"
+    )
 
 
 def format_time(time: datetime) -> str:
@@ -233,7 +246,7 @@ def _order_deltas(deltas: Iterable[Delta], revision: int) -> Iterator[Delta]:
             revision = max(revision, waiting[0].first_revision - 1)
         while waiting and waiting[0].first_revision <= revision + 1:
             delta = waiting.popleft()
-            heappush(candidates, (delta.ended_at, delta.key, delta))
+            heappush(candidates, (delta.ended_at if delta.has_times else delta.uploaded_at, delta.key, delta))
         _, _, delta = heappop(candidates)
         revision = max(revision, delta.last_revision)
         yield delta
@@ -242,17 +255,16 @@ def _order_deltas(deltas: Iterable[Delta], revision: int) -> Iterator[Delta]:
 def _is_clock_right(delta: Delta, previous: Span | None, snapshots: Sequence[BackupEntry]) -> bool:
     """True if the delta's own times are plausible, judged by the bucket's clock and by earlier revisions."""
     delay = delta.uploaded_at - delta.ended_at
-    if delay <= CLOCK_TOLERANCE:
-        return delay >= -CLOCK_TOLERANCE
+    if delay <= CLOCK_TOLERANCE or not delta.has_times:
+        return abs(delay) <= CLOCK_TOLERANCE
     # The upload looks late: either the recorder's clock is behind, or the bucket was unreachable. The clock
-    # is behind if the delta seems to end before a snapshot or span of an earlier revision.
-    same_history = (entry for entry in snapshots if entry.history == delta.history)
-    earlier = [entry.taken_at for entry in same_history if entry.revision < delta.last_revision]
+    # is behind if the delta seems to end before an earlier revision.
     if previous is not None:
         # The clock was already wrong, or has just jumped back, which makes the recorder's time stand still.
-        if not previous.timed or delta.started_at == delta.ended_at == previous.end:
-            return False
-        earlier.append(previous.end)
+        stands_still = delta.started_at == delta.ended_at == previous.end
+        return previous.timed and not stands_still and previous.end <= delta.ended_at + CLOCK_TOLERANCE
+    same_history = (entry for entry in snapshots if entry.history == delta.history)
+    earlier = [entry.taken_at for entry in same_history if entry.revision < delta.last_revision]
     return all(time <= delta.ended_at + CLOCK_TOLERANCE for time in earlier)
 
 
@@ -302,7 +314,35 @@ def locate_time(timeline: Timeline, at: datetime, now: datetime) -> Chain:
     for chain in reversed(timeline.chains):
         if any(period.start <= at <= period.end for period in chain.ranges):
             return chain
-    raise InvalidInput("--at", f"{format_time(at)} {_explain(timeline, at, now)}", _suggest(timeline, at))
+    # A range begins at an estimate. Only its first span's events tell whether an earlier time has a base.
+    for chain in reversed(timeline.chains):
+        first = chain.spans[0]
+        if first.timed and min(chain.bases[0].uploaded_at, first.start) <= at <= first.end:
+            return chain
+    raise _time_error(timeline, at, now)
+
+
+def _time_error(timeline: Timeline, at: datetime, now: datetime) -> InvalidInput:
+    return InvalidInput("--at", f"{format_time(at)} {_explain(timeline, at, now)}", _suggest(timeline, at))
+
+
+def find_last_begun(spans: Sequence[Span], at: datetime) -> Span | None:
+    """Return the span with the highest revisions among those whose times are right and begin by `at`."""
+    return next((span for span in reversed(spans) if span.timed and span.start <= at), None)
+
+
+def before_base_error(timeline: Timeline, at: datetime, now: datetime, start: datetime) -> InvalidInput:
+    """Return the error for a time that `locate_time` has accepted, but whose revision precedes the snapshot.
+
+    start: a time at which etcd had the snapshot's revision.
+    """
+    if not any(period.start <= at <= period.end for period in timeline.ranges):
+        return _time_error(timeline, at, now)
+    return InvalidInput(
+        "--at",
+        f"{format_time(at)} is before the recoverable range",
+        f"the nearest recoverable time is {format_time(start + _ALMOST_A_SECOND)}",
+    )
 
 
 def _explain(timeline: Timeline, at: datetime, now: datetime) -> str:

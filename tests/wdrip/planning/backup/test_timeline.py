@@ -1,6 +1,7 @@
 """Which times can be recovered, with and without recorded hashes, and why the others cannot."""
 
 from dataclasses import replace
+from datetime import timedelta
 from threading import current_thread, main_thread
 from types import SimpleNamespace
 
@@ -9,6 +10,7 @@ import pytest
 from tests.deltas import HISTORY, encode_delta, put
 from tests.recorded import RecordedCluster, at
 from wdrip.errors import InvalidInput, PermanentError
+from wdrip.models.backup.deltas import from_milliseconds
 from wdrip.models.backup.index import DeltaProof, ProofOutcome
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.planning.backup.continuous import assess_recording, is_full, needs_snapshot
@@ -148,6 +150,76 @@ def test_changes_keep_their_times_when_another_master_repeats_them(cluster, mayb
     assert [event.revision for event in cluster.store().events(HISTORY, 100, 107)] == list(range(101, 108))
 
 
+@pytest.mark.parametrize("following", [[(128, 137), (148, 156)], [(128, 137)], []])
+def test_a_delta_that_begins_within_a_manifest_is_used(cluster, following):
+    def write(first, last):
+        cluster.bucket.now = at(last - 100)
+        cluster.write([put(revision, at(last - 100), "/key") for revision in range(first, last + 1)])
+
+    write(101, 119)
+    write(120, 127)
+    cluster.record_hashes()
+    for revisions in [(120, 147), *following]:
+        write(*revisions)
+    last = max([147, *(last for _, last in following)])
+    for _ in range(2):
+        assert (newest(cluster).revision, newest(cluster).warning) == (last, "")
+        assert [event.revision for event in cluster.store().events(HISTORY, 100, last)] == [
+            *range(101, last + 1)
+        ]
+        cluster.record_hashes()
+
+
+def test_a_replay_uses_the_delta_that_repeats_a_damaged_one(cluster):
+    damaged = cluster.record(2)[1]
+    cluster.bucket.now = at(130)
+    cluster.write([put(revision, at(130), "/key") for revision in (102, 103, 104)])
+    cluster.bucket.objects[damaged.key] = b"truncated"
+    assert newest(cluster).revision == 104
+    assert [event.revision for event in cluster.store().events(HISTORY, 100, 104)] == [101, 102, 103, 104]
+
+
+def test_late_deltas_close_every_gap_after_the_newest_snapshot(cluster):
+    late = {delta.key: cluster.bucket.objects.pop(delta.key) for delta in cluster.record(9)[1::2]}
+    cluster.record_hashes()
+    cluster.bucket.objects |= late
+    assert newest(cluster).revision == 118
+
+
+@pytest.mark.parametrize("error", [-3600, -45, 45, 3600])
+def test_the_clock_that_dates_the_snapshots_does_not_change_the_state_of_a_time(maybe_record, cluster, error):
+    for _ in range(2):
+        cluster.record(2)
+        wrong = cluster.now + timedelta(seconds=error)
+        cluster.snapshot(taken_at=wrong, uploaded_at=wrong)
+    cluster.record(2)
+    maybe_record()
+    for seconds in range(0, 361, 20):
+        point = resolve(cluster, seconds)
+        assert (point.revision, point.warning) == (100 + seconds // 30, "")
+        assert cluster.store().index.find_entry(point.date).revision <= point.revision
+
+
+@pytest.mark.parametrize("error", [-3600, -45, 45, 3600])
+def test_a_range_begins_at_the_revision_of_its_snapshot_whatever_clock_dated_it(error):
+    cluster = RecordedCluster()
+    cluster.record(2)
+    wrong = cluster.now + timedelta(seconds=error)
+    cluster.snapshot(taken_at=wrong, uploaded_at=wrong)
+    cluster.record(2)
+    cluster.record_hashes()
+    assert "is before the recoverable range" in refusal(cluster, 100)
+    assert [resolve(cluster, seconds).revision for seconds in (125, 155)] == [104, 105]
+
+
+def test_a_delta_from_a_master_that_never_compared_its_clock_has_changes_but_no_times(cluster, maybe_record):
+    cluster.record()
+    cluster.bucket.now, never = at(120), from_milliseconds(0)
+    cluster.write([put(103, at(70), "/key")], times=(never, never))
+    maybe_record()
+    assert (newest(cluster).revision, cluster.ranges()) == (103, [(0, 60)])
+
+
 def test_a_late_delta_closes_its_gap(cluster):
     key = cluster.record(3)[1].key
     content = cluster.bucket.objects.pop(key)
@@ -188,12 +260,22 @@ def test_an_outage_of_the_bucket_is_no_wrong_clock(cluster):
     assert cluster.ranges() == [(0, 240)]
 
 
-def test_a_time_without_a_recorder_gives_the_state_before(cluster):
+@pytest.mark.parametrize("seconds", [60.5, 63, 150, 199.9])
+def test_a_time_without_a_recorder_gives_the_state_before(cluster, maybe_record, seconds):
     cluster.record()
     cluster.now = at(200)
     cluster.record()
-    point = resolve(cluster, 150)
+    maybe_record()
+    point = resolve(cluster, seconds)
     assert (point.revision, point.time) == (102, at(60))
+    assert "no recorder ran" in point.warning
+
+
+def test_a_time_before_the_first_recorder_gives_the_snapshot_with_a_warning(cluster):
+    cluster.now = at(8)
+    cluster.record()
+    point = resolve(cluster, 4)
+    assert point.revision == 100
     assert "no recorder ran" in point.warning
 
 

@@ -37,6 +37,14 @@ elif [[ $WDRIP_QUORUM == yes ]]; then
         publish_credential || say "the recorders got no new credential"
     fi
 fi
+printf -v cluster %016x "$(field cluster_id <<<"$status")"
+history=$cluster lineage=''
+if [[ $WDRIP_CONTINUOUS == yes ]]; then
+    member=$(find_member_process)
+    # The snapshot is still a backup if it is unknown which deltas continue it.
+    if ! read_history || ! read_checkpoints; then history=''; fi
+    earlier=$lineage
+fi
 say "taking a snapshot of $size bytes at most"
 # etcdctl writes to this file, and renames it at the end.
 : >"$file.part"
@@ -65,6 +73,11 @@ facts=$(tool snapshot status "$file" --write-out=json 2>"$file.log") ||
 wait "$comparing" || fail "$SNAPSHOT_CORRUPTED" "the snapshot does not have the hash that etcd gave it"
 wait "$hashing"
 revision=$(field revision <<<"$facts")
+if [[ $WDRIP_CONTINUOUS == yes && -n $marker ]]; then
+    # If this fails, the snapshot keeps the checkpoints that were read before it.
+    lineage=$(write_checkpoint "$(openssl rand -hex 6)" "$revision" && [[ $(find_member_process) == "$member" ]] &&
+        echo "$lineage") || lineage=$earlier
+fi
 if [[ $WDRIP_QUORUM == yes ]]; then
     # Unknown if that revision has been compacted in the meantime.
     live=$(etcd_at "$endpoint" get '' --from-key --limit=1 --keys-only --rev="$revision" --write-out=json 2>/dev/null |
@@ -80,7 +93,8 @@ sending=()
 rm "$growing"
 version=$(sed -n 's/.*"version":"\([0-9.]*\)".*/\1/p' <<<"$status")
 print_parts
-printf 'wdrip-result {"sha256":"%s","size":%s,"revision":%s,"total_keys":%s,"live_keys":%s,"marker":"%s","etcd_version":"%s","history":"%016x"}\n' \
+echo "wdrip-lineage $lineage"
+printf 'wdrip-result {"sha256":"%s","size":%s,"revision":%s,"total_keys":%s,"live_keys":%s,"marker":"%s","etcd_version":"%s","history":"%s"}\n' \
     "$(<"$file.sha256")" "$(stat -c %s "$file")" "$revision" "$(field totalKey <<<"$facts")" \
-    "$live" "$marker" "$version" "$(field cluster_id <<<"$status")"
+    "$live" "$marker" "$version" "$history"
 discard_if_sent "$object"

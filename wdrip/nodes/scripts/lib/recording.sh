@@ -1,16 +1,28 @@
 #!/bin/bash
-# The recorders' credential. It is stored in etcd, so that one command reaches every master. Needs etcd.sh.
+# The recorders' credential and history. They are stored in etcd, so that one command reaches every master. Needs etcd.sh.
 BACKUP_KEY=/etc/wdrip/backup.key
+HISTORY_KEY=${WDRIP_PREFIX}history
 
 # crypt -e|-d [FLAG...]: encrypts or decrypts standard input with the cluster's backup key.
 crypt() {
     openssl enc "$@" -aes-256-cbc -md sha256 -pass "file:$BACKUP_KEY" 2>/dev/null
 }
 
-# Sets `history` to etcd's cluster id.
+# Sets `cluster` to etcd's cluster id.
+read_cluster_id() {
+    cluster=$(etcd_at "$LOCAL_ETCD" endpoint status --write-out=json 2>/dev/null | etcd_number cluster_id) &&
+        printf -v cluster %016x "$cluster"
+}
+
+# Sets `history`, which is the cluster id until wdrip begins a new history, and etcd's `revision`. Needs no quorum.
+# shellcheck disable=SC2034 # The including script reads them.
 read_history() {
-    history=$(etcd_at "$LOCAL_ETCD" endpoint status --write-out=json 2>/dev/null | etcd_number cluster_id) &&
-        printf -v history %016x "$history"
+    local response
+    response=$(etcd_at "$LOCAL_ETCD" get "$HISTORY_KEY" --consistency=s --write-out=fields) || return
+    history=$cluster history_revision=0
+    [[ ! $response =~ \"Value\"\ :\ \"$cluster\ ([0-9a-f]+) ]] || history=${BASH_REMATCH[1]}
+    [[ ! $response =~ \"ModRevision\"\ :\ ([0-9]+) ]] || history_revision=${BASH_REMATCH[1]}
+    [[ $response =~ \"Revision\"\ :\ ([0-9]+) ]] && revision=${BASH_REMATCH[1]}
 }
 
 # Decrypts the credential on standard input.
@@ -18,9 +30,9 @@ open_credential() {
     base64 --decode | crypt -d | gzip --decompress
 }
 
-# The credential gets into snapshots. So it stays encrypted, and names the history: a restored etcd must not use it.
+# The credential gets into snapshots. So it stays encrypted, and names the cluster id: a restored etcd must not use it.
 publish_credential() {
-    read_history && open_credential <"$PRIVATE/credential" >/dev/null &&
-        printf %s "$history $(<"$PRIVATE/credential")" | etcd_at "$LOCAL_ETCD" put "${WDRIP_PREFIX}credential" >/dev/null &&
+    read_cluster_id && open_credential <"$PRIVATE/credential" >/dev/null &&
+        printf %s "$cluster $(<"$PRIVATE/credential")" | etcd_at "$LOCAL_ETCD" put "${WDRIP_PREFIX}credential" >/dev/null &&
         echo "wdrip-credential $(sha256_of "$PRIVATE/credential")"
 }

@@ -14,8 +14,9 @@ from pathlib import Path
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION
 
 MAX_MINUTES = 40
-HISTORIES = "histories"
-_HISTORIES_MINUTES = 30
+HISTORIES, RECORDING_SEARCH = "histories", "recording-search"
+_SEARCH_MINUTES = 30
+_RECORDING = "tests/recording"
 _SEEDS_PER_RUN = 10
 _ROOT = Path(__file__).parents[1]
 _WORLD, _WORKFLOWS = "tests/world/adversarial", "tests/workflows/test_random_histories.py"
@@ -65,6 +66,18 @@ PARTS = {
     "spot": Part("reclaimed spot instances, and the fallback", 15, _e2e("spot"), _BOTH),
     "recovery": Part("recovery in place and onto another cluster", 25, _e2e("recovery")),
     "continuous": Part("deltas, undo, point-in-time recovery", 20, _e2e("continuous_backup"), _BOTH),
+    "recorder": Part(
+        "the recorders of three etcd members, one fault at a time",
+        15,
+        (f"{_RECORDING}/test_faults.py",),
+        _BOTH,
+    ),
+    RECORDING_SEARCH: Part(
+        "new random faults against the recorders; HOURS=n searches longer",
+        _SEARCH_MINUTES,
+        (f"{_RECORDING}/test_search.py",),
+        _BOTH,
+    ),
     "sandbox": Part("opened backups, full drills", 25, _e2e("sandbox"), _BOTH),
     "rehearsal": Part("an upgrade's rehearsal passes, and fails", 10, _e2e("rehearsal"), _BOTH),
     "restore": Part("a backup's objects are restored", 20, _e2e("restore", "restore_cases"), _BOTH),
@@ -113,8 +126,8 @@ PARTS = {
 }
 
 
-def run_part(part: Part) -> bool:
-    """Build the part's packages and run its tests. True if they pass."""
+def run_part(part: Part, seconds: float) -> bool:
+    """Build the part's packages and run its tests. True if they pass. seconds: how long a search lasts."""
     commands = [
         *([["hack/prepare-machines.sh", *part.versions]] if part.versions else []),
         # It slows a disk down.
@@ -122,7 +135,9 @@ def run_part(part: Part) -> bool:
         *([sys.executable, "-m", "starters", "build", "--addon", addon] for addon in part.addons),
     ]
     # One cluster at a time: on two cores, a second one makes tests miss their deadlines.
-    return all(map(_run, commands)) and _run_pytest("-m", "long", "--durations", "10", *part.paths)
+    return all(map(_run, commands)) and _run_pytest(
+        "-m", "long", "--durations", "10", *part.paths, WDRIP_SEARCH_SECONDS=str(seconds)
+    )
 
 
 def play_histories(seconds: float) -> bool:
@@ -161,7 +176,7 @@ def _describe_parts() -> str:
     rows.append(
         (
             HISTORIES,
-            _HISTORIES_MINUTES,
+            _SEARCH_MINUTES,
             "random histories and examples, without machines; HOURS=n plays longer",
         )
     )
@@ -171,7 +186,7 @@ def _describe_parts() -> str:
 def main(arguments: list[str]) -> int:
     """Return 0 if every part passes, 1 if one fails, 2 for wrong arguments."""
     parser = argparse.ArgumentParser(prog="make test-long")
-    parser.add_argument("--hours", default="", help="how long to play random histories")
+    parser.add_argument("--hours", default="", help="how long each search for faults lasts")
     parser.add_argument("parts", nargs="*", help="default: all; `list` describes them")
     given = parser.parse_args(arguments)
     known = [*PARTS, HISTORIES]
@@ -184,16 +199,16 @@ def main(arguments: list[str]) -> int:
     if given.hours and not given.hours.isdecimal():
         _log(f"HOURS must be a whole number, not `{given.hours}`")
         return 2
-    seconds = int(given.hours) * 3600 if given.hours else _HISTORIES_MINUTES * 60
+    seconds = int(given.hours) * 3600 if given.hours else _SEARCH_MINUTES * 60
     results = []
     for name in given.parts or known:
         _log(f"part {name}")
         start = time.monotonic()
-        passed = play_histories(seconds) if name == HISTORIES else run_part(PARTS[name])
+        passed = play_histories(seconds) if name == HISTORIES else run_part(PARTS[name], seconds)
         results.append((name, passed, (time.monotonic() - start) / 60))
     for name, passed, minutes in results:
         # Only reported: a slow host or a first build is no failure.
-        is_over = round(minutes) > MAX_MINUTES and not (name == HISTORIES and given.hours)
+        is_over = round(minutes) > MAX_MINUTES and not (name in (HISTORIES, RECORDING_SEARCH) and given.hours)
         remark = f", over the limit of {MAX_MINUTES}" if is_over else ""
         _log(f"part {name}: {'passed' if passed else 'FAILED'} in {minutes:.0f} min{remark}")
     return 0 if all(passed for _, passed, _ in results) else 1

@@ -40,7 +40,7 @@ def test_wrong_argument_is_one_error_and_nothing_runs(arguments, capsys, monkeyp
 
 
 def test_failed_part_fails_the_run_and_later_parts_still_run(capsys, monkeypatch):
-    monkeypatch.setattr(long_parts, "_run", lambda command: PARTS["pools"].paths[0] not in command)
+    monkeypatch.setattr(long_parts, "_run", lambda command, **_: PARTS["pools"].paths[0] not in command)
 
     assert main(["pools", "masters"]) == 1
     pools, masters = capsys.readouterr().err.splitlines()[-2:]
@@ -51,7 +51,7 @@ def test_failed_part_fails_the_run_and_later_parts_still_run(capsys, monkeypatch
 def test_slow_part_is_reported_and_still_passes(capsys, monkeypatch):
     clock = count(0, (MAX_MINUTES + 1) * 60)
     monkeypatch.setattr(long_parts, "time", SimpleNamespace(monotonic=lambda: next(clock)))
-    monkeypatch.setattr(long_parts, "_run", lambda _: True)
+    monkeypatch.setattr(long_parts, "_run", lambda _, **__: True)
 
     assert main(["pools"]) == 0
     assert f"{MAX_MINUTES + 1} min, over the limit" in capsys.readouterr().err

@@ -1,0 +1,3 @@
+from tests.wdrip.nodes.conftest import bundle, programs
+
+__all__ = ["bundle", "programs"]

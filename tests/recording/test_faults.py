@@ -1,0 +1,140 @@
+"""Real recorders on real etcd members, with one fault at a time."""
+
+import signal
+import time
+from contextlib import ExitStack
+
+import pytest
+
+from tests.localcloud.running import wait_until
+from tests.recording import rules
+from tests.recording.cluster import recorded_cluster
+from tests.recording.master import DATA, send
+
+pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]
+
+
+@pytest.fixture
+def start(tmp_path, programs, bundle):
+    with ExitStack() as stack:
+
+        def start(**options):
+            cluster = stack.enter_context(recorded_cluster(tmp_path, programs, bundle, **options))
+            cluster.back_up()
+            rules.await_recording(cluster)
+            return cluster
+
+        yield start
+
+
+def await_offered(cluster):
+    write = rules.await_recording(cluster)
+    assert wait_until(lambda: rules.is_offered(cluster, write))
+    return write
+
+
+@pytest.mark.parametrize("lost_writes", [3, 60])
+@pytest.mark.parametrize("with_recorder", [False, True], ids=["etcd's disk", "all disks"])
+def test_a_backup_after_a_rollback_of_etcd_begins_a_history_and_both_are_exact(
+    start, with_recorder, lost_writes
+):
+    cluster = start(size=1)
+    [master], writer = cluster.masters, cluster.writer
+    master.save_disk()
+    for _ in range(lost_writes):
+        writer.write({b"/registry/secrets/abandoned": b"old"})
+    abandoned = await_offered(cluster)
+    with writer.lock:
+        master.stop_etcd()
+        master.roll_back_disk(with_recorder=with_recorder)
+        master.restart_etcd(alone=True)
+        writer.follow_rollback()
+    writer.write({b"/registry/secrets/live": b"new"})
+    rules.await_recording(cluster)
+
+    cluster.back_up()
+    await_offered(cluster)
+
+    store = cluster.open_timeline()
+    new, old = store.index.entries
+    assert new.history != old.history
+    assert writer.branches[0] in rules.check_state(
+        cluster, store, store.resolve_revision(old.history, abandoned.revision)
+    )
+    assert rules.check_time(cluster, store, abandoned.sent - 1).history == old.history
+    assert cluster.back_up().history == new.history
+
+
+def test_a_restart_of_the_only_member_continues_the_history(start):
+    cluster = start(size=1)
+    cluster.masters[0].stop_etcd()
+    cluster.masters[0].reboot_recorder()
+    cluster.masters[0].restart_etcd()
+    await_offered(cluster)
+    assert cluster.back_up().history == cluster.open_timeline().index.entries[-1].history
+
+
+@pytest.mark.parametrize("fault", ["cut off", "frozen"])
+def test_a_peer_takes_over_within_two_minutes_from_a_holder_that_uploads_nothing(start, fault):
+    cluster = start(shortened=False)
+    holder = cluster.find_holder()
+    if fault == "frozen":
+        send(signal.SIGSTOP, holder.list_recorder_processes()[:1])
+    else:
+        holder.cut_off()
+        # The master that is next in the queue may be no better off.
+        next(master for master in cluster.masters if master is not holder).cut_off()
+    await_offered(cluster)
+
+
+def test_a_member_whose_data_differs_does_not_record(start):
+    cluster = start()
+    cluster.writer.write({b"/registry/secrets/db": b"the right value"})
+    different = cluster.find_holder()
+    others = [master for master in cluster.masters if master is not different]
+    for master in others:
+        master.stop_recorder()
+    # etcd writes its database a moment after its log.
+    assert wait_until(lambda: different.run(f"grep -q 'the right value' {DATA}/member/snap/db").code == 0)
+    different.stop_etcd()
+    different.succeed(f"LC_ALL=C sed -i 's/the right value/the wrong value/g' {DATA}/member/snap/db")
+    different.restart_etcd()
+
+    assert wait_until(lambda: "not recording" in different.log)
+    assert not different.is_recording
+    others[0].start_recorder()
+    await_offered(cluster)
+    assert others[0].is_recording
+
+
+def test_changes_that_exceed_the_room_for_a_response_are_recorded_in_pieces(start):
+    cluster = start(size=1)
+    cluster.masters[0].stop_recorder()
+    cluster.writer.write_large_values(20)
+    cluster.masters[0].start_recorder()
+    await_offered(cluster)
+
+
+def test_recording_continues_at_the_newest_snapshot_after_a_revision_that_is_too_large(start):
+    cluster = start(size=1)
+    for number in range(9):
+        cluster.writer.write({b"/registry/long/%d" % number + bytes(900_000).replace(b"\0", b"k"): b""})
+    await_offered(cluster)
+    cluster.writer.write(deleted_prefix=b"/registry/long/")
+    assert wait_until(lambda: "a revision is too large" in cluster.masters[0].log)
+    cluster.back_up()
+    await_offered(cluster)
+
+
+def test_a_time_at_which_the_recorder_was_frozen_has_a_warning(start):
+    cluster = start(size=1)
+    frozen = cluster.masters[0].list_recorder_processes()
+    send(signal.SIGSTOP, frozen)
+    missed = cluster.writer.write()
+    time.sleep(5)
+    send(signal.SIGCONT, frozen)
+    await_offered(cluster)
+    assert (
+        "no recorder ran"
+        in rules.check_time(cluster, cluster.open_timeline(), missed.acknowledged + 3).warning
+    )

@@ -95,10 +95,11 @@ class ObjectPoints(ActivityGroup):
         if at <= clock.now() + UPLOAD_WAIT:
             _await_deltas(store, at, _IDLE_WAIT)
         point = store.resolve_time(at, clock.now())
+        points = [point]
         # The point is valid even if the deltas after it cannot be read.
         with suppress(PermanentError, InvalidInput):
-            point = _advance_to_deletion(store, point, task.request)
-        return task.search.model_copy(update={"point": point}).with_notes(point.warning)
+            points = _advance_to_deletion(store, point, task.request)
+        return task.search.with_points(points).with_notes(point.warning)
 
     def _add_undo(self, task: PointTask) -> BackupSearch:
         """Add the revision just before the objects' deletion to the search, if a delta records it."""
@@ -119,23 +120,23 @@ class ObjectPoints(ActivityGroup):
             found = _search(store, targets, _WINDOWS)
         if found is None:
             return task.search.with_notes("only snapshots are searched: no delta records the deletion")
-        point = store.resolve_revision(found.chain.history, found.deletion.first.revision - 1)
+        beginnings = found.deletion.first.possible_beginnings
+        points = [store.resolve_revision(found.chain.history, revision - 1) for revision in beginnings]
         search = task.search.model_copy(update={"is_partial": found.is_partial})
-        return add_undo_point(search, found.chain, found.deletion, point)
+        return add_undo_point(search, found.chain, found.deletion, points)
 
 
-def _advance_to_deletion(store: TimelineStore, point: PointInTime, request: FindRequest) -> PointInTime:
-    """Return the state just before a deletion if an undo prints this point's time for it; else the point."""
+def _advance_to_deletion(store: TimelineStore, point: PointInTime, request: FindRequest) -> list[PointInTime]:
+    """Return the states just before a deletion if an undo prints this point's time for it; else the point."""
     chain = store.load().find_chain(point.history, point.revision)
-    if chain is None:
-        return point
+    if chain is None or point.time != request.at:
+        return [point]
     later = (span for span in chain.spans if span.end > point.time + BEFORE_RELATED)
     until = min((span.last_revision for span in later), default=chain.last_revision)
     changes = list_changes(store.events(point.history, point.revision, until))
-    before = find_deletion_after(point.time, changes, request) - 1
-    if point.time != request.at or before <= point.revision:
-        return point
-    return store.resolve_revision(point.history, before).model_copy(update={"time": point.time})
+    beginnings = find_deletion_after(point.time, changes, request)
+    states = (store.resolve_revision(point.history, revision - 1) for revision in beginnings)
+    return [state.model_copy(update={"time": point.time}) for state in states] or [point]
 
 
 def _choose_deleted_cluster(index: BackupIndex, at: datetime) -> str:

@@ -66,7 +66,7 @@ def print_changes(changes: Sequence[ObjectChange], output: str) -> None:
     if output not in TABLES:
         items = [
             {"time": format_exact_time(time), "revision": revision, "change": str(verb), **ref._asdict()}
-            for revision, time, verb, ref, _ in changes
+            for revision, time, verb, ref, *_ in changes
         ]
         print(format_list("ObjectChange", items, output))
     elif changes:
@@ -78,7 +78,7 @@ def print_changes(changes: Sequence[ObjectChange], output: str) -> None:
                 ref.namespace or _NONE,
                 f"{ref.resource}/{ref.name}",
             )
-            for revision, time, verb, ref, _ in changes
+            for revision, time, verb, ref, *_ in changes
         ]
         print(table(("TIME", "REVISION", "CHANGE", "NAMESPACE", "OBJECT"), rows, output))
 

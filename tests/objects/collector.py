@@ -39,6 +39,9 @@ class Collector:
         self.events.append(deltas.delete(len(self.events) + 1, _NOW, storage_key(self.objects.pop(uid))))
         self._release_dependents(uid, "background")
 
+    def set_owners(self, uid, references):
+        self._write(uid, {"ownerReferences": references})
+
     def _release_dependents(self, owner, policy):
         for uid in list(self.objects):
             references = owners_of(self.objects[uid]) if uid in self.objects else []
@@ -46,7 +49,7 @@ class Collector:
             if others == references or uid in self._deleting:
                 continue
             if others or policy == "orphan":
-                self._write(uid, {"ownerReferences": others})
+                self.set_owners(uid, others)
             else:
                 self.delete(uid, policy)
 

@@ -229,6 +229,24 @@ def test_an_owner_that_waited_hours_for_a_finalizer_is_taken_from_before_that(cl
 
 
 @slow
+def test_an_encrypted_owner_is_taken_from_before_the_write_that_began_its_deletion(cluster, api, etcd):
+    key = item("Secret", "key", data={"key": "b2xk"})
+    settings = item("ConfigMap", "settings", metadata=owned_by(key))
+    etcd.put(SHOP, key, settings)
+    with etcd.received_together():
+        etcd.put(key := key | {"data": {"key": "bmV3"}})
+        etcd.terminate(key, "foregroundDeletion")
+        etcd.delete(settings, key)
+
+    plan = json.loads(cluster.restore("secret/key", "--dry-run", *JSON).out)
+    cluster.restore("secret/key", "--at", plan["point"]["time"], "--cascade", "--yes")
+
+    assert [found["name"] for found in plan["cascade"]["objects"]] == ["settings"]
+    assert api.find(key)["data"] == key["data"]
+    assert_owned(api, settings, key)
+
+
+@slow
 def test_an_object_that_was_never_deleted_has_no_cascade(cluster, api, etcd):
     etcd.put(*EVERYTHING)
     etcd.back_up()

@@ -72,7 +72,7 @@ class ObjectsRun:
     ) -> FoundBackup:
         """Return the newest backup that has the selected objects. If none has, close the sandbox.
 
-        The candidates are snapshots and at most one point in time of continuous backup. That is the time
+        The candidates are snapshots and the states of continuous backup at one moment. That is the time
         `request.at` or, for a `restore`, the moment just before the objects were deleted.
         """
         search = await self._plan_search(request, restore, reads_all=reads_all)
@@ -104,6 +104,8 @@ class ObjectsRun:
                 )
             elif candidate.point is None:
                 problems[candidate.date] = why_unusable
+            elif candidate.point != search.points[-1]:
+                continue
             elif request.at:
                 # The user asked for this exact time, so do not fall back to a snapshot.
                 remedy = f"`wdrip backup log {request.source_name}` shows when objects existed"
@@ -115,7 +117,7 @@ class ObjectsRun:
                 return await self.find_backup(request, restore=restore, reads_all=True)
             else:
                 note = f"the state just before the deletion is not used: {why_unusable}"
-                search = search.model_copy(update={"point": None}).with_notes(note)
+                search = search.with_points(()).with_notes(note)
         if fallback:
             return fallback
         raise await self._give_up(request, search.not_found_error(request, problems))
@@ -155,7 +157,7 @@ def _explain_choice(search: BackupSearch, chosen: DumpRequest, problems: dict[st
     others = sorted((search.passed_over | problems).items(), reverse=True)
     unused = (f"backup {date} is not used: {why}" for date, why in others if date > chosen.date)
     # The search's notes are about its point in time, so omit them if a snapshot was chosen instead.
-    notes = search.notes if chosen.point == search.point else ()
+    notes = search.notes if chosen.point or not search.point else ()
     return (*unused, *notes)
 
 

@@ -1,6 +1,6 @@
 """Inputs and results of the activities that find, compare and restore objects."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -32,6 +32,8 @@ class BackupSearch(_Model):
     is_continuous: bool = Field(default=False, exclude_if=lambda is_continuous: not is_continuous)
     """True if the cluster records deltas."""
     point: PointInTime | None = Field(None, exclude_if=lambda point: point is None)
+    earlier_points: tuple[PointInTime, ...] = Field((), exclude_if=lambda points: not points)
+    """The states to open after `point`, if the deletion may have begun earlier than the deltas show."""
     dates_before_point: int = Field(0, exclude_if=lambda count: not count)
     """How many of `dates` are opened before `point`."""
     notes: tuple[Text, ...] = Field((), exclude_if=lambda notes: not notes)
@@ -39,17 +41,24 @@ class BackupSearch(_Model):
     is_partial: bool = Field(default=False, exclude_if=lambda is_partial: not is_partial)
     """True if `point` precedes a deletion that was found without reading the older deltas."""
 
+    @property
+    def points(self) -> tuple[PointInTime, ...]:
+        return (self.point, *self.earlier_points) if self.point else ()
+
+    def with_points(self, points: Sequence[PointInTime]) -> "BackupSearch":
+        return self.model_copy(
+            update={"point": next(iter(points), None), "earlier_points": tuple(points[1:])}
+        )
+
     def with_notes(self, *notes: str) -> "BackupSearch":
         """Return a copy with these notes. Unlike `model_copy`, validation truncates them."""
         return BackupSearch.model_validate(dict(self) | {"notes": tuple(filter(None, notes))})
 
     def list_dumps(self) -> list[DumpRequest]:
-        """Return the requests for the snapshots and the point in time, in the order of the search."""
+        """Return the requests for the snapshots and the points in time, in the order of the search."""
         dumps = [self.dump.model_copy(update={"date": date}) for date in self.dates]
-        if self.point:
-            update = {"date": self.point.date, "point": self.point}
-            dumps.insert(self.dates_before_point, self.dump.model_copy(update=update))
-        return dumps
+        points = [self.dump.model_copy(update={"date": point.date, "point": point}) for point in self.points]
+        return [*dumps[: self.dates_before_point], *points, *dumps[self.dates_before_point :]]
 
     def not_found_error(self, request: FindRequest, problems: Mapping[str, str]) -> InvalidInput:
         """Return the error for a search that found nothing. problems: what each backup lacks, by date."""

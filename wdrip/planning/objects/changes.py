@@ -19,7 +19,13 @@ from wdrip.planning.backup.timeline import Chain
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.kinds import Ref
 from wdrip.planning.objects.selection import ALL
-from wdrip.planning.objects.storage import is_stored_as, names_resource, parse_key, read_deletion_timestamp
+from wdrip.planning.objects.storage import (
+    is_encrypted,
+    is_stored_as,
+    names_resource,
+    parse_key,
+    read_deletion_timestamp,
+)
 
 LOOKBACK = timedelta(minutes=10)
 """How much of the time before a deletion is read: for an earlier beginning, and for related deletions."""
@@ -30,6 +36,8 @@ the related deletions. They differ so that `find_deletion_after` can tell them a
 
 _MAX_RELATED = 10_000
 _MAX_ABSENCES = 100
+_MAX_ENCRYPTED_WRITES = 3
+"""How many writes before a deletion may be its beginning. The state before each takes seconds to open."""
 
 _ROUTINE = frozenset(
     {"pods", "replicasets", "controllerrevisions", "jobs", "endpoints", "endpointslices", "resourceclaims"}
@@ -55,6 +63,16 @@ class ObjectChange(NamedTuple):
     verb: Verb
     ref: Ref
     deletion_timestamp: datetime | None = None
+    encrypted_writes: tuple[int, ...] = ()
+    """For a deletion: the revisions of the object's last changes that are encrypted at rest, latest first."""
+
+    @property
+    def possible_beginnings(self) -> tuple[int, ...]:
+        """The revisions at which a deletion may have begun, latest first.
+
+        An encrypted change may have marked the object as terminating. Only an API server can tell.
+        """
+        return self.revision, *self.encrypted_writes
 
 
 @dataclass(frozen=True)
@@ -123,12 +141,13 @@ def parse_patterns(namespace: str, arguments: Sequence[str]) -> list[Pattern]:
 def list_changes(events: Iterable[DeltaEvent]) -> Iterator[ObjectChange]:
     """Yield the change of each event that belongs to an object."""
     terminating = set[Ref]()
+    encrypted_writes: dict[Ref, tuple[int, ...]] = {}
     for event in events:
         if (ref := parse_key(event.key)) is None:
             continue
-        timestamp = None
+        timestamp, writes = None, tuple[int, ...]()
         if event.value is None:
-            verb = Verb.DELETED
+            verb, writes = Verb.DELETED, encrypted_writes.pop(ref, ())
             terminating.discard(ref)
         elif event.create_revision == event.revision:
             verb = Verb.CREATED
@@ -137,7 +156,11 @@ def list_changes(events: Iterable[DeltaEvent]) -> Iterator[ObjectChange]:
             terminating.add(ref)
         else:
             verb = Verb.CHANGED
-        yield ObjectChange(event.revision, event.received_at, verb, ref, timestamp)
+            if is_encrypted(event.value):
+                encrypted_writes[ref] = (event.revision, *encrypted_writes.get(ref, ()))[
+                    :_MAX_ENCRYPTED_WRITES
+                ]
+        yield ObjectChange(event.revision, event.received_at, verb, ref, timestamp, writes)
 
 
 def find_deletion(
@@ -195,8 +218,10 @@ def _precede_absences(found: Deletion, absences: Sequence[_Absence]) -> Deletion
     return found
 
 
-def find_deletion_after(at: datetime, changes: Iterable[ObjectChange], request: FindRequest) -> int:
-    """Return the revision of the deletion for which an undo prints the time `at`; 0 if there is none.
+def find_deletion_after(
+    at: datetime, changes: Iterable[ObjectChange], request: FindRequest
+) -> tuple[int, ...]:
+    """Return the `possible_beginnings` of the deletion for which an undo prints the time `at`, if any.
 
     Changes that the recorder received together share a time, so no time separates a deletion from the changes
     just before it. changes: those that follow the state at `at`.
@@ -208,17 +233,17 @@ def find_deletion_after(at: datetime, changes: Iterable[ObjectChange], request: 
     parent = [Pattern("namespaces", namespace, namespace)] if namespace else []
     # The short name of a custom kind matches no etcd key, and a CRD's objects may be deleted later than it.
     for patterns in (named + parent, [Pattern("", namespace, one.name) for one in named], [Pattern("crd")]):
-        revisions = [
-            change.revision
+        matching = [
+            change
             for ref, change in deleted
             if change.time <= at + BEFORE_DELETION and any(pattern.matches(ref) for pattern in patterns)
         ]
-        if revisions:
-            return min(revisions)
+        if matching:
+            return min(matching).possible_beginnings
     related = (
         change for ref, change in deleted if ref.namespace == namespace and ref.resource not in _ROUTINE
     )
-    return min((change.revision for change in related), default=0) if namespace else 0
+    return tuple(sorted(min(change.possible_beginnings) for change in related)[:1]) if namespace else ()
 
 
 def _list_creations_and_deletions(changes: Iterable[ObjectChange]) -> Iterator[tuple[Ref, ObjectChange]]:
@@ -245,14 +270,14 @@ def _select_shortly_before(change: ObjectChange, others: Iterable[ObjectChange])
 
 
 def add_undo_point(
-    search: BackupSearch, chain: Chain, deletion: Deletion, point: PointInTime
+    search: BackupSearch, chain: Chain, deletion: Deletion, points: Sequence[PointInTime]
 ) -> BackupSearch:
-    """Return the search with `point`, the state just before the deletion, and with notes for the user.
+    """Return the search with the states before the deletion's possible beginnings, and with notes.
 
     Later backups in the same chain of deltas are not used. Backups that are newer than the whole chain are
     searched before the point, because the objects may have been created again.
     """
-    first = deletion.first
+    first, point = deletion.first, points[0]
     chain_dates = {base.date for base in chain.bases}
     newer = [date for date in search.dates if date > point.date]
     notes = [
@@ -268,4 +293,6 @@ def add_undo_point(
         notes.append(f"for what was deleted shortly before that, add --at {before}: {listed}")
     notes.append(point.warning)
     after_chain = sum(date not in chain_dates for date in newer)
-    return search.model_copy(update={"point": point, "dates_before_point": after_chain}).with_notes(*notes)
+    return (
+        search.with_points(points).model_copy(update={"dates_before_point": after_chain}).with_notes(*notes)
+    )

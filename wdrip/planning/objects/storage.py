@@ -59,6 +59,7 @@ _SHORT_NAMES = {
     "svc": "services",
 }
 
+_ENCRYPTED = b"k8s:enc:"
 _PROTOBUF = b"k8s\0"
 _LENGTH_DELIMITED = 2
 _METADATA = (2, 1)
@@ -106,6 +107,10 @@ def names_resource(written: str, stored: str) -> bool:
         return written_group in ("", group)
     # A built-in resource is stored without its group, so any group of Kubernetes may be the right one.
     return not kinds.is_custom(f"{plural}.{written_group}")
+
+
+def is_encrypted(value: bytes) -> bool:
+    return value.startswith(_ENCRYPTED)
 
 
 def read_deletion_timestamp(value: bytes) -> datetime | None:

@@ -67,6 +67,17 @@ def test_each_of_several_random_deletions_has_its_own_cascade(backup):
     assert largest >= 10
 
 
+@pytest.mark.parametrize("owners", [["Cart"], [], ["ClusterRole"], ["Cart", "ClusterRole"]])
+def test_the_owners_at_the_deletion_count_and_not_those_at_the_backup(owners):
+    role = item("ClusterRole", "adopter")
+    cluster = Collector([OWNER, CHILD, role])
+    references = {one["kind"]: owned_by(one)["ownerReferences"][0] for one in (OWNER, role)}
+    cluster.set_owners(uid_of(CHILD), [references[kind] for kind in owners])
+    for deleted in (OWNER, role, CHILD):
+        cluster.delete(uid_of(deleted))
+    assert bool(find(OWNER, [OWNER, CHILD, role], [], cluster.events).taken) is (owners == ["Cart"])
+
+
 def test_without_deltas_a_missing_dependent_counts_as_taken():
     cascade = find(OWNER, [OWNER, CHILD], live=[])
     assert (cascade.taken, cascade.is_recorded) == ({ref_of(CHILD)}, False)

@@ -8,8 +8,9 @@ import yaml
 
 from tests.objects.control_plane import run_control_plane
 from tests.objects.held import assert_still_held, await_images, hold_rollouts
+from tests.objects.items import owned_by
 from tests.objects.lab import open_lab
-from tests.objects.shop import PASSWORD, assert_child_is_owned, await_bound, cart, open_shop
+from tests.objects.shop import CRD, PASSWORD, assert_child_is_owned, await_bound, cart, open_shop
 from wdrip.security.bundle import SecretsBundle
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(600)]
@@ -112,6 +113,29 @@ def test_a_deleted_namespace_comes_back_with_its_crd_volume_address_and_owners(p
     assert cluster.diff("--namespace", shop, *JSON).objects == {}
     again = cluster.restore("--namespace", shop, "--yes", "--overwrite", *JSON)
     assert {found["outcome"] for found in again.objects.values()} == {"skipped"}
+
+
+def test_a_secret_survives_the_return_of_a_crd_that_the_garbage_collector_never_saw(
+    plane, cluster, namespace
+):
+    """The garbage collector notices a new kind within 30 s, so it usually misses this deletion."""
+    group = f"{namespace}.example.com"
+    plane.kubectl("apply", "-f", "-", stdin=CRD.replace("GROUP", group))
+    plane.kubectl("wait", f"crd/carts.{group}", "--for=condition=Established", "--timeout=60s")
+    create(plane, namespace, f"{group}/v1", "Cart", "one")
+    metadata = {"name": "card"} | owned_by(cart(plane, namespace, "one"))
+    create(plane, namespace, "v1", "Secret", "card", metadata=metadata, stringData={"password": PASSWORD})
+    cluster.back_up()
+    plane.kubectl("delete", f"crd/carts.{group}")
+
+    restored = cluster.restore(f"crd/carts.{group}", "--cascade", "--yes", *JSON).objects
+
+    assert {found["outcome"] for found in restored.values()} == {"restored"}
+    # A foreground deletion ends only when the garbage collector watches the kind.
+    create(plane, namespace, f"{group}/v1", "Cart", "probe")
+    plane.kubectl("-n", namespace, "delete", f"carts.{group}/probe", "--cascade=foreground")
+    (owner,) = plane.get("-n", namespace, "secret/card")["metadata"]["ownerReferences"]
+    assert owner["uid"] == cart(plane, namespace, "one")["metadata"]["uid"]
 
 
 def test_a_copy_beside_the_original_takes_nothing_from_it(plane, cluster, shop):

@@ -133,6 +133,11 @@ class PassContext:
     notes: list[str]
     """See `Pass.notes`."""
 
+    @property
+    def plane(self) -> ControlPlane:
+        """The planners' view of the observation, with the memory as it is now."""
+        return ControlPlane(self.observed.observation, self.memory, self.record.config, self.record)
+
     def update_record(self) -> RecordChange | None:
         """Save the record if its machines or pause differ. Return the change for the workflow's copy."""
         record, observation = self.record, self.observed.observation

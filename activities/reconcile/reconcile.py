@@ -6,7 +6,7 @@ workflow. The observation is not, so the history does not grow with the cluster.
 """
 
 import itertools
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from logging import getLogger
@@ -24,8 +24,9 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ClusterObservation
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import ActionNeeded
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.events.problems import list_actions_needed, list_problems, list_unknown
+from wdrip.planning.events.problems import list_actions_needed, list_problems, list_stalls, list_unknown
 from wdrip.planning.facts.blockers import (
     FailedWrite,
     select_write_blockers,
@@ -34,10 +35,11 @@ from wdrip.planning.facts.blockers import (
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.retries import SETUP_STEPS
 from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is_backoff_over
-from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.reclaims import MAX_RECLAIMS, list_unhandled, uses_spot
 from wdrip.planning.pools.scale import why_drain_is_preempted
 from wdrip.planning.reconcile.decide import Plan, decide, why_preempted
+from wdrip.planning.reconcile.gaps import CLUSTER, Gap, find_gaps
+from wdrip.planning.reconcile.stalls import Stalls, track_progress
 from wdrip.planning.recovery.approval import describe_quorum_return
 
 WATCH_SECONDS = (20, 20)
@@ -79,13 +81,13 @@ def reconcile(access: Access, task: PassTask) -> Pass:
     record_etcd_metrics(context.record.name, observation, context.memory)
     change = context.update_record()
     plan = _plan_next_step(context, task)
-    _remember_actions_needed(context, plan)
+    _remember_actions_needed(context, plan, list_actions_needed(context.plane, plan))
     reported = _report(context, plan)
     version = context.save_memory(plan.scaling)
     revisions = [member.revision for member in context.memory.last_members if member.revision is not None]
     # A recovery needs the desired number of masters even when the API server is down.
     stored_replicas = context.objects.replicas if context.objects else None
-    plane = ControlPlane(observation, context.memory, context.record.config, context.record)
+    plane = context.plane
     return Pass(
         decision=plan.chosen,
         masters_settled=plan.masters_settled,
@@ -111,15 +113,15 @@ def reconcile(access: Access, task: PassTask) -> Pass:
 
 
 def watch(access: Access, task: StepWatchTask, wait: Callable[[float], None]) -> StepPreemption:
-    """Observe the cluster until the running step must be preempted.
+    """Observe the cluster until the running step must be preempted, or a stall begins or ends.
 
     `wait` sleeps between observations for the given seconds, and may raise to end the watch.
     """
     for seconds in itertools.chain((0, *WATCH_SECONDS), itertools.repeat(LATER_SECONDS)):
         wait(seconds)
         try:
-            if reason := _check_preemption(access, task):
-                return StepPreemption(reason=reason)
+            if result := _observe_step(access, task):
+                return result
         except TakenOverError:
             # The step must stop.
             raise
@@ -129,27 +131,29 @@ def watch(access: Access, task: StepWatchTask, wait: Callable[[float], None]) ->
     raise AssertionError("unreachable: the loop is infinite")
 
 
-def _check_preemption(access: Access, task: StepWatchTask) -> str:
-    """Observe once, and return why the step is preempted; empty if it continues."""
+def _observe_step(access: Access, task: StepWatchTask) -> StepPreemption | None:
+    """Observe once, and return what the workflow must know; None if there is nothing."""
     context = begin_pass(access, task)
-    step = task.step
-    plane = ControlPlane(context.observed.observation, context.memory, context.record.config, context.record)
+    step, plane = task.step, context.plane
     reason = why_preempted(plane, step)
     # A drain may also be preempted by the step that the planners would choose now. That does not apply while
     # the pools still have a restored backup's sizes (`task.unwritten`), which would mislead the planners.
     may_preempt_drain = step.step is StepKind.SHRINK_POOL and not task.unwritten
-    needs_plan = may_preempt_drain or task.report  # A progress report in the status needs a plan too.
-    if reason or not needs_plan:
-        # Skip the planners, but update the autoscaler's memory: a Node may have stopped being under-used.
-        context.save_memory(plan_autoscaling(context.observed, context.previous, plane.config, plane.record))
-        return reason
     plan = _decide(context)
-    if may_preempt_drain:
+    if may_preempt_drain and not reason:
         reason = why_drain_is_preempted(plane, step, plan.chosen)
     if task.report and not reason:
         _report(context, replace(plan, chosen=step), draining=step.target.instance_ids)
+    if not task.unwritten:
+        # No pass runs during a step, and a blocked drain can last a day. The other waits stay as they were.
+        waits = [action for action in context.memory.actions_needed if action.reason != Reason.STALLED]
+        _remember_actions_needed(context, plan, waits)
     context.save_memory(plan.scaling)
-    return reason
+    if reason:
+        return StepPreemption(reason=reason)
+    stalls = list_stalls(context.memory)
+    is_news = {stall.subject for stall in stalls} != set(task.stalled)
+    return StepPreemption(reason="", stalls=stalls) if is_news else None
 
 
 def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
@@ -171,13 +175,25 @@ def _plan_next_step(context: PassContext, task: PassTask) -> Plan:
     return plan
 
 
-def _remember_actions_needed(context: PassContext, plan: Plan) -> None:
-    """Record the waits that need a user's action in the memory, and update the metrics if they changed."""
-    record, observation = context.record, context.observed.observation
-    actions = list_actions_needed(ControlPlane(observation, context.memory, record.config, record), plan)
-    if actions != context.memory.actions_needed:
-        context.memory = context.memory.model_copy(update={"actions_needed": actions})
-        record_observation(record, observation, context.memory, context.objects)
+def _remember_actions_needed(context: PassContext, plan: Plan, waits: Sequence[ActionNeeded]) -> None:
+    """Record the stalls and the `waits` that need a user, and update the metrics if they changed."""
+    stalls, before = _find_stalls(context, plan), context.memory.actions_needed
+    update = {"actions_needed": (*waits, *stalls.actions), "shortfalls": dict(stalls.shortfalls)}
+    context.memory = context.memory.model_copy(update=update)
+    if context.memory.actions_needed != before:
+        record_observation(context.record, context.observed.observation, context.memory, context.objects)
+
+
+def _find_stalls(context: PassContext, plan: Plan) -> Stalls:
+    plane = context.plane
+    try:
+        gaps = find_gaps(plane, context.observed, plan)
+    except Exception as error:  # noqa: BLE001
+        # A bug here must not stop healing. It is reported as a stall if it lasts.
+        _log.exception("cannot measure the progress of %s", context.record.name)
+        message = f"wdrip cannot measure its progress: {type(error).__name__}: {error}"
+        gaps = [Gap(CLUSTER, Wait(message=message, reason_code=Reason.FAULT), is_measured=False)]
+    return track_progress(plane, gaps, during_step=isinstance(context.task, StepWatchTask))
 
 
 def _decide(context: PassContext, released: str = "", *, ignore_specs: bool = False) -> Plan:

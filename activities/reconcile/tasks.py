@@ -148,9 +148,13 @@ class StepWatchTask(_ObservationTask):
     step: Act
     report: bool = False
     """True to write the step's progress into the status of MasterSet and NodePools."""
+    stalled: tuple[str, ...] = Field((), exclude_if=lambda subjects: not subjects)
+    """The subjects of the stalls that the workflow knows of."""
 
 
 class StepPreemption(_Task):
-    """Why the running step must be preempted."""
+    """Why the running step must be preempted, or else which stalls the watch has found."""
 
     reason: Text
+    stalls: tuple[Problem, ...] | None = Field(None, exclude_if=lambda stalls: stalls is None)
+    """Set if a stall has begun or ended. The step then continues, and the workflow starts another watch."""

@@ -23,6 +23,7 @@ from wdrip.planning.backup.health import evaluate_backup_health
 from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.etcd.consistency import describe_corrupt_alarm, describe_data_difference
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
+from wdrip.planning.events.problems import list_stalls
 from wdrip.planning.facts.maintenance_windows import describe_windows
 from wdrip.planning.masters.certificates import describe_expiry
 from wdrip.planning.pools.outdated import count_outdated
@@ -135,7 +136,9 @@ def _find_problems(
     elif progress and progress.condition in NEEDS_USER:
         problems.append(progress.wait_message)
     if phase is Phase.RUNNING:
-        problems += [describe_wait(action.message, of_step=False) for action in memory.actions_needed]
+        waits = [action for action in memory.actions_needed if action.reason != Reason.STALLED]
+        problems += [describe_wait(action.message, of_step=False) for action in waits]
+        problems += [f"{stall.message}; {stall.detail}" for stall in list_stalls(memory)]
     problems += _find_etcd_problems(memory)
     if any(report.ends <= now for report in memory.certificates.values()):
         problems.append(f"certificates have expired: {describe_expiry(memory.certificates, now)}")

@@ -24,6 +24,8 @@ MAX_SIGNALS = 10_000
 LONGEST_DRAIN = timedelta(seconds=MAX_DRAIN_SECONDS)
 
 _PASSES = 5
+_STALL_EVENTS = 20
+"""Announcing the drain's stall takes two activities: one publishes it, and one is the next watch."""
 _SECONDS = 240.0
 _UNHEALTHY_SINCE = timedelta(minutes=2)
 """Longer than the first remediation waits."""
@@ -133,11 +135,13 @@ async def longest_drain(stage: Stage, pause: timedelta, backups: int) -> list[Hi
             cluster.pools["blue"] = cluster.pools["blue"].model_copy(update={"spec": NodePoolSpec.read(spec)})
         await stage.until_called("shrink_pool")
         await stage.until_seen("watched", watching.is_set)
+        await stage.until_idle("shrink_pool", "watch_step")
+        first = len((await stage.handle.fetch_history()).events)
+        begun.set()
+        await stage.until_seen("a day", over.is_set, _SECONDS + LONGEST_DRAIN / pause)
     await stage.until_idle("shrink_pool", "watch_step")
     before = len((await stage.handle.fetch_history()).events)
-    begun.set()
-    await stage.until_seen("a day", over.is_set, _SECONDS + LONGEST_DRAIN / pause)
-    assert len((await stage.handle.fetch_history()).events) == before, "observations add nothing"
+    assert before - first <= _STALL_EVENTS, "observations add nothing"
     for _ in range(backups):
         await stage.handle.signal(BACKED_UP)
         # Each gets a workflow task of its own, as when they are minutes apart.

@@ -101,6 +101,10 @@ class EventPublisher:
             self._stream.confirm_reported(task.events)
         self._observe(result.problems, result.unknown, decision)
 
+    def observe_stalls(self, stalls: Sequence[Problem]) -> None:
+        """Record which stalls have begun or ended while a step runs."""
+        self._record(self._stream.alerts.observe_stalls(stalls, workflow.now()))
+
     def observe_failure(self, message: str, reason: Reason) -> Wait:
         """Record a failed pass as a problem, keep the other problems open, and return a wait."""
         wait = Wait(message=message, reason_code=reason)

@@ -1,16 +1,17 @@
 """Runs the step that a pass decided on, and preempts it if something more urgent happens meanwhile."""
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 from datetime import timedelta
 from typing import Any
 
 from temporalio import workflow
 from temporalio.exceptions import FailureError
+from temporalio.workflow import ActivityHandle
 
 with workflow.unsafe.imports_passed_through():
     from activities.reconcile.reconcile import Reconcile
-    from activities.reconcile.tasks import Pass, StepWatchTask
+    from activities.reconcile.tasks import Pass, StepPreemption, StepWatchTask
     from activities.tasks import StepResult
     from wdrip.failures import STALLED, TAKEN_OVER
     from wdrip.models.cluster.progress import StepStatus
@@ -121,6 +122,8 @@ class StepRunner:
             state.quiet = 0  # Reset the backoff between passes.
             failure, notify = f"{PREEMPTED}{error}", False
         else:
+            is_repeat = _repeats_failed_launch(attempts, state.attempts)
+            notify = not (is_repeat and workflow.patched("quiet-launch-retries"))
             state.remember_attempts(attempts, workflow.now())
             state.last_step, state.repeated = step.key, state.repeated + 1
             state.quiet = 0
@@ -172,10 +175,43 @@ class StepRunner:
         attempts: tuple[Attempt, ...],
         sizes_failure: str,
     ) -> None:
-        """Observe the cluster during a long step: preempt it for urgent work, and report its progress."""
-        state, report = self._state, steps.STEP_SPECS[step.step].reports_progress
+        """Observe during a long step: preempt it for urgent work, and report progress and stalls."""
+        report = steps.STEP_SPECS[step.step].reports_progress
         if await _ends_within(task, timedelta(seconds=10 if report else 20)):
             return
+        stalled = self._cluster.state.events.alerts.stalled
+        while not task.ended:
+            watch = self._start_watch(step, info, attempts, sizes_failure, stalled)
+            try:
+                await _until_either_ends(task, watch)
+            finally:
+                watch.cancel()
+            if task.ended or watch.cancelled():
+                return
+            error = watch.exception()
+            if error is None and (stalls := watch.result().stalls) is not None:
+                self._cluster.events.observe_stalls(stalls)
+                stalled = tuple(stall.subject for stall in stalls)
+                continue
+            if error is None:
+                task.preempt(watch.result().reason)
+            elif failure_type(error) == TAKEN_OVER:
+                task.preempt(describe_failure(error))
+            else:
+                # The step continues; the pass after it observes the cluster anyway.
+                failure = describe_failure(error)
+                workflow.logger.warning("the step's progress could not be observed: %s", failure)
+            return
+
+    def _start_watch(
+        self,
+        step: Act,
+        info: steps.DecidedStep,
+        attempts: tuple[Attempt, ...],
+        sizes_failure: str,
+        stalled: tuple[str, ...],
+    ) -> ActivityHandle[StepPreemption]:
+        state = self._state
         watch = workflow.start_activity_method(
             Reconcile.watch_step,
             StepWatchTask(
@@ -189,7 +225,8 @@ class StepRunner:
                 addons=state.addons,
                 pause=self._cluster.record.pause,
                 step=step,
-                report=report,
+                report=steps.STEP_SPECS[step.step].reports_progress,
+                stalled=stalled,
             ),
             summary=f"Watch {self._cluster.name} during the step",
             schedule_to_close_timeout=info.deadline + PASS_DEADLINE,
@@ -198,20 +235,11 @@ class StepRunner:
             cancellation_type=ABANDON,
         )
         ignore_result(watch)
-        try:
-            await workflow.wait_condition(lambda: task.ended or watch.done())
-        finally:
-            watch.cancel()
-        if task.ended or watch.cancelled():
-            return
-        if (error := watch.exception()) is None:
-            # The watch returns only if the step must be preempted.
-            task.preempt(watch.result().reason)
-        elif failure_type(error) == TAKEN_OVER:
-            task.preempt(describe_failure(error))
-        else:
-            # The step continues; the pass after it observes the cluster anyway.
-            workflow.logger.warning("the step's progress could not be observed: %s", describe_failure(error))
+        return watch
+
+
+async def _until_either_ends(task: _StepTask, watch: ActivityHandle[StepPreemption]) -> None:
+    await workflow.wait_condition(lambda: task.ended or watch.done())
 
 
 async def _ends_within(task: _StepTask, duration: timedelta) -> bool:
@@ -223,6 +251,29 @@ async def _ends_within(task: _StepTask, duration: timedelta) -> bool:
     except TimeoutError:
         return False
     return True
+
+
+def _repeats_failed_launch(attempts: Sequence[Attempt], earlier: Sequence[Attempt]) -> bool:
+    """True if pools got no machine from the cloud, like at their last try.
+
+    A sold-out pool retries every few minutes. Users are told of the first failure, and of the stall.
+    """
+
+    def got_no_machine(attempt: Attempt) -> bool:
+        return attempt.outcome is Outcome.FAILED and not attempt.subject.startswith("i-")
+
+    # The launch that answers a reclaim is no step, so nobody was notified of its failure.
+    reclaimed = {attempt.subject for attempt in earlier if attempt.is_reclaim}
+    last_launches = {
+        attempt.group: attempt
+        for attempt in earlier
+        if attempt.step is StepKind.GROW_POOLS and attempt.replaces not in reclaimed
+    }
+    failing = {group for group, attempt in last_launches.items() if got_no_machine(attempt)}
+    return bool(attempts) and all(
+        attempt.step is StepKind.GROW_POOLS and got_no_machine(attempt) and attempt.group in failing
+        for attempt in attempts
+    )
 
 
 def _make_note(step: Act, attempts: tuple[Attempt, ...]) -> str:

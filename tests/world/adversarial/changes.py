@@ -212,6 +212,23 @@ class ChangeWorld(Stage):
     def change(self) -> Change | None:
         return self.loop.record.change
 
+    def outdated(self) -> list[Host]:
+        """Return the machines that the running stage, or a pool's strategy, replaces."""
+        record, pools = self.loop.record, self.cluster.pools
+        kind, specs = record.stage_kind, DesiredSpecs.of(record)
+
+        def is_outdated(host: Host) -> bool:
+            if not host.node_pool:
+                return kind is StageKind.ROLL_MASTERS and specs.is_master_outdated(host.spec)
+            if kind is StageKind.ROLL_POOLS and specs.is_behind_version(host.spec):
+                return True
+            pool = pools.get(host.node_pool)
+            if pool is None or pool.spec.strategy is None or kind not in (None, StageKind.ROLL_POOLS):
+                return False
+            return (host.spec.partition(".")[2] or self._first_pool) != pool_digest(pool.spec)
+
+        return list(filter(is_outdated, self.cluster.hosts.values()))
+
     def unfinished(self) -> str:
         why, decision = super().unfinished(), self.loop.decision
         stopped = isinstance(decision, Wait) and decision.reason_code == Reason.ROLLOUT_STOPPED

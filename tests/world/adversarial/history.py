@@ -311,6 +311,11 @@ class Stage:
         cluster.start_masters(self.masters)
         cluster.start_workers(POOL, self.workers)
         self.loop = self._start_loop()
+        self.loop.stalls.outdated = lambda: [host.id for host in self.outdated()]
+
+    def outdated(self) -> list[Host]:
+        """Return the machines that users have asked wdrip to replace."""
+        return []
 
     def _start_loop(self) -> Loop:
         return Loop(self.cluster, self._record(), self.pass_time)
@@ -331,8 +336,10 @@ class Stage:
             assert callable(happen)
             happen()
             self._after_change()
+            self.loop.stalls.look()
         self.cluster.advance(end - self.cluster.now())
         self._after_change()
+        self.loop.stalls.look()
 
     def _after_change(self) -> None:
         self.loop.judge.look()

@@ -15,23 +15,30 @@ from activities.reconcile.tasks import LastStep, Pass, PassTask, StepWatchTask
 from activities.runtime.step_activity import MAX_DECISION_AGE
 from activities.store.secrets import read_encrypted_bundle
 from activities.support.clients import Clients
+from starters.client.health import Facts
 from tests.world.adversarial.rules import Judge
 from tests.world.adversarial.sources import HostileBucket, HostileCluster, Word
+from tests.world.adversarial.stalls import StallJudge
 from tests.world.effects import Effects, attempts_of
 from wdrip import names
 from wdrip.clients.errors import UnreadableError
 from wdrip.errors import PermanentError, RecordGoneError, TemporaryError, WdripError
+from wdrip.models.api.conditions import Reason
 from wdrip.models.api.stored_objects import StoredObjects
-from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.base.event_kind import EventKind
+from wdrip.models.cluster.progress import Progress
+from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.events.alerts import Problem
 from wdrip.models.observation.cluster import Observed
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Attempt, Memory
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.shrink import confirm_removals
-from workflows.cluster.state import ReconcileState
+from workflows.cluster.state import RECONCILE, ReconcileState
 from workflows.cluster.steps import STEP_SPECS, get_deadline, make_failed_attempts
 
 PACES = (2, 10, 60)
@@ -96,6 +103,7 @@ class Loop:
     ) -> None:
         self.bucket = HostileBucket(cluster)
         self.judge = Judge(cluster)
+        self.stalls = StallJudge(lambda: self.judge)
         self.state = ReconcileState()
         self.mishaps: list[Mishap] = []
         self.decision: Decision | None = None
@@ -104,6 +112,7 @@ class Loop:
         self._access = HostileAccess(cluster, self.bucket)
         self._effects = Effects(cluster, self._still_to_go, self._kept, lambda: self._record)
         self._steps = 0
+        self._shown: Wait | None = None
         self.bucket.objects[names.secrets_key(record.name)] = b"sealed"
         self._save_record()
 
@@ -118,13 +127,41 @@ class Loop:
         except RecordGoneError:
             self._save_record()
             return self._wait(None, patience)
-        except WdripError:
+        except WdripError as error:
+            self._note_failed_pass(error)
             return self._wait(None, patience)
+        self._note_pass(found)
         self.state.remember_pass(task, found, self._cluster.now())
         if found.record is not None:
             self._record = found.record.of(self._record)
         self._follow(found, patience)
         return None
+
+    def _note_pass(self, found: Pass) -> None:
+        """Open and close alerts as the workflow does. Raises RuleBroken."""
+        stalls, decision = self.stalls, found.decision
+        stalls.events += stalls.alerts.observe(found.problems, found.unknown, self._cluster.now())
+        self._shown = decision if isinstance(decision, Wait) else None
+        # These steps end a stage at once, and with it the declared state that the masters were short of.
+        if not (isinstance(decision, Act) and decision.step in (StepKind.FINISH_STAGE, StepKind.STOP_CHANGE)):
+            stalls.check(self.read_facts)
+
+    def _note_failed_pass(self, error: WdripError) -> None:
+        stalls, self._shown = self.stalls, Wait(message=str(error), reason_code=Reason.NOT_SEEN)
+        unannounced = [alert.problem for alert in stalls.alerts.open if not alert.announced]
+        failure = Problem(kind=EventKind.UNHEALTHY, reason=Reason.NOT_SEEN, message=str(error))
+        stalls.events += stalls.alerts.observe([*unannounced, failure], tuple(EventKind), self._cluster.now())
+        stalls.check(self.read_facts)
+
+    def read_facts(self) -> Facts:
+        """Return what `wdrip status` reads from the bucket and the workflow."""
+        objects, name = self.bucket.objects, self._record.name
+        stored = StoredMemory.model_validate_json(objects[names.memory_key(name)])
+        progress = Progress(operation=RECONCILE, phase=Phase.RUNNING)
+        if self._shown is not None:
+            progress.condition, progress.waiting_for = self._shown.reason_code, self._shown.message
+        record = ClusterRecord.model_validate_json(objects[names.cluster_key(name)])
+        return Facts(record, progress, objects=self._kept(), observed_at=stored.at, memory=stored.memory)
 
     def replace_worker(self, skew: timedelta) -> None:
         """Another worker takes over: without copies of documents, and with a clock of its own."""
@@ -223,6 +260,8 @@ class Loop:
         """
 
         def wait(seconds: float) -> None:
+            if seconds:
+                self.stalls.check(self.read_facts)
             if not goes_on(seconds):
                 raise _StepOverError
 
@@ -235,11 +274,15 @@ class Loop:
             step=act,
             report=STEP_SPECS[act.step].reports_progress,
         )
+        alerts = self.stalls.alerts
         try:
-            watch(self._access, task, wait)
+            while True:
+                found = watch(self._access, task.model_copy(update={"stalled": alerts.stalled}), wait)
+                if found.stalls is None:
+                    return True
+                self.stalls.events += alerts.observe_stalls(found.stalls, self._cluster.now())
         except _StepOverError:
             return False
-        return True
 
     def _still_to_go(self, act: Act) -> tuple[str, ...]:
         """Check again before deleting a machine, as the real step does."""

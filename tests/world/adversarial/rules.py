@@ -112,6 +112,18 @@ class Judge:
         well = host.works and not (host.loops or host.blank or host.cut_off)
         return well and node is not None and (votes or host.role == names.ROLE_WORKER)
 
+    def counts_as_declared(self, host: Host) -> bool:
+        """Whether the machine brings its group closer to the declared state."""
+        return self.is_sound(host)
+
+    def declared_spec(self, pool: str) -> object:
+        """Return a value that changes with every edit of the pool."""
+        return self.cluster.pools[pool].generation
+
+    def allowed_size(self, group: str, size: int) -> int:
+        """Return how many machines a group of that size may have in its declared state."""
+        return size
+
     def carry_out(self, act: Act, effect: Callable[[], Failures]) -> Failures:
         """Let the step take its effect. Raises RuleBroken."""
         self.look()

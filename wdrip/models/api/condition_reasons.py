@@ -150,5 +150,6 @@ CLUSTER_REASONS = (
     Reason.SIZES_NOT_WRITTEN,
     Reason.RECORD_NOT_WRITTEN,
     Reason.NOT_SEEN,
+    Reason.STALLED,
 )
 """Reported only by the workflow: they concern no object, or occur while no status can be written."""

@@ -331,6 +331,9 @@ class Reason(StrEnum):
     """The cluster's record could not be written to the bucket."""
     NOT_SEEN = "NotSeen"
     """The cluster has not been observed yet, or the last observation failed."""
+    STALLED = "Stalled"
+    """The masters, a node pool or other work has been short of its declared state for 30 minutes without
+    progress. The message names the cause."""
     FAULT = "Fault"
     """A bug in wdrip prevented a decision. The Temporal worker's log has the traceback."""
 
@@ -360,6 +363,7 @@ NEEDS_USER: Mapping[str, Meanwhile] = {
     Reason.COMMANDS_REFUSED: Meanwhile.RETRIES,
     Reason.JOIN_FAILED: Meanwhile.RETRIES,
     Reason.FAULT: Meanwhile.RETRIES,
+    Reason.STALLED: Meanwhile.RETRIES,
     Reason.NODE_PAUSED: Meanwhile.STOPS,
     Reason.MACHINE_HELD: Meanwhile.CONTINUES,
     Reason.LOCAL_VOLUME_LOST: Meanwhile.CONTINUES,

@@ -104,6 +104,11 @@ class Alerts(BaseModel):
     def awaits_approval(self) -> bool:
         return any(alert.problem.kind is EventKind.APPROVAL_NEEDED for alert in self.open)
 
+    @property
+    def stalled(self) -> tuple[str, ...]:
+        """The subjects of the open stalls."""
+        return tuple(alert.problem.subject for alert in self.open if alert.problem.reason == Reason.STALLED)
+
     def observe(
         self, problems: Sequence[Problem], unknown: Collection[EventKind], now: datetime
     ) -> list[Event]:
@@ -135,6 +140,14 @@ class Alerts(BaseModel):
         )
         self.open = ordered[:MAX_ALERTS]
         return [*events, *self._announce(now, grace=timedelta())]
+
+    def observe_stalls(self, stalls: Sequence[Problem], now: datetime) -> list[Event]:
+        """Like `observe`, but only for stalls, which also begin and end while a long step runs."""
+        own = Alerts(open=[alert for alert in self.open if alert.problem.reason == Reason.STALLED])
+        others = [alert for alert in self.open if alert.problem.reason != Reason.STALLED]
+        events = own.observe(stalls, (), now)
+        self.open = [*others, *own.open]
+        return events
 
     def close_approval(self, by: str, now: datetime) -> list[Event]:
         """Resolve the alert that requests approval, and return its event.

@@ -1,14 +1,20 @@
-"""How close the masters or a pool have come to their declared state, and when."""
+"""How close a part of a cluster has come to its declared state, and when."""
 
-from pydantic import AwareDatetime
+from pydantic import AwareDatetime, Field
 
+from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 
 
 class Shortfall(WorkflowState):
-    """A group of machines that is short of its declared state."""
+    """The masters, a node pool, or the rest of a cluster, while it is short of its declared state."""
 
     since: AwareDatetime
-    """When the group fell short, or last made progress."""
-    distance: int = 0
-    """The fewest changes of machines that have separated it from its declared state since it fell short."""
+    """When it fell short, or last made progress."""
+    size: int = 0
+    spec: str = ""
+    """The declared state: the number of machines, and a value that changes with everything else."""
+    distance: int | None = None
+    """The fewest changes that have been left to reach that state; None if they could never be counted."""
+    remedy: Text = Field("", exclude_if=lambda remedy: not remedy)
+    """What a user can do; empty unless it has stalled."""

@@ -107,9 +107,9 @@ def _list_briefly(items: Sequence[Item], room: int) -> tuple[list[str], int]:
     for title, (item, *repeats) in groups.items():
         line = f"- {title}" + (f" (x{len(repeats) + 1})" if repeats else "")
         if not item.event.is_good and not item.event.kind.is_operation:
-            # Append the command to run. For a held machine, that command is part of `item.what`.
-            names_data = item.event.reason in (Reason.MACHINE_HELD, Reason.LOCAL_VOLUME_LOST)
-            line += f": {item.what if names_data else item.command}"
+            # Append the command to run. For these reasons, the remedy is part of `item.what`.
+            has_remedy = item.event.reason in (Reason.MACHINE_HELD, Reason.LOCAL_VOLUME_LOST, Reason.STALLED)
+            line += f": {item.what if has_remedy else item.command}"
         room -= len(line.encode()) + 1
         if room >= 0:
             lines.append(line)
@@ -308,6 +308,17 @@ _VOLUME_UNUSED = Wording(
     _WATCHING,
     _STATUS,
 )
+_STALLED = Wording(
+    _both("{subject} makes no progress", "{subject} 已停滞，没有进展"),
+    _both(
+        "wdrip keeps trying what it can, but that has not helped for 30 minutes. Remove the cause.",
+        "wdrip 会继续尝试，但已有 30 分钟没有进展。请排除上述原因。",
+    ),
+    _STATUS,
+)
+_NO_LONGER_STALLED = Wording(
+    _both("{subject} is no longer stalled", "{subject} 已不再停滞"), _WATCHING, _STATUS
+)
 _EXPIRING = Wording(
     _both("the subscription of {subject} expires soon", "{subject} 的包年包月即将到期"),
     _both(
@@ -324,6 +335,7 @@ _NO_LONGER_EXPIRING = Wording(
 _OF_REASON: dict[str, tuple[Wording, Wording]] = {
     Reason.MACHINE_HELD: (_HELD, _NO_LONGER_HELD),
     Reason.LOCAL_VOLUME_LOST: (_VOLUME_LOST, _VOLUME_UNUSED),
+    Reason.STALLED: (_STALLED, _NO_LONGER_STALLED),
     Reason.SUBSCRIPTION_EXPIRING: (_EXPIRING, _NO_LONGER_EXPIRING),
 }
 """The wordings for the beginning and the end of a problem."""

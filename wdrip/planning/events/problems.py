@@ -9,7 +9,7 @@ from wdrip.models.base.event_kind import EventKind
 from wdrip.models.events.alerts import MAX_ALERTS, Problem, rate_severity
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
-from wdrip.models.reconcile.memory import ActionNeeded
+from wdrip.models.reconcile.memory import ActionNeeded, Memory
 from wdrip.planning.etcd.consistency import describe_corrupt_alarm, describe_data_difference
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 from wdrip.planning.facts import symptoms
@@ -65,6 +65,7 @@ def list_problems(plane: ControlPlane, plan: Plan, backups: BackupHealth | None)
         _find_failing_backups(backups),
         _find_circuit_breaker(decisions),
         _find_expiring_certificates(plane),
+        *list_stalls(plane.memory),
         *_find_held(actions),
         *_find_maintenance(plane),
     )
@@ -136,6 +137,22 @@ def _find_blocked(actions: Sequence[ActionNeeded]) -> Problem | None:
     if first is None:
         return None
     return Problem(kind=EventKind.UNHEALTHY, reason=first.reason, message=first.message)
+
+
+def list_stalls(memory: Memory) -> tuple[Problem, ...]:
+    """Return a problem for each stall. Each has its own subject, and so its own notification."""
+    return tuple(
+        Problem(
+            kind=EventKind.UNHEALTHY,
+            reason=action.reason,
+            subject=action.subject,
+            message=action.message,
+            detail=f"no progress since {shortfall.since:%Y-%m-%d %H:%M} UTC; {shortfall.remedy}",
+            urgent=True,
+        )
+        for action in memory.actions_needed
+        if action.reason == Reason.STALLED and (shortfall := memory.shortfalls.get(action.subject))
+    )
 
 
 def _find_held(actions: Sequence[ActionNeeded]) -> list[Problem]:

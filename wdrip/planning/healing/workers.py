@@ -8,7 +8,7 @@ from functools import cached_property
 from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodeState
-from wdrip.models.reconcile.decision import Act, Gate, Settled, Target, Wait, first_of
+from wdrip.models.reconcile.decision import Act, Decision, Gate, Settled, Target, Wait, first_of
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
@@ -32,6 +32,11 @@ def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
     # `plan_pools` reports the held machines.
     decision = first_of([gate(guard_step(plane, step)) for step in _plan_steps(plane) if not _is_hold(step)])
     return decision if isinstance(decision, Act | Wait) else Settled()
+
+
+def heal_pool(plane: ControlPlane, pool: str) -> Decision:
+    """Like `heal_workers`, but only for the machines of one pool."""
+    return first_of(guard_step(plane, step) for step in _plan_steps(plane, only=pool) if not _is_hold(step))
 
 
 def record_held(plane: ControlPlane) -> Memory:
@@ -58,7 +63,7 @@ def _is_hold(step: Act | Wait) -> bool:
     return isinstance(step, Wait) and step.reason_code == Reason.MACHINE_HELD
 
 
-def _plan_steps(plane: ControlPlane) -> Iterator[Act | Wait]:
+def _plan_steps(plane: ControlPlane, only: str = "") -> Iterator[Act | Wait]:
     if plane.observation.api is not Health.HEALTHY:
         return
     pools = sorted({pool.name for pool in plane.observation.node_pools or () if not pool.deleting})
@@ -67,7 +72,8 @@ def _plan_steps(plane: ControlPlane) -> Iterator[Act | Wait]:
         pools = sorted(plane.memory.pools or ())
     breakers = _CircuitBreakers(plane, tuple(pools))
     for pool in pools:
-        yield from _PoolHealer(plane, pool, breakers).plan_steps()
+        if only in ("", pool):
+            yield from _PoolHealer(plane, pool, breakers).plan_steps()
 
 
 @dataclass(frozen=True)

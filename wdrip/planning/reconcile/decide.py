@@ -56,11 +56,15 @@ class Plan:
     """The waits of all planners, including those that `chosen` does not show."""
     complete: bool = False
     """True if all planners ran, and could read the Nodes and NodePools."""
+    stage: Decision = field(default_factory=Settled)
+    """The decision about the running change."""
+    upkeep: Decision = field(default_factory=Settled)
+    """The decision about everything but the masters' number and health, the pools and the change."""
 
     @property
     def masters_settled(self) -> bool:
         """True if the masters need no step. A wait that only informs the user counts as settled."""
-        return isinstance(_settle_notice(self.masters), Settled)
+        return isinstance(settle_notice(self.masters), Settled)
 
 
 def decide(
@@ -129,16 +133,21 @@ def _choose(
     master_scaling = plan_masters(plane, gate)
     maintenance = Maintenance(plane.config.maintenance_windows, plane.at)
     stage = gate(guard_step(plane, plan_roll_forward(plane) or plan_stage(plane, observed.pools)))
+    reads = wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET, ApiRead.NODE_POOLS)
+    crds = gate(plan_crds(plane, stored))
+    planned_work = (
+        gate(maintenance.admit(plan_certificates(plane), plan_certificates(plane, RENEW_OUTSIDE_WINDOW))),
+        gate(maintenance.admit(plan_defragmentation(plane), plan_defragmentation(plane, urgent=True))),
+    )
     decisions = (
         *urgent,
         stage if precedes_healing(plane, stage) else Settled(),
         control_plane,
         *workers,
-        wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET, ApiRead.NODE_POOLS),
-        gate(plan_crds(plane, stored)),
+        reads,
+        crds,
         master_scaling,
-        gate(maintenance.admit(plan_certificates(plane), plan_certificates(plane, RENEW_OUTSIDE_WINDOW))),
-        gate(maintenance.admit(plan_defragmentation(plane), plan_defragmentation(plane, urgent=True))),
+        *planned_work,
         # Gated once more as a whole, because growing several pools is one step.
         gate(plan_pools(plane, observed.pools, _usable_zones(observed, plane.config), gate, scaling)),
         stage,
@@ -152,7 +161,9 @@ def _choose(
     waits = tuple(decision for decision in (*decisions, *gated) if isinstance(decision, Wait))
     pending, deferred = frozenset(pacer.pending), tuple(maintenance.deferred)
     complete = plane.nodes_readable and plane.observation.node_pools is not None
-    return Plan(_settle_notice(chosen), masters, pending, scaling, deferred, waits, complete)
+    orphaned_nodes = workers[:1]
+    upkeep = first_of((*urgent, *orphaned_nodes, reads, crds, *planned_work))
+    return Plan(settle_notice(chosen), masters, pending, scaling, deferred, waits, complete, stage, upkeep)
 
 
 def plan_healing(plane: ControlPlane) -> Act | Wait | Settled | QuorumLost:
@@ -189,7 +200,7 @@ def _make_gate(pacer: Pacer) -> Gate:
     return lambda decision: pacer.pace(require_reads(plane, spare_paused_nodes(plane.memory, decision)))
 
 
-def _settle_notice(decision: Decision) -> Decision:
+def settle_notice(decision: Decision) -> Decision:
     """Return Settled for a wait that only informs the user, so that commands stop waiting."""
     return Settled() if isinstance(decision, Wait) and decision.is_notice else decision
 

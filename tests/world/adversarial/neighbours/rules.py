@@ -60,6 +60,27 @@ class SharedJudge(Judge):
             node is None or node.deleted or node.taints or not node.has_pod_cidr
         )
 
+    def counts_as_declared(self, host: Host) -> bool:
+        """A taint may be a user's, unless the autoscaler has bought the machine for pods that still wait."""
+        node, pool = self.cluster.nodes.get(host.node_name), host.node_pool
+        is_needed = self.cluster.is_autoscaled(pool) and any(
+            pod.owner.pool == pool for pod in self.cluster.pending_pods()
+        )
+        is_only_tainted = super().is_sound(host) and not node.deleted and node.has_pod_cidr
+        return self.is_sound(host) or (is_only_tainted and not is_needed)
+
+    def declared_spec(self, pool: str) -> object:
+        """See `Judge`. The autoscaler's writes of the size are no edits."""
+        spec = self.cluster.manifests[pool]
+        return repr({**spec, "infra": {**spec["infra"], "desiredCapacity": None}})
+
+    def allowed_size(self, group: str, size: int) -> int:
+        """See `Judge`. An autoscaled pool keeps the machines whose pods cannot move."""
+        pool = self.cluster.pools.get(group)
+        if pool is None or pool.deleting or not self.cluster.is_autoscaled(group):
+            return size
+        return self.cluster.manifests[group]["autoscaling"]["max"]
+
     def look(self) -> None:
         """See `Judge`."""
         super().look()

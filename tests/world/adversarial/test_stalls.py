@@ -1,0 +1,208 @@
+"""A cluster that makes no progress tells its users, with the cause and a remedy."""
+
+from datetime import timedelta
+
+import pytest
+
+from starters.client.health import build_status
+from starters.status import _exit_code
+from tests.world.adversarial.history import POOL, Masters, NoStock, Paused, Stage, Workers
+from tests.world.adversarial.neighbours.history import AUTOSCALED, Jobs, SharedStage, autoscaled
+from tests.world.adversarial.neighbours.pods import Workload
+from tests.world.adversarial.rules import RuleBroken
+from tests.world.adversarial.workloads.history import EditsPool, WorkloadStage
+from tests.world.machines import ZONES
+from wdrip.models.config.maintenance import MaintenanceWindow
+from wdrip.models.reconcile.decision import Act, Settled, StepKind, Wait
+from wdrip.planning.events.messages import compose, describe_event
+
+MINUTE = timedelta(minutes=1)
+
+
+def run(stage: Stage, minutes: int) -> None:
+    end = stage.cluster.now() + minutes * MINUTE
+    while stage.cluster.now() < end:
+        stage.loop.turn(patience=60)
+
+
+def exit_code(stage: Stage) -> int:
+    return _exit_code([build_status(stage.loop.read_facts(), None, "test", stage.cluster.now())])
+
+
+def notifications(stage: Stage) -> list[str]:
+    events = (event for event in stage.loop.stalls.events if event.reason == "Stalled")
+    return [compose([describe_event("k8s", event, "en", "")], "en").text for event in events]
+
+
+def sell_out(stage: Stage, size: int = 3) -> Stage:
+    stage.cluster.in_stock = False
+    stage.cluster.apply_pool(POOL, size)
+    return stage
+
+
+def test_a_sold_out_pool_needs_a_user_after_30_minutes_until_it_grows() -> None:
+    stage = sell_out(Stage(1, 0))
+    run(stage, 28)
+    assert (exit_code(stage), notifications(stage)) == (3, [])
+
+    run(stage, 4)
+    assert exit_code(stage) == 1
+    run(stage, 90)
+    (text,) = notifications(stage)
+    assert text.startswith("[wdrip] k8s: nodepool/a makes no progress\n")
+    assert "sold out" in text
+    assert "allow other instance types or zones in NodePool a" in text
+
+    stage.cluster.in_stock = True
+    stage.play(())
+    assert exit_code(stage) == 0
+    assert notifications(stage)[1].startswith("[wdrip] k8s: nodepool/a is no longer stalled\n")
+
+
+def test_masters_that_cannot_be_launched_need_a_user() -> None:
+    stage = Stage(1, 0)
+    stage.cluster.in_stock = False
+    stage.happen([Masters(0, 3)])
+    run(stage, 33)
+    assert exit_code(stage) == 1
+    (text,) = notifications(stage)
+    assert "masterset has stalled" in text
+    assert "sold out" in text
+
+
+def test_a_reason_that_no_list_has_becomes_a_stall(monkeypatch) -> None:
+    stage, wait = Stage(1, 1), Wait(message="the moon is not full", reason_code="OfANewerVersion")
+    for module in ("pools.scale", "reconcile.gaps"):
+        monkeypatch.setattr(f"wdrip.planning.{module}.plan_pool", lambda *_: wait)
+    run(stage, 32)
+    assert exit_code(stage) == 1
+    (text,) = notifications(stage)
+    assert wait.message in text
+    assert "wdrip get operations" in text
+
+
+def test_work_that_belongs_to_no_machines_can_stall(monkeypatch) -> None:
+    stage = Stage(1, 1)
+    monkeypatch.setattr("wdrip.planning.reconcile.decide.plan_certificates", lambda *_: Wait(message="later"))
+    run(stage, 32)
+    assert exit_code(stage) == 1
+    assert "cluster has stalled: later" in notifications(stage)[0]
+
+
+def test_a_pool_that_gains_a_machine_every_20_minutes_has_not_stalled() -> None:
+    stage = sell_out(Stage(1, 0), 4)
+    for machines in (1, 2, 3):
+        run(stage, 20)
+        assert exit_code(stage) == 3
+        stage.cluster.start_workers(POOL, machines)
+        stage.cluster.apply_pool(POOL, 4)
+    run(stage, 20)
+    assert not notifications(stage)
+
+
+def test_regaining_a_lost_machine_is_no_progress() -> None:
+    stage = sell_out(Stage(1, 2), 4)
+    run(stage, 10)
+    del stage.cluster.hosts[stage.cluster.workers(POOL)[0].id]
+    run(stage, 10)
+    stage.cluster.start_workers(POOL, 1)
+    stage.cluster.apply_pool(POOL, 4)
+    run(stage, 13)
+    assert len(stage.cluster.workers(POOL)) == 2
+    assert exit_code(stage) == 1
+
+
+def test_an_edit_of_the_size_is_no_progress() -> None:
+    stage = sell_out(Stage(1, 0))
+    for size in (5, 2, 4):
+        run(stage, 11)
+        stage.cluster.apply_pool(POOL, size)
+    assert exit_code(stage) == 1
+
+
+def test_another_pools_progress_hides_no_stall(monkeypatch) -> None:
+    stage = Stage(1, 1)
+    monkeypatch.setattr(
+        "wdrip.planning.pools.grow._launch_backoff",
+        lambda context, _: Wait(message="no machine for b") if context.pool.name == "b" else None,
+    )
+    stage.cluster.apply_pool("b", 1)
+    for size in (2, 3, 4):
+        stage.cluster.apply_pool(POOL, size)
+        run(stage, 11)
+    assert len(stage.cluster.workers(POOL)) == 4
+    assert ["nodepool/b has stalled: no machine for b" in text for text in notifications(stage)] == [True]
+
+
+def test_a_pause_is_no_stall_and_the_time_counts_from_its_end() -> None:
+    stage = sell_out(Stage(1, 0))
+    run(stage, 20)
+    stage.happen([Paused(0, 7200)])
+    run(stage, 25)
+    assert (exit_code(stage), notifications(stage)) == (3, [])
+    run(stage, 8)
+    assert exit_code(stage) == 1
+
+
+def test_work_that_waits_for_a_maintenance_window_is_no_stall(monkeypatch) -> None:
+    class WithWindow(Stage):
+        def _record(self):
+            record, windows = super()._record(), [MaintenanceWindow(schedule="0 2 * * 6")]
+            config = record.config.model_copy(update={"maintenance_windows": windows})
+            return record.model_copy(update={"config": config})
+
+    planned = Act(step=StepKind.DEFRAGMENT, reason="it has unused space")
+    monkeypatch.setattr(
+        "wdrip.planning.reconcile.decide.plan_defragmentation",
+        lambda _plane, urgent=False: Settled() if urgent else planned,
+    )
+    stage = WithWindow(1, 1)
+    run(stage, 120)
+    assert "OutsideWindow" in [blocker.reason for blocker in stage.loop.read_facts().memory.obstacles]
+    assert (exit_code(stage), notifications(stage)) == (0, [])
+
+
+def test_a_drain_that_is_blocked_for_hours_stalls_while_its_step_runs() -> None:
+    with WorkloadStage(1, 2, workloads=(Workload("web", POOL, 2, max_unavailable=0),)) as stage:
+        stage.patch_pool({"drain": {"timeoutSeconds": 3600}})
+        seen = []
+        stage.later(40 * 60, lambda: seen.append((exit_code(stage), notifications(stage), stage.judge._step)))
+        stage.happen([Workers(0, 1)])
+        ((code, (text,), step),) = seen
+        assert (code, step.step.value) == (1, "ShrinkPool")
+        assert "PodDisruptionBudget" in text
+
+
+@pytest.mark.slow
+def test_a_rollout_of_an_hour_has_not_stalled() -> None:
+    with WorkloadStage(1, 6, workloads=(Workload("web", POOL, 6, 2500, startup_seconds=400),)) as stage:
+        began = stage.cluster.now()
+        stage.happen([EditsPool(0)])
+        stage.run(120 * MINUTE, until=lambda: not stage.unfinished())
+        assert not stage.unfinished()
+        assert stage.cluster.now() - began > 40 * MINUTE
+        assert not notifications(stage)
+
+
+def test_an_autoscaled_pool_that_gives_up_its_size_has_stalled_while_pods_are_pending() -> None:
+    with SharedStage(1, 0, manifest=autoscaled(0, 0)) as stage:
+        stage.cluster.sold_out.update(ZONES)
+        stage.cluster.in_stock = False
+        stage.happen([Jobs(0, 1)])
+        stage.run(45 * MINUTE)
+        assert exit_code(stage) == 1
+        (text,) = notifications(stage)
+        assert f"nodepool/{AUTOSCALED} has stalled" in text
+
+
+@pytest.mark.parametrize(
+    ("silenced", "rule"),
+    [
+        ("wdrip.planning.events.problems.list_stalls", "no notification"),
+        ("starters.client.health.list_stalls", "exits with 3"),
+    ],
+)
+def test_the_judge_objects_to_a_silent_stall(monkeypatch, silenced, rule) -> None:
+    monkeypatch.setattr(silenced, lambda _memory: ())
+    with pytest.raises(RuleBroken, match=rule):
+        Stage(1, 0).play((NoStock(0, 3600), Workers(0, 3)))

@@ -1,0 +1,139 @@
+"""Finds the parts of a cluster that have been short of their declared state for too long without progress.
+
+Only the time decides, and never the reason of a wait, so a new reason cannot stall a cluster unnoticed.
+Progress means coming closer to the declared state than before. Retries and failed launches are no progress.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from wdrip.models.api.conditions import Reason
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.reconcile.decision import Act, QuorumLost, Wait
+from wdrip.models.reconcile.memory import ActionNeeded, Attempt, Memory, Outcome, pool_group
+from wdrip.models.reconcile.shortfall import Shortfall
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.reconcile.gaps import CLUSTER, MASTER_SET, NODE_POOL, Gap
+
+STALLED_AFTER = timedelta(minutes=30)
+
+MAX_STALLS = 5
+"""How many stalls are reported at a time, the oldest first."""
+
+_VAGUE_REASONS = (
+    Reason.WAITING,
+    Reason.NOT_SEEN_YET,
+    Reason.JOINING,
+    Reason.NOT_READY,
+    Reason.REPLACING,
+    Reason.MASTER_UNHEALTHY,
+)
+"""These waits say what happens next. The last failure, if there is one, says better why nothing helps."""
+
+_LAUNCHES = (StepKind.GROW_POOLS, StepKind.LAUNCH_MASTER)
+
+
+@dataclass(frozen=True)
+class Stalls:
+    """The result of `track_progress`."""
+
+    shortfalls: Mapping[str, Shortfall] = field(default_factory=dict)
+    """See `Memory.shortfalls`."""
+    actions: tuple[ActionNeeded, ...] = ()
+    """One for each stall."""
+
+
+def track_progress(plane: ControlPlane, gaps: Sequence[Gap], *, during_step: bool = False) -> Stalls:
+    """Update the time of each part's last progress, and return the parts that have stalled.
+
+    during_step: a step is running. It may still fail and undo its work, so no shortfall is forgotten yet.
+    """
+    memory = plane.memory
+    if memory.pause is not None:
+        return Stalls()
+    shortfalls = dict(memory.shortfalls) if during_step else {}
+    stalled = []
+    for gap in gaps:
+        if isinstance(gap.decision, Wait) and gap.decision.reason_code == Reason.NODE_PAUSED:
+            shortfalls.pop(gap.subject, None)
+            continue
+        shortfall = shortfalls[gap.subject] = _update(memory.shortfalls.get(gap.subject), gap, plane.at)
+        # A lost quorum is announced at once, with the offer of a recovery.
+        if plane.at - shortfall.since >= STALLED_AFTER and not isinstance(gap.decision, QuorumLost):
+            stalled.append(gap)
+    actions = []
+    for gap in sorted(stalled, key=lambda gap: (shortfalls[gap.subject].since, gap.subject))[:MAX_STALLS]:
+        shortfall = shortfalls[gap.subject]
+        failure = _find_last_failure(memory, gap.subject, shortfall.since)
+        name = plane.record.name if plane.record else "NAME"
+        shortfalls[gap.subject] = shortfall.model_copy(update={"remedy": _advise(name, gap, failure)})
+        message = f"{gap.subject} has stalled: {_describe_cause(gap, failure)}"
+        actions.append(ActionNeeded(reason=Reason.STALLED, message=message, subject=gap.subject))
+    return Stalls(shortfalls, tuple(actions))
+
+
+def _update(before: Shortfall | None, gap: Gap, now: datetime) -> Shortfall:
+    """Return the shortfall after this observation. An edit of the declared state is no progress by itself."""
+    distance = gap.distance_to(gap.size)
+    current = Shortfall(
+        since=now, size=gap.size, spec=gap.spec, distance=distance if gap.is_measured else None
+    )
+    if before is None or before.since > now + STALLED_AFTER:  # Such a time came from a wrong clock.
+        return current
+    if not gap.is_measured:
+        return before
+    if before.distance is None:
+        return current.model_copy(update={"since": before.since})
+    # Compare at the earlier size, because the autoscaler changes the size with every machine it removes.
+    if gap.spec == before.spec and gap.distance_to(before.size) < before.distance:
+        return current
+    is_same_goal = (gap.size, gap.spec) == (before.size, before.spec)
+    closest = min(distance, before.distance) if is_same_goal else distance
+    return current.model_copy(update={"since": min(before.since, now), "distance": closest})
+
+
+def _find_last_failure(memory: Memory, subject: str, since: datetime) -> Attempt | None:
+    def concerns_subject(attempt: Attempt) -> bool:
+        if subject.startswith(NODE_POOL):
+            return attempt.group == pool_group(subject.removeprefix(NODE_POOL))
+        return not attempt.group.startswith(pool_group(""))
+
+    failures = (attempt for attempt in reversed(memory.attempts) if attempt.outcome is Outcome.FAILED)
+    return next((one for one in failures if one.finished >= since and concerns_subject(one)), None)
+
+
+def _describe_cause(gap: Gap, failure: Attempt | None) -> str:
+    decision = gap.decision
+    if isinstance(decision, Wait) and (failure is None or decision.reason_code not in _VAGUE_REASONS):
+        return decision.message
+    if failure is not None:
+        return failure.describe_failure(f"{failure.step.value} failed: ")
+    if isinstance(decision, Act):
+        machines = abbreviate_list(decision.target.instance_ids) or decision.target.instance_id
+        step = " of ".join(filter(None, (decision.step.value, machines)))
+        return f"{step} has not finished ({decision.reason})"
+    return "its state is unknown"
+
+
+def _advise(cluster: str, gap: Gap, failure: Attempt | None) -> str:
+    """Return what a user can do. A reason without a remedy of its own gets the way to find one."""
+    decision, pool = gap.decision, gap.subject.removeprefix(NODE_POOL)
+    reason = decision.reason_code if isinstance(decision, Wait) else ""
+    if reason == Reason.QUOTA_EXCEEDED or (failure is not None and failure.over_quota):
+        return "request more quota in the Quota Center, or release resources"
+    # The subject of a failed launch is an instance id only if the cloud provided a machine.
+    if failure is not None and failure.step in _LAUNCHES and not failure.subject.startswith("i-"):
+        where = "the cluster's configuration" if gap.subject in (MASTER_SET, CLUSTER) else f"NodePool {pool}"
+        return f"resolve the cloud's error; if it lacks stock, allow other instance types or zones in {where}"
+    is_draining = isinstance(decision, Act) and decision.step is StepKind.SHRINK_POOL and failure is None
+    if is_draining or (failure is not None and failure.blocked_by):
+        return (
+            f"`kubectl describe nodepool {pool}` names what blocks the drain; relax that "
+            "PodDisruptionBudget, or add the replicas that it needs"
+        )
+    return (
+        f"remove this cause; `wdrip get operations {cluster}` lists what wdrip has tried, and "
+        f"`wdrip logs {cluster}` shows the output of the last failure on a machine"
+    )

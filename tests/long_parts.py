@@ -69,7 +69,7 @@ PARTS = {
     "recorder": Part(
         "the recorders of three etcd members, one fault at a time",
         15,
-        (f"{_RECORDING}/test_faults.py",),
+        (f"{_RECORDING}/test_faults.py", f"{_RECORDING}/test_released.py"),
         _BOTH,
     ),
     RECORDING_SEARCH: Part(

@@ -12,6 +12,7 @@ from activities.machine.etcd_members import MasterReports, Membership, compare_m
 from activities.machine.lookup import list_by_tags, look_up
 from activities.observation.cache import WorkloadCache
 from activities.observation.node_data import with_held_data, with_node_data
+from activities.observation.pool_volumes import with_pool_volumes
 from activities.observation.pools import observe_pools
 from activities.observation.workload import ApiView, read_api
 from activities.store.secrets import read_session_bundle
@@ -129,7 +130,7 @@ def observe(clients: Clients, record: ClusterRecord, memory: Memory) -> Observed
         terminating_pools=view.terminating_pools if view else (),
         vswitch_ids=parse_stack_outputs(stack.stack_id, stack.outputs).vswitch_ids if stack else {},
     )
-    return with_node_data(clients, record, memory, observed)
+    return with_node_data(clients, record, memory, with_pool_volumes(clients, record, memory, observed))
 
 
 def _with_accepted_replicas(

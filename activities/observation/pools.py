@@ -13,11 +13,13 @@ from wdrip.models.observation.cluster import ApiRead, ClusterObservation, NodePo
 from wdrip.models.observation.workload import REGION, NodeCapacity, NodeLoad, PoolObservation, Workload
 from wdrip.models.reconcile.memory import Memory, PoolMemory
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.pools.accepted import accept, is_valid
 from wdrip.planning.pools.autoscaler.startup import find_newest_schedulable
 from wdrip.planning.pools.autoscaler.template import estimate_allocatable, measure_allocatable
 from wdrip.planning.pools.drain import loads_by_node
 from wdrip.planning.pools.instance_types import TypeChoice, choose_types
 from wdrip.planning.pools.machines import classify_machines, measure_setup_time
+from wdrip.planning.pools.size import effective_size
 from wdrip.planning.pools.spec import zones_for
 from wdrip.planning.workloads.scheduling import PODS
 
@@ -35,7 +37,7 @@ def observe_pools(
     facts = {pool.name: _observe_pool(ecs, plane, view, pool, nodes, type_by_node) for pool in pools}
     if not any(_can_autoscale(pool, observation) for pool in pools):
         return facts, None
-    labels = _node_labels(record)
+    labels = node_labels(record)
     workload = Workload(
         nodes=nodes, pods=view.pods, budgets=view.budgets, volumes=view.volumes, node_labels=labels
     )
@@ -54,6 +56,11 @@ def _observe_pool(
     now = plane.observation.at
     previous = (plane.memory.pools or {}).get(pool.name, PoolMemory())
     type_id, gpus, refusal = _choose_instance_type(ecs, plane, pool, previous)
+    accepted = previous.accepted
+    # The GPUs are known once ECS has confirmed that a type suits the spec.
+    if gpus is not None and not refusal and is_valid(pool, plane.config):
+        size = effective_size(plane, pool)
+        accepted = accept(pool, min(size, pool.spec.autoscaling.max) if pool.spec.autoscaling else size)
     has_new_spec = previous.shape != pool.spec_digest
     if has_new_spec:
         # Machines of another spec may have another size, or come without the startup taint.
@@ -83,6 +90,7 @@ def _observe_pool(
         estimated_allocatable=estimate,
         spec_changed=_find_spec_change(plane.memory, pool, now),
         newest_schedulable=newest_schedulable,
+        accepted=accepted,
     )
 
 
@@ -143,7 +151,9 @@ def _choose_instance_type(
     except InvalidInput as error:
         return "", None, str(error)
     except WdripError:
-        return previous.instance_type, previous.gpus, previous.refusal
+        # For a new spec, the unknown number of GPUs makes the next pass ask again.
+        gpus = previous.gpus if previous.shape == pool.spec_digest else None
+        return previous.instance_type, gpus, previous.refusal
     return best.type_id, best.gpus, ""
 
 
@@ -163,7 +173,7 @@ def estimate_type(
     return estimate_allocatable(pool.spec, offer.cpu, offer.memory, disk.gigabytes, max_pods, offer.gpus)
 
 
-def _node_labels(record: ClusterRecord) -> dict[str, str]:
+def node_labels(record: ClusterRecord) -> dict[str, str]:
     """Return the labels that every new Node of the cluster has, whatever its pool."""
     platform = {"os": "linux", "arch": "arm64" if record.package.endswith("arm64") else "amd64"}
     labels = {

@@ -29,7 +29,7 @@ from wdrip.clients.kubernetes.objects.nodes import (
 from wdrip.clients.kubernetes.objects.pods import budget_state, pod_state, ready_api_server_node
 from wdrip.clients.kubernetes.objects.volumes import volume_states, with_volumes
 from wdrip.clients.kubernetes.transport import REQUEST_SECONDS, Json
-from wdrip.errors import InvalidInput, WdripError
+from wdrip.errors import WdripError
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
 from wdrip.models.config.optional_addon import ADDONS
@@ -111,7 +111,6 @@ class ApiView:
     nodes: tuple[NodeState, ...] | None
     master_set: MasterSetState | None
     node_pools: tuple[NodePoolState, ...] | None
-    """Only those whose spec this version can parse."""
     crds: tuple[CrdState, ...] | None
     ready_api_servers: frozenset[str]
     """The names of the Nodes whose API server is Ready."""
@@ -229,18 +228,9 @@ def _read_master_set(api: ClusterApi) -> tuple[Json, MasterSetState] | None:
 
 
 def _read_node_pools(api: ClusterApi) -> tuple[list[Json], tuple[NodePoolState, ...]] | None:
-    """Return all NodePool manifests, and the states of the valid ones; None if the CRD is not served."""
+    """Return the NodePools' manifests and states; None if the CRD is not served."""
     raw = api.served_node_pools()
-    if raw is None:
-        return None
-    pools = []
-    for item in raw:
-        try:
-            pools.append(node_pool_state(item))
-        except InvalidInput:
-            # Written under another version of the CRD. Its machines count as having no pool.
-            continue
-    return raw, tuple(pools)
+    return None if raw is None else (raw, tuple(map(node_pool_state, raw)))
 
 
 def _read_kubelet_events(api: ClusterApi) -> tuple[dict[str, list[datetime]], dict[str, tuple[str, ...]]]:

@@ -3,7 +3,7 @@
 These are two activities, so that a retry of one never delays the other.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -12,7 +12,7 @@ from temporalio import activity
 
 from activities.api.session import cluster_api
 from activities.machine.drain import drain
-from activities.machine.local_data import read_node_data
+from activities.machine.local_data import read_node_data, recall_mounts
 from activities.machine.lookup import cluster_tags, find_machine, machines_in_service
 from activities.machine.node_labels import leave_load_balancers
 from activities.machine.pool_spec import read_usable_pool
@@ -36,13 +36,10 @@ from wdrip.models.reconcile.decision import Act, Launch, Target
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.pools.drain import DrainOutcome
+from wdrip.planning.pools.drain import DrainOutcome, ReclaimPolicy
 from wdrip.planning.pools.reclaims import count_replacements, place_replacements
 from wdrip.planning.pools.spec import zones_for
 from wdrip.planning.workloads.volumes import describe_deleted
-
-NOTICE_SECONDS = 300
-"""How long a machine still runs after its notice. Evictions are tried until the end."""
 
 
 class ReclaimSteps(ActivityGroup):
@@ -92,7 +89,7 @@ class ReclaimSteps(ActivityGroup):
                 if machine is None or not machine.is_reclaimed:
                     return "it was not drained, because the machine or its reclaim notice no longer exists"
                 with cluster_api(self._clients, record) as api:
-                    return _drain_node(api, machine)
+                    return _drain_node(api, machine, recall_mounts(self._clients, record.key))
             except TemporaryError as error:
                 # Temporal would retry only after the other drains have ended, which may be too late.
                 return Pending(seen=str(error))
@@ -103,7 +100,7 @@ class ReclaimSteps(ActivityGroup):
             return f"it was not drained: {error}"
 
 
-def _drain_node(api: ClusterApi, machine: MachineState) -> str:
+def _drain_node(api: ClusterApi, machine: MachineState, mounts: Mapping[str, Sequence[str]]) -> str:
     """Drain the machine's Node, and return which pods and volumes are lost with it."""
     node = api.node(machine.node_name)
     if node is None:
@@ -118,8 +115,8 @@ def _drain_node(api: ClusterApi, machine: MachineState) -> str:
     with suppress(WdripError):
         if pool := api.node_pool(machine.node_pool):
             policy = node_pool_state(pool).spec.drain
-    lost_volumes = describe_deleted(read_node_data(api, node.name))
-    last_round = drain(api, node.name, policy.model_copy(update={"timeout_seconds": NOTICE_SECONDS}))
+    lost_volumes = describe_deleted(read_node_data(api, node.name, mounts.get(node.name, ())))
+    last_round = drain(api, node.name, ReclaimPolicy.of(policy))
     lost_pods = "" if last_round.outcome is DrainOutcome.EMPTY else last_round.remaining or last_round.message
     return "; ".join(filter(None, (lost_volumes, lost_pods)))
 

@@ -238,12 +238,9 @@ class _Removal:
         """Delete the drained machine and its Node. volumes_before: describes its volumes before the drain."""
         api, machine, record = self.api, self.machine, self.task.record
         ecs = self.clients.ecs(record.provider)
+        vacated = self.task.act.target.rollout and not self._replacement
         # Zonal volumes need the later replacement in the same zone. Read them while the Node exists.
-        needs_same_zone = (
-            self.task.act.target.rollout
-            and not self._replacement
-            and read_node_data(api, machine.node_name).zonal
-        )
+        needs_same_zone = vacated and read_node_data(api, machine.node_name).zonal
         # Check again: during the drain, a local volume may have been bound, or consent to its loss withdrawn.
         volumes_now = self._check_local_volumes()
         try:
@@ -258,7 +255,8 @@ class _Removal:
             with ignore_refusal():
                 api.delete_node(machine.node_name)
         detail = "; ".join(filter(None, (volumes_before or volumes_now, last_round.attached)))
-        return self._attempt(Outcome.DONE, detail, vacated_zone=machine.zone_id if needs_same_zone else "")
+        attempt = self._attempt(Outcome.DONE, detail, vacated_zone=machine.zone_id if needs_same_zone else "")
+        return attempt.model_copy(update={"vacated": vacated})
 
     def _abandon(self, attempt: Attempt) -> Attempt:
         """Cancel the removal and return the Node to service, unless ECS reclaims the machine anyway."""

@@ -49,6 +49,7 @@ from wdrip.models.api.resources import POOL_FINALIZER
 from wdrip.models.cluster.digests import tag_with_new_disk, worker_tag
 from wdrip.models.cluster.record import InfrastructureOutputs
 from wdrip.models.observation.cluster import MachineState, NodePoolState
+from wdrip.models.observation.workload import SPOT_STRATEGY
 from wdrip.models.reconcile.decision import Launch
 from wdrip.models.reconcile.memory import Attempt, Outcome, Resize, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
@@ -182,8 +183,7 @@ class PoolSteps:
         subject = launch.zone_id
         try:
             subject = launch.instance_id or _launch_machine(ecs, task, launch, number, pool, outputs)
-            await_running(ecs, subject)
-            self._join(task, launch, subject, pool)
+            self._join(task, launch, await_running(ecs, subject), pool)
             if launch.rollout:
                 check_services(ecs, task.record, subject)
         except PermanentError as error:
@@ -204,9 +204,9 @@ class PoolSteps:
             task, Outcome.DONE, subject=subject, group=group, rollout=launch.rollout, replaces=launch.replaces
         )
 
-    def _join(self, task: StepCall, launch: Launch, instance_id: str, pool: NodePoolState) -> None:
+    def _join(self, task: StepCall, launch: Launch, instance: Instance, pool: NodePoolState) -> None:
         """Join the machine to the pool, or resume an interrupted join, and wait until its Node is Ready."""
-        record, ecs = task.record, self._clients.ecs(task.record.provider)
+        record, ecs, instance_id = task.record, self._clients.ecs(task.record.provider), instance.instance_id
         # Only a resumed launch has an instance id.
         machine = find_machine(ecs, record, instance_id) if launch.instance_id else None
         if machine is not None and self._finish_if_joined(task, launch, machine, pool):
@@ -216,7 +216,10 @@ class PoolSteps:
             tag = tag_with_new_disk(record, machine.spec, master=False)
             if tag != machine.spec:
                 ecs.tag_instances([instance_id], {names.TAG_SPEC: tag})
-        self._machines.join_and_await(task, instance_id, pool.name, pool.spec)
+        # The Node registers with this label, or pods that avoid spot instances could be scheduled on it.
+        billing = {SPOT_STRATEGY: instance.spot_strategy} if instance.spot_strategy else {}
+        spec = pool.spec.model_copy(update={"labels": billing | pool.spec.labels})
+        self._machines.join_and_await(task, instance_id, pool.name, spec)
         if pool.spec.labels or pool.spec.taints:
             with cluster_api(self._clients, record) as api:
                 record_registration(api, require_machine(ecs, record, instance_id).node_name, pool.spec.marks)

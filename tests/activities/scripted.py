@@ -135,6 +135,9 @@ class ScriptedApi(MemoryApi):
     def list_pods_with_version(self) -> tuple[list[Json], str]:
         return self.list_pods(), ""
 
+    def list_unscheduled_pods(self) -> tuple[list[Json], str]:
+        return [pod for pod in self.pods if not pod["spec"]["nodeName"]], ""
+
     def list_namespace_pods(self, namespace: str) -> list[Json]:
         return [pod for pod in self.pods if pod["metadata"]["namespace"] == namespace]
 

@@ -97,6 +97,10 @@ def test_pod_that_selects_a_zone_gets_a_machine_in_that_zone(
     pool = pool_item(desired=1, autoscaling={"min": 0, "max": 5})
     pool["spec"]["infra"]["zones"] = ["cn-hangzhou-k", "cn-hangzhou-h"]
     cloud.api.pools["p"] = pool
+    # The pool is refused until the cluster has that zone, and leaves the pod to other pools.
+    assert decide_for_pool(cloud, run, record).desired == 1
+    iaas = record.config.iaas.model_copy(update={"zones": ["cn-hangzhou-h"]})
+    record = record.model_copy(update={"config": record.config.model_copy(update={"iaas": iaas})})
     assert decide_for_pool(cloud, run, record).desired == 2
     pool["spec"]["infra"]["desiredCapacity"] = 2
     found = decide_for_pool(cloud, run, record)

@@ -90,7 +90,7 @@ def fleet(loop, monkeypatch):
     [
         ({}, "check drain check drain check drain", 3, 4),
         ({"maxSurge": "50%"}, "check check drain drain check drain", 3, 5),
-        ({"maxSurge": 0, "maxUnavailable": 1}, "drain check drain check drain", 2, 3),
+        ({"maxSurge": 0, "maxUnavailable": 1}, "drain check drain check drain check", 2, 3),
         ({"maxSurge": 1, "maxUnavailable": 1}, "check drain drain check check drain", 2, 4),
     ],
 )

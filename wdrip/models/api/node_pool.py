@@ -159,6 +159,13 @@ class PoolInfrastructure(Document):
     """None: pay-as-you-go."""
 
     @property
+    def spot_strategy(self) -> str:
+        """ECS's name for the way in which the pool's machines are bought, unless they are a fallback."""
+        if self.spot is None:
+            return "NoSpot"
+        return "SpotWithPriceLimit" if self.spot.price_limit else "SpotAsPriceGo"
+
+    @property
     def disks_by_field(self) -> dict[str, Disk]:
         """The disks that the pool specifies, by their path in the NodePool."""
         data = {f"spec.infra.dataDisks[{index}]": disk for index, disk in enumerate(self.data_disks)}

@@ -32,6 +32,10 @@ GROWTH_RETENTION = timedelta(hours=48)
 MAX_ATTEMPTS = 400
 """Applies separately to attempts to grow pools and to all other attempts."""
 
+RETAINED_EMPTY_BATCHES = 12
+"""How many batches of launches that created no machine are retained for each pool and required zone. They are
+retried every few minutes, and would otherwise push out all other attempts."""
+
 
 class CertificateEnd(WorkflowState):
     """The certificate of a master that expires first, among those that wdrip renews."""
@@ -96,6 +100,14 @@ class Attempt(WorkflowState):
     """See `Launch.replaces`."""
     vacated_zone: str = Field("", exclude_if=lambda zone: not zone)
     """The zone in which a removed machine must still be replaced, because volumes can be used only there."""
+    vacated: bool = Field(False, exclude_if=lambda vacated: not vacated)
+    """True if a rollout has removed the machine before it had a replacement."""
+
+    @property
+    def is_empty_launch(self) -> bool:
+        """True for a launch that created no machine, e.g. for lack of stock. Its subject is then the zone."""
+        is_about_zone = bool(self.subject) and not self.subject.startswith("i-")
+        return self.step is StepKind.GROW_POOLS and self.outcome is Outcome.FAILED and is_about_zone
 
     @property
     def known_cause(self) -> Cause:
@@ -128,10 +140,24 @@ def latest_attempts(attempts: Sequence[Attempt], limit: int) -> tuple[Attempt, .
 
     The limits are separate so that a pool that keeps failing cannot push out the attempts on masters.
     """
-    growths = [attempt for attempt in attempts if attempt.step is StepKind.GROW_POOLS]
+    growths = _drop_old_empty_launches([one for one in attempts if one.step is StepKind.GROW_POOLS])
     others = [attempt for attempt in attempts if attempt.step is not StepKind.GROW_POOLS]
     retained = {id(attempt) for attempt in (*growths[-limit:], *others[-limit:])}
     return tuple(attempt for attempt in attempts if id(attempt) in retained)
+
+
+def _drop_old_empty_launches(launches: Sequence[Attempt]) -> list[Attempt]:
+    """Apply RETAINED_EMPTY_BATCHES. The launches of a batch share their start time."""
+    batches: dict[tuple[str, str, bool], set[datetime]] = {}
+    retained = []
+    for launch in reversed(launches):
+        if launch.is_empty_launch:
+            newer = batches.setdefault((launch.group, launch.only_in, launch.rollout), set())
+            if launch.started not in newer and len(newer) >= RETAINED_EMPTY_BATCHES:
+                continue
+            newer.add(launch.started)
+        retained.append(launch)
+    return retained[::-1]
 
 
 class Reclaim(StrEnum):

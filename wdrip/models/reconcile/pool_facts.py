@@ -21,6 +21,8 @@ class SpotVolume(WorkflowState):
     name: str
     claim: str
     """`namespace/name` of its PersistentVolumeClaim."""
+    created: AwareDatetime | None = None
+    """Tells it from a later volume of the same name."""
     by_mount: bool = Field(False, exclude_if=lambda by_mount: not by_mount)
     """See `LocalVolume.by_mount`."""
     lost: AwareDatetime | None = Field(None, exclude_if=lambda lost: lost is None)

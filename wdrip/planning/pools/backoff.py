@@ -13,6 +13,7 @@ from wdrip.models.reconcile.memory import Attempt, Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.machines import PoolMachines, find_refused_join
+from wdrip.planning.pools.spec import find_pool_problems
 
 MAX_WRITE_BACKOFF = timedelta(minutes=10)
 """A refused write costs nothing, so it is retried often enough to recover soon."""
@@ -24,6 +25,11 @@ MAX_JOIN_BACKOFF = timedelta(minutes=15)
 INITIAL_BACKOFF = timedelta(minutes=1)
 MAX_LAUNCH_BACKOFF = timedelta(minutes=30)
 """A failed launch is retried at once, then after 1, 2, 4, … minutes."""
+
+MAX_STOCK_BACKOFF = timedelta(minutes=2)
+MAX_AUTOSCALER_STOCK_BACKOFF = timedelta(minutes=3)
+"""The limits if the launch created no machine, e.g. for lack of stock. Such a try costs nothing, and the pool
+has its machines within five minutes after they can be bought again."""
 
 REMOVAL_BACKOFF = timedelta(minutes=30)
 MAX_REMOVAL_BACKOFF = timedelta(hours=8)
@@ -55,6 +61,8 @@ class LaunchFailures:
     no machine, e.g. when out of stock, cost nothing and do not count."""
     over_quota: bool = False
     """True if the last batch failed because the account's quota is used up."""
+    empty: bool = False
+    """True if the last batch created no machine."""
 
     @property
     def retry_at(self) -> datetime | None:
@@ -63,13 +71,16 @@ class LaunchFailures:
             return None
         if self.identical >= MAX_IDENTICAL_FAILURES:
             return self.last + IDENTICAL_FAILURES_BACKOFF
-        return self.last + _exponential(INITIAL_BACKOFF, self.batches - 1, MAX_LAUNCH_BACKOFF)
+        limit = MAX_STOCK_BACKOFF if self.empty else MAX_LAUNCH_BACKOFF
+        return self.last + _exponential(INITIAL_BACKOFF, self.batches - 1, limit)
 
 
 def why_unavailable(
     plane: ControlPlane, pool: NodePoolState, facts: PoolObservation, machines: PoolMachines
 ) -> str:
     """Return why the pool cannot add machines now, so that other pools must; empty if it can."""
+    if problems := find_pool_problems(pool, plane.config, plane.config.iaas.all_zones):
+        return str(problems[0])
     if facts.refusal:
         return facts.refusal
     if refused := machines.refused:
@@ -86,7 +97,8 @@ def why_zone_is_unavailable(
     failures = find_launch_failures(pool.name, plane.memory, facts.spec_changed, zone)
     if failures.last is None or failures.retry_at is None:
         return ""
-    autoscaler_backoff = _exponential(INITIAL_AUTOSCALER_BACKOFF, failures.batches - 1, MAX_LAUNCH_BACKOFF)
+    limit = MAX_AUTOSCALER_STOCK_BACKOFF if failures.empty else MAX_LAUNCH_BACKOFF
+    autoscaler_backoff = _exponential(INITIAL_AUTOSCALER_BACKOFF, failures.batches - 1, limit)
     until = max(failures.retry_at, failures.last + autoscaler_backoff)
     if plane.at >= until:
         return ""
@@ -144,7 +156,8 @@ def _summarize_batches(failures: Sequence[Attempt]) -> LaunchFailures:
     errors = [_fingerprint(batches[started]) for started in sorted(batches, reverse=True)]
     latest_error = errors[0]
     identical = len(list(takewhile(lambda error: error == latest_error, errors))) if latest_error else 0
-    return LaunchFailures(len(batches), last.finished, last.detail, identical, last.over_quota)
+    empty = all(attempt.is_empty_launch for attempt in failures if attempt.started == last.started)
+    return LaunchFailures(len(batches), last.finished, last.detail, identical, last.over_quota, empty)
 
 
 def find_vacated_zones(pool: str, memory: Memory) -> list[str]:

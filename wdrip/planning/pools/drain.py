@@ -7,7 +7,8 @@
 * A pod without a controller is evicted too, since the user asked for fewer machines. The message names it,
   because nothing recreates it.
 * Only the eviction API is used, so the API server enforces the PodDisruptionBudgets. They are read here only
-  to choose a good order and to name the one that blocks. The exception is `drain.ignoreBudgets`.
+  to choose a good order and to name the one that blocks. The exceptions are `drain.ignoreBudgets` and
+  a machine that ECS reclaims, whose pods would otherwise be killed without their grace period.
 * A rejected eviction is retried until the deadline, whoever rejected it: budgets change by the second, and an
   admission webhook may allow later what it denies now.
 * After the pods have left, their volumes get some time to be detached.
@@ -18,6 +19,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 from types import MappingProxyType
+from typing import Self
 
 from wdrip.models.api.node_pool import DrainPolicy
 from wdrip.models.base.refusal import Refusal
@@ -36,9 +38,26 @@ evicted pods must wait six minutes for Kubernetes' forced detach."""
 MIN_RESUMED_DURATION = timedelta(minutes=1)
 """How long evictions are tried when an interrupted drain is resumed after its deadline."""
 
+NOTICE_SECONDS = 300
+"""How long a spot instance still runs after its reclaim notice."""
+
+_NOTICE_MARGIN = timedelta(seconds=30)
+"""A drain begins some seconds after the notice, and a kubelet needs some more to act on a deletion."""
+
+_IGNORED_BUDGETS_DELAY = timedelta(minutes=1)
+"""During a reclaim, how long the pods of ignored budgets wait for the other pods to leave."""
+
 _MAX_NAMED_PODS = 3
 _MAX_REJECTION_LENGTH = 170
 """Enough for a webhook's name and the start of its message."""
+
+
+class ReclaimPolicy(DrainPolicy):
+    """The policy for a machine that ends at the drain's timeout, whatever is left on it."""
+
+    @classmethod
+    def of(cls, policy: DrainPolicy) -> Self:
+        return cls(timeout_seconds=NOTICE_SECONDS, ignore_budgets=policy.ignore_budgets)
 
 
 class DrainOutcome(StrEnum):
@@ -81,7 +100,7 @@ class DrainRound:
     attached: str = ""
     """In the last round: names the volumes that were not detached in time, if any."""
     delete: tuple[PodState, ...] = ()
-    """The pods to delete now, because only budgets in `drain.ignoreBudgets` block them."""
+    """The pods to delete now: only budgets in `drain.ignoreBudgets` block them, or the machine ends soon."""
     remaining: str = ""
     """After a timeout: how many pods are left and what blocks them, without a remedy."""
     refusal: Refusal | None = None
@@ -127,9 +146,16 @@ def plan_drain(
     # A pod whose budget the policy ignores is deleted, because its eviction would be rejected. That happens
     # after all other pods have left, because such pods often serve the others' volumes.
     delete = tuple(running[:MAX_EVICTIONS]) if only_ignored_left and not awaits_termination else ()
+    until = cordoned_at + timedelta(seconds=policy.timeout_seconds)
+    if isinstance(policy, ReclaimPolicy):
+        # An eviction is tried first, and is as good as a deletion if it succeeds.
+        stuck = [pod for pod in running if pod not in allowed[:MAX_EVICTIONS] or pod.full_name in rejected]
+        due = [pod for pod in stuck if now + timedelta(seconds=pod.grace_seconds) + _NOTICE_MARGIN >= until]
+        if now >= cordoned_at + _IGNORED_BUDGETS_DELAY:
+            due += (pod for pod in order_evictions(running, enforced)[0] if pod not in allowed)
+        delete = tuple({pod.full_name: pod for pod in (*delete, *due)}.values())
     denied = [rejected[pod.full_name] for pod in (*allowed, *delete) if pod.full_name in rejected]
     blockers = _describe_blockers(terminating, blocked, denied)
-    until = cordoned_at + timedelta(seconds=policy.timeout_seconds)
     if now >= until:
         return _plan_timeout(policy, blockers, blocked, len(remaining), denied[0].refusal if denied else None)
     evict = allowed[:MAX_EVICTIONS]

@@ -3,10 +3,12 @@
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from datetime import timedelta
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.decision import Act, Decision, Launch, StepKind, Target, Wait, first_of
+from wdrip.models.reconcile.memory import RETAINED_EMPTY_BATCHES
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.pools.backoff import (
     MAX_IDENTICAL_FAILURES,
@@ -21,6 +23,9 @@ from wdrip.planning.pools.spec import zones_for
 MAX_LAUNCHES = 10
 """How many machines start in parallel, across all pools: ECS throttles RunInstances, and each machine puts
 load on the package download and the API server."""
+
+_SOLD_OUT_FOR = timedelta(minutes=10)
+"""How long a failed launch in a volume's zone lets a pool that lacks machines buy them in other zones."""
 
 
 def plan_growth(context: PoolContext, replaced: Sequence[MachineState] = ()) -> Decision:
@@ -58,6 +63,26 @@ def launch_replacements(context: PoolContext, machines: Sequence[MachineState], 
     return decision.model_copy(update={"reason": reason}) if isinstance(decision, Act) else decision
 
 
+def launch_for_disks(context: PoolContext) -> Act | Wait | None:
+    """Launch a machine above the pool's size, in the zone of a pending pod's volume. See `disk_zones.py`."""
+    name, facts, memory = context.pool.name, context.facts, context.plane.memory
+    waits = []
+    for disk in facts.disk_waits:
+        reason = f"pod {disk.pod} needs a machine of pool {name} in {disk.zone}, where its volume is"
+        if not facts.spare_nodes:
+            message = f"{reason}, but no other machine can be removed for it; raise desiredCapacity"
+            return Wait(message=message, reason_code=Reason.DISK_ZONE_MISSING)
+        if context.refusal:
+            return Wait(message=context.refusal, reason_code=Reason.REFUSED)
+        failures = (find_launch_failures(name, memory, facts.spec_changed, zone) for zone in ("", disk.zone))
+        backoff = next(filter(None, (_launch_backoff(context, failed) for failed in failures)), None)
+        if backoff is None:
+            return _launch(context, [Launch(node_pool=name, zone_id=disk.zone, only_here=True)], reason)
+        message = f"{reason}; {backoff.message}"
+        waits.append(Wait(message=message, until=backoff.until, reason_code=Reason.DISK_ZONE_MISSING))
+    return min(waits, key=lambda wait: wait.until or context.plane.at, default=None)
+
+
 def resume_joins(context: PoolContext, machines: Sequence[MachineState], reason: str) -> Act:
     return _launch(context, _resume_launches(context.pool.name, machines), reason)
 
@@ -82,8 +107,9 @@ def _launch_backoff(context: PoolContext, failures: LaunchFailures) -> Wait | No
     """Return the backoff after failed launches; None if the next one is due."""
     if (until := failures.retry_at) is None or context.plane.at >= until:
         return None
+    count = f"{failures.batches}{' or more' if failures.batches >= RETAINED_EMPTY_BATCHES else ''}"
     message = (
-        f"{failures.batches} launches failed in a row, last error: "
+        f"{count} launches failed in a row, last error: "
         f"{failures.message or 'no reason was given'}; next try at {until:%H:%M:%S} UTC"
         f"{', or when the spec changes' if failures.identical >= MAX_IDENTICAL_FAILURES else ''}"
     )
@@ -115,15 +141,35 @@ def _place_launches(context: PoolContext, number: int) -> list[Launch]:
     needed = list(context.scaling.required_zones if context.scaling else ())
     # Add the zones of removed machines, unless the autoscaler already asks for a machine there.
     needed += (Counter(find_vacated_zones(name, context.plane.memory)) - Counter(needed)).elements()
-    required = [zone for zone in needed if zone in zones][:number]
-    count = Counter([*(machine.zone_id for machine in context.machines.active), *required])
-    return [
-        *(Launch(node_pool=name, zone_id=zone, only_here=True) for zone in required),
+    for_disks = (Counter(disk.zone for disk in context.facts.disk_waits) - Counter(needed)).elements()
+    launches = [
+        *(Launch(node_pool=name, zone_id=zone, only_here=True) for zone in needed if zone in zones),
+        # While a volume's zone is sold out, a machine elsewhere at least runs the other pods.
         *(
-            Launch(node_pool=name, zone_id=zone)
-            for zone in _spread_over_zones(healthy, count, number - len(required))
+            Launch(node_pool=name, zone_id=zone, only_here=not _is_sold_out(context, zone))
+            for zone in for_disks
         ),
-    ]
+    ][:number]
+    count = Counter(machine.zone_id for machine in context.machines.active)
+    count.update(launch.zone_id for launch in launches)
+    spread = _spread_over_zones(_prefer_reclaimed_zones(context, healthy), count, number - len(launches))
+    return [*launches, *(Launch(node_pool=name, zone_id=zone) for zone in spread)]
+
+
+def _is_sold_out(context: PoolContext, zone: str) -> bool:
+    failures = find_launch_failures(context.pool.name, context.plane.memory, context.facts.spec_changed, zone)
+    return failures.last is not None and context.plane.at < failures.last + _SOLD_OUT_FOR
+
+
+def _prefer_reclaimed_zones(context: PoolContext, zones: Sequence[str]) -> list[str]:
+    """Put first the zones in which the pool has last lost a spot instance: pods may have volumes there."""
+    existing = {machine.instance_id for machine in context.machines.all}
+    last_seen = {
+        known.zone_id: known.seen.timestamp()
+        for instance_id, known in sorted(context.plane.memory.machines.items(), key=lambda item: item[1].seen)
+        if known.spot and known.node_pool == context.pool.name and instance_id not in existing
+    }
+    return sorted(zones, key=lambda zone: -last_seen.get(zone, 0))
 
 
 def _place_replacements(context: PoolContext, machines: Sequence[MachineState]) -> list[Launch]:

@@ -15,7 +15,7 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.machines import join_deadline
 from wdrip.planning.pools.outdated import find_rollout
-from wdrip.planning.pools.spec import find_spec_problems
+from wdrip.planning.pools.spec import find_pool_problems
 
 _Json = dict[str, Any]
 
@@ -43,7 +43,7 @@ def find_stale_nodes(plane: ControlPlane) -> dict[str, tuple[str, str]]:
         desired = pool.spec.marks.text
         if pool_memory is None or not pool_memory.first_marks or pool.deleting:
             continue
-        if find_spec_problems(pool.spec, tuple(config.iaas.all_zones), config.kubernetes.version):
+        if find_pool_problems(pool, config, config.iaas.all_zones):
             continue
         for machine in plane.machines_by_pool.get(pool.name, ()):
             node = plane.nodes.get(machine.node_name)

@@ -26,7 +26,7 @@ from wdrip.planning.pools.machines import classify_machines
 MAX_FAILED_BATCHES = 2
 """A rollout stops after this many consecutive batches of failed machines. One may be due to a faulty host."""
 
-MAX_EMPTY_BATCHES = 6
+MAX_EMPTY_BATCHES = 10
 """The limit for launches that create no machine, e.g. for lack of stock. It is reached after 15 minutes."""
 
 MAX_FAILED_REMOVALS = 3
@@ -47,13 +47,15 @@ class Rollout:
     replaceable: tuple[MachineState, ...] = ()
     """The due machines that are not paused, held or out of retries, in the order of their replacement."""
     lacks_last: bool = False
-    """True if an upgrade has removed the last outdated machine, and its replacement is not Ready yet."""
+    """True if the rollout has removed the last outdated machine, and its replacement is not Ready yet."""
     failure: str = ""
     """Why the rollout has stopped."""
     launch_failed: bool = False
     """True if any machine of the pool's last launch failed."""
     held: tuple[MachineState, ...] = ()
     """The due machines that stay because of their local volumes or subscriptions."""
+    cannot_launch: bool = False
+    """True if it has stopped because its launches failed."""
 
     @property
     def is_active(self) -> bool:
@@ -148,6 +150,7 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
         failure=failure,
         launch_failed=_has_last_launch_failed(attempts),
         held=held,
+        cannot_launch=bool(_why_launches_fail(attempts)),
     )
 
 
@@ -226,17 +229,22 @@ def _find_due(plane: ControlPlane, pool: NodePoolState) -> list[MachineState]:
 
 
 def _lacks_last_machine(plane: ControlPlane, pool: NodePoolState) -> bool:
-    """True if a change has removed machines from the pool, and not all replacements have joined yet."""
-    if plane.record is None or plane.record.stage_kind is not StageKind.ROLL_POOLS:
-        return False
-    if pool.spec.strategy is None or pool.deleting:
+    """True if the rollout has removed machines from the pool, and not all replacements have joined yet."""
+    if plane.record is None or pool.spec.strategy is None or pool.deleting:
         return False
     machines = classify_machines(plane, pool.name)
     bounds = pool.spec.autoscaling
     size = min(pool.desired, bounds.max) if bounds else pool.desired
     if len(machines.ready) + len(machines.unhealthy) >= size:
         return False
-    return any(attempt.step is StepKind.SHRINK_POOL for attempt in _list_attempts(plane, pool))
+    attempts = _list_attempts(plane, pool)
+    if plane.record.stage_kind is StageKind.ROLL_POOLS:
+        return any(attempt.step is StepKind.SHRINK_POOL for attempt in attempts)
+    missing = 0
+    for attempt in attempts:
+        is_launched = attempt.step is StepKind.GROW_POOLS and attempt.outcome is Outcome.DONE
+        missing = max(0, missing + attempt.vacated - is_launched)
+    return missing > 0
 
 
 def _retried_at(plane: ControlPlane, pool: NodePoolState) -> datetime | None:

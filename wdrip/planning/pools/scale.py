@@ -6,10 +6,12 @@
 * An interrupted join is continued. A join that a webhook or policy refused is retried, and the pool launches
   no other machine meanwhile.
 * If the NodePool CRD is being deleted, no user asked to delete the pools: their machines stay (`crds.py`).
+* While an edit is refused, no working machine is removed, and lost ones are replaced (`accepted.py`).
 * Every pass decides again, so a size that changes meanwhile needs no special handling.
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import timedelta
 from itertools import chain, zip_longest
 from types import MappingProxyType
@@ -27,13 +29,15 @@ from wdrip.planning.gates.crds import describe_crd_problem
 from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
 from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.pools import grow, reclaims, rollout, shrink
+from wdrip.planning.pools.accepted import as_accepted
 from wdrip.planning.pools.backoff import join_backoff, write_backoff
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.machines import classify_machines, find_replacements
-from wdrip.planning.pools.outdated import find_rollout
+from wdrip.planning.pools.outdated import Rollout, find_rollout
 from wdrip.planning.pools.shrink import list_held
 from wdrip.planning.pools.size import contested_until, effective_size
 from wdrip.planning.pools.spec import find_pool_problems
+from wdrip.planning.pools.spot_volumes import list_losses
 from wdrip.planning.pools.surge import remove_unused_surge
 
 MIN_DRAIN_TIME = timedelta(minutes=2)
@@ -59,12 +63,13 @@ def plan_pools(
         return _wait_for_crd(problem)
     if plane.observation.node_pools is None:
         return Wait(message="the node pools cannot be read", reason_code=Reason.API_UNREACHABLE)
-    decisions = []
+    decisions: list[Decision] = []
     for pool in sorted(plane.observation.node_pools, key=lambda pool: pool.name):
         facts = pools.get(pool.name, PoolObservation())
-        decision = plan_pool(plane, pool, facts, cluster_zones, scaling.get(pool.name))
-        decisions.append(gate(guard_step(plane, decision)))
-        decisions += map(gate, list_held(plane, pool))
+        # Each wait passes the gate, which reports it even in the passes in which the pool runs a step.
+        planned = _list_decisions(plane, pool, facts, cluster_zones, scaling.get(pool.name))
+        decisions += (gate(guard_step(plane, decision)) for decision in planned)
+        decisions += map(gate, (*list_held(plane, pool), *list_losses(facts)))
     decisions.append(gate(_report_machines_without_pool(plane)))
     acts = [decision for decision in decisions if isinstance(decision, Act)]
     return _choose_step(plane, acts) if acts else first_of(decisions)
@@ -78,18 +83,41 @@ def plan_pool(
     scaling: ScalingDecision | None = None,
 ) -> Decision:
     """Return the next step for one pool, as if it were the only one."""
+    return first_of(_list_decisions(plane, pool, facts, cluster_zones, scaling))
+
+
+def _list_decisions(
+    plane: ControlPlane,
+    pool: NodePoolState,
+    facts: PoolObservation,
+    cluster_zones: Sequence[str],
+    scaling: ScalingDecision | None,
+) -> tuple[Decision, ...]:
+    """Return the pool's next step or wait, preceded by a wait that needs a user whatever that is."""
     if not plane.nodes_readable:
         message = "the API server does not respond, so the state of the pool's Nodes is unknown"
-        return Wait(message=message, reason_code=Reason.API_UNREACHABLE)
+        return (Wait(message=message, reason_code=Reason.API_UNREACHABLE),)
     if problem := describe_crd_problem(plane, pool):
-        return _wait_for_crd(problem)
+        return (_wait_for_crd(problem),)
     machines = classify_machines(plane, pool.name)
     context = PoolContext(plane, pool, machines, facts, scaling, cluster_zones, find_rollout(plane, pool))
     if pool.deleting:
         wait = reclaims.plan_during_reclaims(context) or reclaims.wait_for_release(context)
-        return wait or shrink.plan_deletion(context)
+        return (wait or shrink.plan_deletion(context),)
     if problems := find_pool_problems(pool, plane.config, cluster_zones):
-        return Wait(message=_describe_problems(problems), reason_code=Reason.REFUSED)
+        decision: Decision = Wait(message=_describe_problems(problems), reason_code=Reason.REFUSED)
+    else:
+        decision = _plan_valid_spec(context)
+    if isinstance(decision, Wait) and decision.reason_code == Reason.REFUSED:
+        return decision, _replace_lost(context)
+    if context.rollout.cannot_launch and context.surplus < 0:
+        # The pool goes on trying to launch what it lacks, but the cause is its new spec.
+        return rollout.report_rollout(context) or Settled(), decision
+    return (decision,)
+
+
+def _plan_valid_spec(context: PoolContext) -> Decision:
+    plane, pool = context.plane, context.pool
     size, resize = _plan_size(context)
     if isinstance(resize, Act):
         return resize
@@ -97,13 +125,29 @@ def plan_pool(
     decision = first_of((resize, _plan_uncordon(context), _plan_machines(context)))
     if isinstance(decision, Settled):
         waits = (
-            wait_for_uncertain(plane, machines.all),
+            wait_for_uncertain(plane, context.machines.all),
             wait_if_protected(pool),
             rollout.report_rollout(context),
+            *list_losses(context.facts),
             *list_held(plane, pool),
         )
         decision = next(filter(None, waits), decision)
     return decision
+
+
+def _replace_lost(context: PoolContext) -> Decision:
+    """Return the next step that gives a refused pool its last accepted size, with its last accepted spec."""
+    pool = as_accepted(context.pool, context.facts.accepted, context.plane.config)
+    if pool is None:
+        return Settled()
+    facts = context.facts.model_copy(update={"refusal": ""})
+    context = replace(context, pool=pool, facts=facts, scaling=None, rollout=Rollout())
+    urgent = reclaims.plan_during_reclaims(context) or shrink.remove_failed(context)
+    if urgent or context.surplus < 0 or context.machines.joining or context.machines.refused:
+        return urgent or _plan_without_excess(
+            context.with_size(max(pool.desired, len(context.machines.active)))
+        )
+    return (None if context.surplus else grow.launch_for_disks(context)) or Settled()
 
 
 def _describe_problems(problems: Sequence[Finding]) -> str:
@@ -172,6 +216,9 @@ def _plan_machines(context: PoolContext) -> Decision:
         return decision
     if len(machines.active) <= desired:
         return _plan_without_excess(context)
+    if context.facts.disk_zones and machines.joining and not context.is_shrink_requested:
+        # The machine above the size was launched for a volume's zone, and must join before another goes.
+        return _plan_without_excess(context.with_size(len(machines.active)))
     # Do not shrink if the excess consists only of machines that may no longer exist.
     wait = wait_for_uncertain(context.plane, machines.active) if len(machines.confirmed) <= desired else None
     return wait or shrink.plan_shrinking(context)
@@ -230,6 +277,7 @@ def _plan_without_excess(context: PoolContext) -> Decision:
         return grow.wait_for_joins(context)
     return (
         shrink.remove_unneeded(context)
+        or grow.launch_for_disks(context)
         or rollout.replace_for_maintenance(context)
         or _report_unhealthy(context)
     )

@@ -26,6 +26,7 @@ from wdrip.planning.pools.backoff import counts_as_removal, is_undeletable, remo
 from wdrip.planning.pools.batch import wait_for_workloads
 from wdrip.planning.pools.context import PoolContext
 from wdrip.planning.pools.grow import MAX_LAUNCHES
+from wdrip.planning.pools.held import describe_hold
 from wdrip.planning.pools.machines import (
     classify_machines,
     find_failed_setup,
@@ -57,6 +58,11 @@ def plan_shrinking(context: PoolContext) -> Decision:
     removable = [machine for machine in candidates if not plane.why_held(machine)]
     if not removable:
         return report_held(plane, candidates[0])
+    if zones := context.facts.disk_zones:
+        # The surplus comes from a launch in the zone of a volume, so remove a machine that no volume needs.
+        elsewhere = [machine for machine in removable if machine.zone_id not in zones]
+        spare = [machine for machine in elsewhere if machine.node_name in context.facts.spare_nodes]
+        removable = spare or elsewhere or removable
     removal = remove_some(context, removable, excess, reason)
     # Wait for evicted pods between drains only if it is certain that no user asked for the removal.
     return watch_workloads(context, removal) if requested_removals == 0 else removal
@@ -238,6 +244,9 @@ def confirm_removals(plane: ControlPlane, pool: str, planned: Sequence[str]) -> 
     active = {machine.instance_id for machine in machines.active}
     min_size = _lowest_allowed_size(plane, state, size, removing=active.intersection(planned))
     excess = len(active) if state.deleting else max(0, len(machines.confirmed) - min_size)
+    if state.problems and not state.deleting:
+        # The size may be among the fields that cannot be parsed.
+        excess = 0
     removable.update([instance_id for instance_id in unpaused if instance_id in active][:excess])
     return tuple(instance_id for instance_id in unpaused if instance_id in removable)
 
@@ -276,15 +285,17 @@ def list_held(plane: ControlPlane, pool: NodePoolState) -> list[Wait]:
 
 def report_held(plane: ControlPlane, machine: MachineState) -> Wait:
     """Return the notice that says why the machine is held, and how to release it."""
-    return Wait(message=plane.why_held(machine), reason_code=Reason.MACHINE_HELD, subject=machine.instance_id)
+    message = describe_hold(plane, machine)
+    return Wait(message=message, reason_code=Reason.MACHINE_HELD, subject=machine.instance_id)
 
 
 def _sort_for_removal(context: PoolContext) -> list[MachineState]:
     """Return the pool's active machines in the order in which they should be removed.
 
     First come unhealthy machines, then outdated ones, those due for the cloud's maintenance, cordoned ones,
-    empty ones, those without bare pods, and the newest. Subscriptions follow, then machines with local
-    volumes, then paused ones: no data is deleted just because another machine has a subscription.
+    empty ones, those in zones without cloud disks, those without bare pods, and the newest. Subscriptions
+    follow, then machines with local volumes, then paused ones: no data is deleted just because another
+    machine has a subscription.
     """
     cordoned = {node.name for node in context.plane.observation.nodes or () if node.unschedulable}
     ready = frozenset(machine.instance_id for machine in context.machines.ready)
@@ -307,6 +318,7 @@ def _sort_for_removal(context: PoolContext) -> list[MachineState]:
             maintenance_rank.get(machine.instance_id, len(events)),
             machine.node_name not in cordoned,
             load.pods > 0,
+            context.plane.node_data(machine).zonal,
             load.bare > 0,
             -machine.created.timestamp(),
             machine.instance_id,

@@ -17,6 +17,7 @@ from wdrip.planning.pools.machines import PoolMachines, classify_machines
 from wdrip.planning.pools.outdated import find_outdated, find_rollout
 from wdrip.planning.pools.scale import wait_if_protected
 from wdrip.planning.pools.size import contested_until
+from wdrip.planning.pools.spot_volumes import describe_risk
 
 
 def pool_status(
@@ -54,6 +55,8 @@ def pool_status(
     conditions = [ready, _drain_condition(budget, failed_drain)]
     if scaling is not None:
         conditions.append(_unplaced_condition(scaling))
+    if risk := describe_risk(pool, facts):
+        conditions.append(_true_condition(ConditionType.LOCAL_VOLUMES_AT_RISK, Reason.SPOT_INSTANCE, risk))
     conditions += _transient_conditions(plane, pool, refused)
     return NodePoolStatus(
         observed_generation=pool.generation,

@@ -47,7 +47,11 @@ def remove_unused_surge(context: PoolContext) -> Decision | None:
     if context.surplus <= 0 or context.is_shrink_requested:
         return None
     # The surge machines, by the instance id of the old machine that each was going to replace.
-    unused = {old: new for old, new in _find_unused(context).items() if not plane.is_paused(new.instance_id)}
+    unused = {
+        old: new
+        for old, new in _find_unused(context).items()
+        if not plane.is_paused(new.instance_id) and new.zone_id not in context.facts.disk_zones
+    }
     if (uncordon := _uncordon_first(context, instance_ids=set(unused))) is not None:
         return uncordon
     if removable := [machine for machine in unused.values() if not plane.why_held(machine)]:

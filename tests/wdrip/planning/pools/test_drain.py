@@ -17,6 +17,7 @@ from wdrip.planning.pools.drain import (
     BlockedPod,
     DrainOutcome,
     DrainRound,
+    ReclaimPolicy,
     Rejection,
     loads_by_node,
     node_load,
@@ -211,3 +212,47 @@ def test_no_round_violates_a_budget_or_continues_past_the_deadline(
     assert (found.outcome is DrainOutcome.IN_PROGRESS) <= (timedelta(minutes=minutes) < timedelta(minutes=10))
     assert (found.outcome is DrainOutcome.FORCED) <= (policy is DELETE)
     assert found.message
+
+
+# --- a machine that ECS reclaims ------------------------------------------------------------------
+
+RECLAIM = ReclaimPolicy.of(DrainPolicy(ignore_budgets=["default/storage"]))
+
+
+def protected(name: str, **more: Any) -> PodState:
+    return pod_on_node(name, labels={"app": name}, **more)
+
+
+def blocking(*apps: str, allowed: int = 0) -> list[BudgetState]:
+    return [budget(app, allowed, app=app) for app in apps]
+
+
+@pytest.mark.parametrize(("grace", "minutes"), [(30, 4), (120, 2.5), (3600, 0)])
+def test_blocked_pod_is_deleted_in_time_for_its_grace_period(grace: int, minutes: float) -> None:
+    pods, budgets = [protected("db", grace_seconds=grace)], blocking("db")
+    assert names(plan_round(pods, budgets, RECLAIM, minutes).delete) == ["db"]
+    assert not minutes or not plan_round(pods, budgets, RECLAIM, minutes - 0.1).delete
+    assert not plan_round(pods, budgets, DrainPolicy(timeout_seconds=300, on_timeout="Delete"), 4.9).delete
+
+
+def test_pod_is_deleted_during_a_reclaim_only_after_its_eviction_has_failed() -> None:
+    pods = [pod_on_node("web", grace_seconds=3600)]
+    first = plan_round(pods, policy=RECLAIM, minutes=0)
+    assert (names(first.evict), first.delete) == (["web"], ())
+    rejected = {"default/web": Rejection("denied", None)}
+    assert names(plan_round(pods, policy=RECLAIM, minutes=0.1, rejected=rejected).delete) == ["web"]
+
+
+@pytest.mark.parametrize(
+    "other", [protected("db"), pod_on_node("slow", deleting=True), pod_on_node("denied")]
+)
+def test_pod_of_an_ignored_budget_waits_at_most_a_minute_for_other_pods(other: PodState) -> None:
+    pods, budgets = [protected("storage"), other], blocking("storage", "db")
+    assert not plan_round(pods, budgets, RECLAIM, 0.9).delete
+    assert names(plan_round(pods, budgets, RECLAIM, 1).delete) == ["storage"]
+
+
+@pytest.mark.parametrize(("allowed", "deleted"), [(0, []), (1, ["storage"])])
+def test_second_budget_of_a_pod_still_applies_during_a_reclaim(allowed: int, deleted: list[str]) -> None:
+    budgets = [*blocking("storage"), budget("second", allowed, app="storage")]
+    assert names(plan_round([protected("storage")], budgets, RECLAIM, 1).delete) == deleted

@@ -197,7 +197,8 @@ def test_unhealthy_machine_is_reported_but_not_replaced() -> None:
 )
 def test_failing_launches_back_off_exponentially(failures: int, last: float, pause: float | None) -> None:
     attempts = tuple(
-        grow_failed(K, last + 40 * (failures - 1 - number), detail="OutOfStock") for number in range(failures)
+        grow_failed(f"i-{number}", last + 40 * (failures - 1 - number), detail=f"no Node{'!' * number}")
+        for number in range(failures)
     )
     decision = plan(a_pool(1), [], attempts=attempts)
     if pause is None:
@@ -205,7 +206,18 @@ def test_failing_launches_back_off_exponentially(failures: int, last: float, pau
         return
     waiting = expect_wait(decision)
     assert waiting.until == ago(minutes=last) + timedelta(minutes=pause)
-    assert (waiting.reason_code, "OutOfStock" in waiting.reason) == ("LaunchFailed", True)
+    assert (waiting.reason_code, "no Node" in waiting.reason) == ("LaunchFailed", True)
+
+
+def test_launches_that_create_no_machine_are_retried_every_two_minutes_and_push_out_no_other_attempt() -> (
+    None
+):
+    joined = attempt("i-1", StepKind.GROW_POOLS, Outcome.DONE, 200)
+    failed = (grow_failed(K, 1 + 2 * batch) for batch in range(60) for _ in range(MAX_LAUNCHES))
+    memory = Memory(attempts=(joined, *sorted(failed, key=lambda one: one.finished))).at(NOW)
+    assert (memory.attempts[0], len(memory.attempts)) == (joined, 1 + 12 * MAX_LAUNCHES)
+    waiting = expect_wait(plan(a_pool(1), [], attempts=memory.attempts))
+    assert (waiting.until, waiting.reason[:26]) == (NOW + timedelta(minutes=1), "12 or more launches failed")
 
 
 def test_exceeded_quota_has_its_own_reason() -> None:

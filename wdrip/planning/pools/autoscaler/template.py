@@ -4,7 +4,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from wdrip.models.api.node_pool import NodePoolSpec
-from wdrip.models.observation.workload import NODE_NAME, Amounts, NodeCapacity, NodeTaint, PodState, Selector
+from wdrip.models.observation.workload import (
+    NODE_NAME,
+    SPOT_STRATEGY,
+    Amounts,
+    NodeCapacity,
+    NodeTaint,
+    PodState,
+    Selector,
+)
 from wdrip.planning.workloads import scheduling
 
 KERNEL_MEMORY_SHARE = 0.06
@@ -60,7 +68,7 @@ def build_template(
     node = NodeCapacity(
         name="a new machine",
         allocatable=dict(allocatable),
-        labels={**labels, **spec.labels},
+        labels={**labels, SPOT_STRATEGY: spec.infra.spot_strategy, **spec.labels},
         taints=tuple(
             NodeTaint(key=taint.key, value=taint.value, effect=taint.effect) for taint in spec.taints
         ),

@@ -12,6 +12,7 @@ from wdrip.models.api.node_pool import AutoscalingBounds, AutoscalingMemory, Nod
 from wdrip.models.observation.workload import (
     ATTACHABLE_VOLUMES_PREFIX,
     HOSTNAME,
+    SPOT_STRATEGY,
     ZONE,
     BudgetState,
     NodeCapacity,
@@ -192,8 +193,16 @@ def pool_spec(**more: Any) -> NodePoolSpec:
 def test_new_machine_has_the_labels_and_taints_of_its_pool_only() -> None:
     spec = pool_spec(labels={"team": "a"}, taints=[{"key": "batch", "effect": "NoSchedule"}])
     made = build_template(spec, {"kubernetes.io/os": "linux"}, {"cpu": 4000, "pods": 110}, [])
-    assert made.labels == {"kubernetes.io/os": "linux", "team": "a"}
+    assert made.labels == {"kubernetes.io/os": "linux", SPOT_STRATEGY: "NoSpot", "team": "a"}
     assert made.taints == (BATCH,)
+
+
+@pytest.mark.parametrize(
+    ("spot", "strategy"), [({}, "SpotAsPriceGo"), ({"priceLimit": 0.5}, "SpotWithPriceLimit")]
+)
+def test_new_machine_of_a_spot_pool_has_its_spot_strategy(spot: dict, strategy: str) -> None:
+    made = build_template(pool_spec(infra={"desiredCapacity": 0, "spot": spot}), {}, {"cpu": 4000}, [])
+    assert made.labels == {"node.alibabacloud.com/spot-strategy": strategy}
 
 
 def test_template_subtracts_the_requests_of_daemon_set_pods() -> None:

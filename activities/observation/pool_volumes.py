@@ -1,0 +1,160 @@
+"""Reading the volumes that matter when a pool loses a machine: cloud disks and local volumes."""
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from functools import cached_property
+
+from activities.api.session import cluster_api
+from activities.machine.local_data import read_workload
+from activities.observation.node_data import MAX_POD_LISTS
+from activities.observation.pools import node_labels
+from activities.support.clients import Clients
+from wdrip.clients.kubernetes.api import REACH_SECONDS, ClusterApi
+from wdrip.clients.kubernetes.objects.fields import Json
+from wdrip.clients.kubernetes.objects.nodes import node_capacity
+from wdrip.clients.kubernetes.objects.pods import pod_state
+from wdrip.clients.kubernetes.objects.volumes import volume_states
+from wdrip.errors import WdripError
+from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.cluster import NodePoolState, Observed
+from wdrip.models.observation.workload import NodeData, PoolObservation, VolumeState, Workload
+from wdrip.models.reconcile.memory import Memory, PoolMemory
+from wdrip.models.reconcile.pool_facts import SpotVolumes
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.pools import disk_zones
+from wdrip.planning.pools.accepted import for_new_machines
+from wdrip.planning.pools.machines import classify_machines
+from wdrip.planning.pools.spot_volumes import list_nodes_to_read, update_spot_volumes
+from wdrip.planning.workloads.volumes import VolumeLocations
+
+
+def with_pool_volumes(
+    clients: Clients, record: ClusterRecord, memory: Memory, observed: Observed
+) -> Observed:
+    """Return the observation with each pool's disk zones and spot volumes. A failed read changes neither."""
+    plane = ControlPlane(observed.observation, memory, record.config, record)
+    if not observed.pools:
+        return observed
+    pools = {}
+    with ExitStack() as stack:
+        reader = _Reader(
+            lambda: stack.enter_context(cluster_api(clients, record)), plane, node_labels(record)
+        )
+        for pool in plane.observation.node_pools or ():
+            before = (memory.pools or {}).get(pool.name, PoolMemory())
+            spot_volumes = reader.read_spot_volumes(pool.name, before.spot_volumes)
+            facts = observed.pools[pool.name].model_copy(update={"spot_volumes": spot_volumes})
+            pools[pool.name] = reader.with_disk_zones(pool, before, facts)
+    return observed.model_copy(update={"pools": pools})
+
+
+class _Reader:
+    """Makes each list at most once for all pools, and only if a pool needs it."""
+
+    def __init__(
+        self, connect: Callable[[], ClusterApi], plane: ControlPlane, labels: dict[str, str]
+    ) -> None:
+        self._connect, self._plane, self._labels = connect, plane, labels
+        self._has_failed = False
+
+    def with_disk_zones(
+        self, pool: NodePoolState, before: PoolMemory, facts: PoolObservation
+    ) -> PoolObservation:
+        """Add the pods that wait for a machine in their volume's zone, and the Nodes that can make room."""
+        plane = self._plane
+        usable = for_new_machines(pool, before, plane.config)
+        if usable is None or not disk_zones.list_left_zones(plane, usable):
+            return facts
+        machines = classify_machines(plane, pool.name)
+        # The zones are remembered until the machine that was launched for them has replaced another.
+        is_moving = len(machines.active) != usable.desired or len(machines.ready) < usable.desired
+        zones = set(before.disk_zones if is_moving else ())
+        if not self._has_failed:
+            with suppress(WdripError):
+                return self._read_disk_zones(usable, zones, facts)
+        self._has_failed = True
+        return facts.model_copy(update={"disk_zones": before.disk_zones})
+
+    def _read_disk_zones(
+        self, pool: NodePoolState, zones: set[str], facts: PoolObservation
+    ) -> PoolObservation:
+        plane = self._plane
+        if not zones and not self._has_waiting_pods:
+            return facts
+        waits = disk_zones.find_disk_waits(plane, pool, self._workload)
+        needed = zones.union(wait.zone for wait in waits)
+        spare = disk_zones.find_spare_nodes(plane, pool, self._workload, needed) if needed else ()
+        if not spare and len(classify_machines(plane, pool.name).active) >= pool.desired:
+            # A user who has scaled the pool below what its volumes need has chosen that.
+            lost = disk_zones.list_left_zones(plane, pool, lost_only=True)
+            waits = tuple(wait for wait in waits if wait.zone in lost)
+        needed_zones = tuple(sorted(zones.union(wait.zone for wait in waits)))
+        update = {"disk_waits": waits, "disk_zones": needed_zones, "spare_nodes": spare}
+        return facts.model_copy(update=update)
+
+    def read_spot_volumes(self, pool: str, before: SpotVolumes | None) -> SpotVolumes | None:
+        """Return the local volumes that are on the pool's spot instances, or were lost with them."""
+        nodes = list_nodes_to_read(self._plane, pool, before)
+        has_losses = before is not None and any(volume.lost for volume in before.volumes)
+        if before is None and not nodes:
+            return None
+        if (nodes or has_losses) and not self._has_failed:
+            try:
+                data = self._read_node_data(nodes, before)
+                return update_spot_volumes(self._plane, before, data, self._bound_volumes)
+            except WdripError:
+                self._has_failed = True
+        return update_spot_volumes(self._plane, before, {}, None)
+
+    def _read_node_data(self, nodes: Mapping[str, str], before: SpotVolumes | None) -> dict[str, NodeData]:
+        """Return the local volumes by instance id. nodes: the Node names by instance id."""
+        if not nodes or not self._may_have_local_volumes:
+            return dict.fromkeys(nodes, NodeData())
+        volumes = volume_states(self._volumes, self._claims)
+        capacities = [node_capacity(node, "") for node in self._api.list_node_summaries()]
+        locations = VolumeLocations(capacities, volumes)
+        # Only a pod shows where a volume without node affinity is.
+        needs_pods = any(volume.storage == "node" and not volume.terms for volume in volumes)
+        data = {}
+        for number, (instance_id, name) in enumerate(nodes.items()):
+            pods = self._api.list_pods(name, cached=True) if needs_pods and number < MAX_POD_LISTS else []
+            known = (volume for volume in (before.volumes if before else ()) if volume.by_mount)
+            mounted = [volume.claim for volume in known if volume.instance_id == instance_id]
+            mounted += self._plane.memory.mounted_claims.get(name, ())
+            data[instance_id] = locations.find_data(name, list(map(pod_state, pods)), mounted)
+        return data
+
+    @cached_property
+    def _api(self) -> ClusterApi:
+        api = self._connect()
+        # A list that hangs must not use up the time of the pass.
+        api.request_seconds = 2 * REACH_SECONDS
+        return api
+
+    @cached_property
+    def _has_waiting_pods(self) -> bool:
+        pods, _ = self._api.list_unscheduled_pods()
+        return any(map(disk_zones.is_waiting, map(pod_state, pods)))
+
+    @cached_property
+    def _workload(self) -> Workload:
+        return read_workload(self._api).model_copy(update={"node_labels": self._labels})
+
+    @cached_property
+    def _volumes(self) -> Sequence[Json]:
+        return self._api.list_volumes()
+
+    @cached_property
+    def _may_have_local_volumes(self) -> bool:
+        return any(volume.storage != "network" for volume in volume_states(self._volumes, ()))
+
+    @cached_property
+    def _claims(self) -> Sequence[Json]:
+        return self._api.list_claims() if self._may_have_local_volumes else []
+
+    @cached_property
+    def _bound_volumes(self) -> dict[str, VolumeState]:
+        """The volumes whose claims exist, by name."""
+        claimed = {claim["spec"].get("volumeName") for claim in self._claims}
+        volumes = volume_states(self._volumes, self._claims)
+        return {volume.name: volume for volume in volumes if volume.name in claimed}

@@ -1,13 +1,15 @@
-"""A spot pool on real machines keeps its service running through reclaims, and falls back when sold out."""
+"""A spot pool on real machines keeps its service running through reclaims, and recovers when sold out."""
 
 import sys
 from collections.abc import Iterator
 
 import pytest
+import yaml
 
 from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster, answered
 from tests.e2e.serving import REQUEST, busybox_image, serving_cluster
 from tests.e2e.stack import Stack
+from tests.receivers import Hook, running_hook
 from wdrip import names
 from wdrip.clients.ecs import Instance
 
@@ -16,6 +18,9 @@ pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(2400)]
 NAME = "spot"
 NOTICE_SECONDS = 90
 """Shorter than the real five minutes, which makes the test both faster and stricter."""
+
+REFILL_SECONDS = 300
+_STRATEGY = "node.alibabacloud.com/spot-strategy"
 
 _SPOT_POOL = """
 apiVersion: alibabacloud.com/v1
@@ -86,6 +91,23 @@ def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         sys.stdout.write(stack.wdrip("get", "-r", "operations", "-n", NAME).out)
 
 
+@pytest.fixture
+def webhook(stack: Stack) -> Iterator[Hook]:
+    """A receiver of notifications that is added to the configuration of the running worker."""
+    config = stack.home / ".wdrip" / "config"
+    before = config.read_text(encoding="utf-8")
+    with running_hook() as hook:
+        section = {"receivers": [{"name": "webhook", "type": "webhook", "url": hook.url}]}
+        config.write_text(before + yaml.safe_dump({"notifications": section}), encoding="utf-8")
+        yield hook
+        config.write_text(before, encoding="utf-8")
+
+
+def list_strategies(cluster: LiveCluster) -> list[str]:
+    nodes = cluster.get("nodes", "-l", f"{names.TAG_NODE_POOL}={NAME}")["items"]
+    return sorted(node["metadata"]["labels"][_STRATEGY] for node in nodes)
+
+
 def reclaim(cluster: LiveCluster, old: Instance) -> Instance:
     """Let ECS reclaim the machine, and return its only replacement once the old Node is gone."""
     stack, node = cluster.stack, names.node_name(old.private_ip, old.instance_id)
@@ -126,3 +148,31 @@ def test_pool_falls_back_when_spot_is_sold_out(cluster: LiveCluster) -> None:
         assert not reclaim(cluster, cluster.machines(names.ROLE_WORKER, NAME)[0]).spot
     finally:
         cluster.stack.admin.set_account()
+    assert list_strategies(cluster) == ["NoSpot", "SpotWithPriceLimit"]
+
+
+def test_sold_out_pool_notifies_and_refills_within_five_minutes(cluster: LiveCluster, webhook: Hook) -> None:
+    stack = cluster.stack
+
+    def list_failures() -> list[dict]:
+        return [event for event in webhook.events("OperationFailed") if event["reason"] == "GrowPools"]
+
+    def has_failed_often() -> bool:
+        # A backoff that went on doubling would now be eight minutes.
+        return "5 launches failed in a row" in cluster.get("nodepool", NAME)["status"]["message"]
+
+    patch = '{"spec":{"infra":{"spot":{"fallback":false}}}}'
+    cluster.kubectl("patch", "nodepool", NAME, "--type", "merge", "-p", patch)
+    old = next(machine for machine in cluster.machines(names.ROLE_WORKER, NAME) if machine.spot)
+    stack.admin.set_account(spot_sold_out=True)
+    try:
+        stack.admin.request("POST", f"/machines/{old.instance_id}/reclaim", {"seconds": NOTICE_SECONDS})
+        stack.until(list_failures, 300, "a notification")
+        stack.until(answered(has_failed_often), 600, "five failed launches")
+        (failure,) = list_failures()
+        assert f"pool {NAME} has 1 of 2 machines" in str(failure)
+        assert "NoStock" in str(failure)
+    finally:
+        stack.admin.set_account()
+    cluster.await_pool(NAME, 2, REFILL_SECONDS)
+    cluster.await_status(0)

@@ -25,6 +25,9 @@ from workflows.cluster.reclaims import REPLACE_DEADLINE, make_reclaim_attempts
 NOTICE_SECONDS = 300
 _LOOK_SECONDS = 30
 
+RECOVERY_TIME = timedelta(minutes=10)
+"""How soon after the last fault the pods run again, while users change nothing."""
+
 _RESPONSE = Act(step=StepKind.DRAIN, reason="ECS reclaims machines")
 
 
@@ -143,6 +146,7 @@ class BillingStage(WorkloadStage):
         """Let the events happen, undo the conversions, and require that the cluster ends as it was asked."""
         self.happen(events)
         self.run(timedelta(minutes=20))
+        self.require_pods(RECOVERY_TIME)
         self.finish()
 
     def finish(self) -> None:
@@ -159,10 +163,12 @@ class Reclaims(Event):
     """ECS gives notice for the oldest spot instances, and releases them five minutes later."""
 
     count: int = 1
+    missed: bool = False
+    """True if wdrip sees no notice, e.g. because no Temporal worker runs for five minutes."""
 
     def happen(self, stage: BillingStage) -> None:
         def release(host: Host) -> None:
-            if stage.cluster.hosts.pop(host.id, None):
+            if stage.cluster.hosts.pop(host.id, None) and not self.missed:
                 stage.cut_off += [pod.name for pod in stage.cluster.pods_on(host.node_name)]
 
         # The protected period is shortened here, but still covers the join.
@@ -171,7 +177,10 @@ class Reclaims(Event):
         for host in [one for one in hosts if one.created < protected and not one.blank][: self.count]:
             host.has_notice = True
             stage.judge.count_loss(host)
-            stage.later(NOTICE_SECONDS, partial(release, host))
+            if self.missed:
+                release(host)
+            else:
+                stage.later(NOTICE_SECONDS, partial(release, host))
 
 
 @dataclass(frozen=True)

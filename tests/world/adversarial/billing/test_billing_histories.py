@@ -1,5 +1,6 @@
 """Reclaims and conversions: single histories, and random ones whose seeds WDRIP_WORLD_SEEDS chooses."""
 
+from dataclasses import replace
 from datetime import timedelta
 from random import Random
 
@@ -11,11 +12,12 @@ from tests.world.adversarial.history import POOL, Event
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.settings import SEEDS
-from tests.world.adversarial.workloads.history import EditsPool, WorkerDies
+from tests.world.adversarial.workloads.history import EditsPool, MisEdits, Mistake, SoldOut, WorkerDies
 from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.step_kind import StepKind
 
 WEB = Workload("web", POOL, 3, max_unavailable=1)
+DATABASE = Workload("db", POOL, 1, storage=Storage.ZONAL)
 A_WHILE = timedelta(minutes=8)
 HISTORIES = 4
 """Of one seed."""
@@ -60,14 +62,6 @@ def test_pool_that_is_reclaimed_during_a_pause_is_replaced_right_after_it() -> N
     with BillingStage(1, 3, workloads=(WEB,), spot={}) as stage:
         settle(stage, happens.Paused(0, 500), Reclaims(10, 3))
         assert (len(stage.cut_off), stage.loop.problems, stage.unfinished()) == (3, [], "")
-
-
-def test_reclaim_buys_no_machine_for_a_spec_that_is_refused() -> None:
-    with BillingStage(1, 1, spot={"priceLimit": 0.1234}) as stage:
-        settle(stage, Reclaims(10))
-        status = stage.cluster.pool_objects[POOL]["status"]
-        assert (stage.cluster.bought, status["phase"]) == ([], "Refused")
-        assert "spec.infra.spot.priceLimit" in status["message"]
 
 
 def test_subscription_is_removed_last_and_only_after_it_is_converted_back() -> None:
@@ -132,13 +126,16 @@ def draw_event(random: Random, masters: int, *, spot: bool) -> Event:
     conversion = Converts(after, random.randrange(masters + 3))
     return pick(
         [
-            *[Reclaims(after, pick([1, 1, 2, 9])) if spot else conversion] * 5,
+            *[Reclaims(after, pick([1, 1, 2, 9]), missed=pick([False, False, True])) if spot else conversion]
+            * 5,
             conversion,
             SpotSoldOut(after) if spot else happens.Masters(after, pick([1, 3])),
             *[happens.Workers(after, random.randrange(5))] * 2,
             *[EditsPool(after, *pick([(1, 0), (0, 1), (2, 0)]))] * 2,
             pick([happens.PoolDeleted(after), happens.Paused(after, pick([100, 600]))]),
             WorkerDies(after, random.randint(1, 8)),
+            *[SoldOut(after, random.randrange(3), pick([None, 360]))] * 2,
+            *[MisEdits(after, pick(list(Mistake)))] * 2,
         ]
     )
 
@@ -151,9 +148,11 @@ def test_reclaims_and_conversions_waste_no_machine_and_trip_no_circuit_breaker(n
     for _ in range(HISTORIES):
         masters, spot = random.choice([1, 1, 3]), random.choice([None, {}, {"fallback": True}])
         events = [draw_event(random, masters, spot=spot is not None) for _ in range(random.randint(3, 6))]
-        with BillingStage(masters, 3, workloads=(WEB,), spot=spot) as stage:
+        workers, database = random.choice([1, 2, 3, 3]), replace(DATABASE, replicas=random.randrange(3))
+        with BillingStage(masters, workers, workloads=(WEB, database), spot=spot) as stage:
             try:
                 stage.play(events)
             except RuleBroken as error:
-                pytest.fail(f"{masters} masters, spot {spot}, {events}\n{error}", pytrace=False)
+                history = f"{masters} masters, {workers} workers, spot {spot}, {database}, {events}"
+                pytest.fail(f"{history}\n{error}", pytrace=False)
             assert Reason.CIRCUIT_BREAKER not in {problem.reason for problem in stage.loop.problems}, events

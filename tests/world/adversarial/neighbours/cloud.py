@@ -36,6 +36,9 @@ from wdrip.nodes.launcher import ExitCode
 Ended = tuple[int, str]
 """Exit code and log of a script."""
 
+MARKET_PRICE = 0.1
+"""Of any spot instance."""
+
 _OUTPUTS = {
     "VSwitchIds": {zone: f"vsw-{zone}" for zone in ZONES},
     **dict.fromkeys(("VpcId", "SecurityGroupId", "MasterRole", "WorkerRole"), "simulated"),
@@ -168,6 +171,7 @@ class Ecs:
         self._scripts = Scripts(cluster, timeline.sleep)
         self._tags = {names.TAG_CLUSTER: record.name, names.TAG_CLUSTER_UID: record.uid}
         self._names: dict[str, str] = {}
+        self._limited: dict[str, bool] = {}
         self._added_tags: dict[str, dict[str, str]] = {}
         self._results: list[CommandResult] = []
 
@@ -191,6 +195,7 @@ class Ecs:
         tags = {**self._tags, names.TAG_ROLE: machine.role, names.TAG_NODE_POOL: machine.node_pool}
         tags |= {names.TAG_SPEC: machine.spec} if machine.spec else {}
         tags |= self._added_tags.get(machine.instance_id, {})
+        strategy = "SpotWithPriceLimit" if self._limited.get(machine.instance_id) else "SpotAsPriceGo"
         return Instance(
             instance_id=machine.instance_id,
             name=self._names.get(machine.instance_id, ""),
@@ -204,6 +209,7 @@ class Ecs:
             created=machine.created,
             lock=machine.lock,
             spot=machine.spot,
+            spot_strategy=strategy if machine.spot else "NoSpot",
             charge_type="PrePaid" if machine.subscribed_until else "PostPaid",
             expires=machine.subscribed_until,
         )
@@ -228,14 +234,17 @@ class Ecs:
         **more: Any,
     ) -> str:
         spot = more["spot"] is not None
+        limit = spot and more["spot"].price_limit
         if (
             not self._cluster.in_stock
             or zone_id in self._cluster.sold_out
             or (spot and self._cluster.spot_sold_out)
+            or (limit and limit < MARKET_PRICE)
         ):
             raise OutOfStockError("OperationDenied.NoStock: the type is sold out")
         host = self._cluster.add_host(client_token, zone_id, tags[names.TAG_ROLE], tags[names.TAG_NODE_POOL])
         self._names[host.id], host.spot = name, spot
+        self._limited[host.id] = bool(limit)
         self._cluster.types[host.id], host.spec = type_id, tags.get(names.TAG_SPEC, "")
         self._judge.look()
         self._timeline.count_write()

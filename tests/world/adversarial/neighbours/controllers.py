@@ -26,6 +26,7 @@ class PodControllers(HostileCluster):
     """By the name of their pod."""
     left_behind: set[str] = field(default_factory=set)
     """The Nodes with the directory of a `hostPath` volume whose pod has moved on."""
+    has_operator: bool = True
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -77,7 +78,7 @@ class PodControllers(HostileCluster):
         # An operator gives a replica a new volume once the machine of its old one is gone.
         existing = self.nodes.keys() | {host.node_name for host in self.hosts.values()}
         for name, volume in list(self.volumes.items()):
-            if volume.storage is not Storage.ZONAL and volume.node not in existing:
+            if self.has_operator and volume.storage is not Storage.ZONAL and volume.node not in existing:
                 del self.volumes[name]
 
     def _scale_workload(self, workload: Workload) -> None:

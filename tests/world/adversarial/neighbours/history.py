@@ -1,6 +1,7 @@
 """What the neighbours do, and the cluster in which they do it."""
 
 import json
+from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
@@ -15,6 +16,7 @@ from tests.world.adversarial.neighbours.objects import Json
 from tests.world.adversarial.neighbours.pods import Workload
 from tests.world.adversarial.neighbours.refusals import FINALIZER, Failure, Refuser, StartupTaint, Write
 from tests.world.adversarial.neighbours.rules import SLOW_WORK_BOUND, SharedJudge
+from tests.world.adversarial.neighbours.running import count_running, find_down
 from tests.world.machines import Host
 from wdrip.models.reconcile.decision import Wait
 
@@ -143,6 +145,8 @@ class SharedStage(Stage):
     sync: tuple[datetime, timedelta] | None = None
     """When that is applied next, and how often."""
     loop: SharedLoop = field(init=False)
+    ran: Counter[str] = field(default_factory=Counter)
+    """The most Ready pods that each workload has had."""
 
     def _start_loop(self) -> SharedLoop:
         cluster = self.cluster
@@ -170,7 +174,20 @@ class SharedStage(Stage):
             cluster.apply_manifest(AUTOSCALED, self.manifest, "argocd-controller")
             self.sync = (cluster.now() + self.sync[1], self.sync[1])
         cluster.run_controllers()
+        self.ran |= count_running(cluster)
         self.loop.judge.look()
+
+    def sizes(self) -> dict[str, int]:
+        """Return how many machines each pool is to have."""
+        return {name: pool.desired for name, pool in self.cluster.pools.items() if not pool.deleting}
+
+    def down(self) -> str:
+        """Name the workloads that lack pods which have run, and still can."""
+        return find_down(self.cluster, self.ran, self.sizes()) if self.cluster.is_quorate() else ""
+
+    def unfinished(self) -> str:
+        """See `Stage`. Convergence includes the workloads."""
+        return super().unfinished() or self.down()
 
     def happen(self, events: Iterable[Event]) -> None:
         """See `Stage`."""

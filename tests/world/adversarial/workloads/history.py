@@ -11,6 +11,7 @@ from tests.world.adversarial.neighbours.history import ListFails, SharedStage
 from tests.world.adversarial.neighbours.loop import SharedLoop
 from tests.world.adversarial.neighbours.objects import Json, merge
 from tests.world.adversarial.neighbours.pods import Storage, Workload
+from tests.world.adversarial.sources import Word
 from tests.world.adversarial.workloads.rules import CONSENT, HELD_AFTER, WorkloadJudge
 from tests.world.machines import ZONES, Host
 from wdrip.models.reconcile.decision import Wait
@@ -22,6 +23,10 @@ ENDURANCE = timedelta(minutes=45)
 
 DEADLINE = timedelta(hours=4)
 """How much longer possible work may take: replacements are limited per hour, and a failed drain pauses."""
+
+RECOVERY_TIME = timedelta(hours=2)
+"""How soon after the last fault the pods run again, while users change nothing. Healing tries its remedies
+in turn, and replaces only so many machines in an hour."""
 
 MAX_HELD = 3
 """So many broken machines of a pool get a replacement beside them."""
@@ -35,6 +40,10 @@ class WorkloadStage(SharedStage):
     edits: int = 0
     obstructed: bool = False
     """True once something has happened for which a rollout may stop."""
+    accepted: Json | None = None
+    """While an edit is refused: the pool's manifest before it."""
+    observed_size: int = 0
+    """The size in the last spec for which wdrip has written a status."""
 
     def _start_loop(self) -> SharedLoop:
         cluster = self.cluster
@@ -51,7 +60,15 @@ class WorkloadStage(SharedStage):
         if POOL in self.cluster.pools:
             spec = copy.deepcopy(self.cluster.manifests[POOL])
             merge(spec, patch)
+            self.cluster.patch_pool(POOL, {"spec": patch}, "kubectl")
             self.cluster.apply_manifest(POOL, spec)
+
+    def sizes(self) -> dict[str, int]:
+        """See `SharedStage`. A refused pool does not grow beyond its last accepted size."""
+        sizes = super().sizes()
+        if self.accepted is not None and POOL in sizes:
+            sizes[POOL] = min(sizes[POOL], self.accepted["infra"]["desiredCapacity"])
+        return sizes
 
     def outdated(self) -> list[Host]:
         """Return the machines that were launched before the pool's last edit."""
@@ -70,9 +87,23 @@ class WorkloadStage(SharedStage):
             self.run(DEADLINE, until=lambda: self._count_waiting() <= waiting)
             if self._count_waiting() > waiting:
                 self.judge._fail(f"a rollout has left pods without a Node: {self.loop.decision!r}")
+        self.require_pods(RECOVERY_TIME)
         self._remove_blockers()
         self._require_convergence()
         self.judge.check()
+
+    def require_pods(self, time: timedelta) -> None:
+        """End the faults of the cloud and the API server, and require that the pods run again in that time.
+
+        What users have done stays, such as a refused edit. Raises RuleBroken.
+        """
+        self.judge.log.append(f"{self.cluster.now():%H:%M:%S} the faults end")
+        self.cluster.sold_out.clear()
+        self.cluster.spot_sold_out = False
+        self.send_neighbours_away()
+        self.run(time, until=lambda: self._is_left_to_users() or not self.down())
+        if not self._is_left_to_users() and (down := self.down()):
+            self.judge._fail(f"{down}, {time} after the faults have ended: {self.loop.decision!r}")
 
     def unfinished(self) -> str:
         """See `Stage`."""
@@ -83,6 +114,9 @@ class WorkloadStage(SharedStage):
 
     def _after_change(self) -> None:
         super()._after_change()
+        pool = self.cluster.pool_objects.get(POOL)
+        if pool and pool.get("status", {}).get("observedGeneration") == pool["metadata"]["generation"]:
+            self.observed_size = pool["spec"]["infra"]["desiredCapacity"]
         self.obstructed = self.obstructed or (bool(self.outdated()) and self._has_blocker())
 
     def _follow_advice(self) -> None:
@@ -118,19 +152,27 @@ class WorkloadStage(SharedStage):
             is_immovable(workload) for workload in cluster.workloads.values() if workload.pool
         )
 
+    def _trips_breaker(self) -> bool:
+        """Whether machines have failed together, which opens a circuit breaker."""
+        failures = sorted(self.judge.broke.values())
+        together = any(later - earlier < HELD_AFTER for earlier, later in pairwise(failures))
+        return together or len(self.judge.deleted_nodes) + bool(failures) > 1
+
+    def _is_left_to_users(self) -> bool:
+        """Whether broken machines are still there that only users may replace, since they are too many."""
+        has_broken = not all(map(self.judge.is_sound, self.cluster.hosts.values()))
+        return has_broken and (self._trips_breaker() or len(self.judge.broke) > MAX_HELD)
+
     def _find_undone(self) -> str:
         """Return possible work that is not done; empty if there is none."""
         cluster, pool = self.cluster, self.cluster.pools.get(POOL)
-        # Machines that fail together open a circuit breaker, which leaves them to users.
-        failures = sorted(self.judge.broke.values())
-        together = any(later - earlier < HELD_AFTER for earlier, later in pairwise(failures))
-        if together or len(self.judge.deleted_nodes) + bool(failures) > 1 or not cluster.serves():
+        if self._trips_breaker() or not cluster.serves():
             return ""
         if len(self.sound()) < self.masters:
             return "the control plane lacks a master"
-        if pool is None or pool.deleting or len(failures) > MAX_HELD:
+        if pool is None or pool.deleting or len(self.judge.broke) > MAX_HELD:
             return ""
-        if len(self.sound(POOL)) < pool.desired and not cluster.sold_out:
+        if len(self.sound(POOL)) < self.sizes()[POOL] and not cluster.sold_out:
             return "the pool lacks capacity"
         replaceable = [host.id for host in self.outdated() if not self.judge.may_stay(host)]
         return f"a possible rollout leaves {replaceable}" if replaceable and not self.obstructed else ""
@@ -140,6 +182,11 @@ class WorkloadStage(SharedStage):
         self.judge.log.append(f"{cluster.now():%H:%M:%S} users remove all blockers")
         cluster.sold_out.clear()
         self.send_neighbours_away()
+        if self.accepted is not None:
+            spot = self.accepted["infra"].get("spot")
+            limit = None if spot is None else {"priceLimit": spot.get("priceLimit")}
+            self.patch_pool({"labels": {_RESERVED_LABEL: None}, "infra": {"spot": limit, "memory": None}})
+            self.accepted = None
         if len(broken := [host for host in cluster.masters() if host.fault]) > 1:
             # wdrip replaces none of several masters with broken kubelets, even if a user deletes a Node.
             for host in broken:
@@ -173,6 +220,40 @@ class EditsPool(Event):
         arguments = {"max-pods": str(100 + stage.edits)}
         stage.patch_pool({"infra": {"cpu": self.cpu}, "strategy": strategy, "kubeletArguments": arguments})
         stage.judge.note_edit()
+
+
+_RESERVED_LABEL = "node-role.kubernetes.io/worker"
+
+
+class Mistake(Word):
+    """Why wdrip refuses a spec that the API server has accepted."""
+
+    LABEL = "a label that a kubelet may not set"
+    DECIMALS = "a price limit with four decimals"
+    UNPARSABLE = "a price limit of 0"
+    SIZE = "a size that no zone sells"
+
+
+@dataclass(frozen=True)
+class MisEdits(Event):
+    """A user makes a mistake in the pool's spec, and does not notice."""
+
+    mistake: Mistake
+
+    def happen(self, stage: WorkloadStage) -> None:
+        patch = {
+            Mistake.LABEL: {"labels": {_RESERVED_LABEL: ""}},
+            Mistake.DECIMALS: {"infra": {"spot": {"priceLimit": 0.1234}}},
+            Mistake.UNPARSABLE: {"infra": {"spot": {"priceLimit": 0}}},
+            Mistake.SIZE: {"infra": {"memory": 7}},
+        }[self.mistake]
+        if stage.accepted is None:
+            stage.accepted = copy.deepcopy(stage.cluster.manifests[POOL])
+            # A size that was raised a moment before the mistake has never been accepted.
+            infra = stage.accepted["infra"]
+            infra["desiredCapacity"] = min(infra["desiredCapacity"], stage.observed_size)
+        stage.obstructed = True
+        stage.patch_pool(patch)
 
 
 @dataclass(frozen=True)
@@ -268,9 +349,13 @@ class SoldOut(Event):
     """A zone has no more machines for the pool."""
 
     zone: int
+    lasts: int | None = None
+    """Seconds; None: until all faults end."""
 
     def happen(self, stage: WorkloadStage) -> None:
         stage.cluster.sold_out.add(ZONES[self.zone])
+        if self.lasts is not None:
+            stage.later(self.lasts, lambda: stage.cluster.sold_out.discard(ZONES[self.zone]))
 
 
 @dataclass(frozen=True)

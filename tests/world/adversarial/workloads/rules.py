@@ -32,6 +32,7 @@ class WorkloadJudge(SharedJudge):
     """The Nodes that users have deleted."""
     broke: dict[str, datetime] = field(default_factory=dict)
     """When each machine last stopped working."""
+    _bought: int = 0
     _broken: set[str] = field(default_factory=set)
     _surplus: int = 0
     """How many machines users have given up by lowering the pool's size, until the pool has that size."""
@@ -53,12 +54,25 @@ class WorkloadJudge(SharedJudge):
         """See `Judge`."""
         before, now = self._needed.get(POOL, 0), self.cluster.now()
         super().look()
+        self._count_moves()
         broken = {host.id for host in self.cluster.hosts.values() if not host.works}
         self.broke |= dict.fromkeys(broken - self._broken, now)
         self._broken = broken
         size = self._needed.get(POOL, 0)
         counted = [host for host in self._group(POOL) if host.works or now - self.broke[host.id] < HELD_AFTER]
         self._surplus = max(0, min(self._surplus + before - size, len(counted) - size))
+
+    def _count_moves(self) -> None:
+        """A pool that has its size may buy a first machine in the zone of a pending pod's disk."""
+        cluster = self.cluster
+        for host in cluster.bought[self._bought :]:
+            volumes = (cluster.volumes.get(pod.name) for pod in cluster.pending_pods())
+            needed = any(one and one.storage is Storage.ZONAL and one.zone == host.zone for one in volumes)
+            others = [other for other in self._group(POOL) if other is not host and self.is_sound(other)]
+            is_full = host.node_pool == POOL and len(others) >= self._needed.get(POOL, 0)
+            if needed and is_full and all(other.zone != host.zone for other in others):
+                self.allow_replacements(1)
+        self._bought = len(cluster.bought)
 
     def has_consent(self, host: Host) -> bool:
         """Whether the machine's Node or its pool allows the loss of its volumes."""

@@ -96,7 +96,8 @@ def draw_event(random: Random, masters: int, workers: int) -> Event:
             users.ProbeFails(after, random.randrange(6), pick([60, 1500])),
             users.Deploys(after, draw_workload(random, "queue", workers)),
             users.Scales(after, pick(["web", "db"]), random.randrange(4)),
-            users.SoldOut(after, random.randrange(3)),
+            users.SoldOut(after, random.randrange(3), pick([None, 400])),
+            users.MisEdits(after, pick(list(users.Mistake))),
             *[ListFails(after, pick(LISTS), pick(list(Failure)))] * 2,
             *[users.WorkerDies(after, random.randint(1, 10))] * 2,
         ]

@@ -173,6 +173,10 @@ def digest(task: StatusTask, chosen: Decision) -> str:
             find_stale_exclusions(task.plane),
         ),
         [(facts.workload_wait, facts.workloads_ready) for facts in task.observed.pools.values()],
+        [
+            (facts.disk_waits, facts.spot_volumes.volumes if facts.spot_volumes else ())
+            for facts in task.observed.pools.values()
+        ],
         (task.memory.held, observation.node_data),
         [
             (name, scaling.reason, scaling.unplaced, scaling.unplaced_count)

@@ -168,8 +168,8 @@ def wait_if_protected(pool: NodePoolState) -> Wait | None:
         return None
     patch = '{"spec":{"deletionProtection":false}}'
     return Wait(
-        message=f"the pool was deleted, but is protected; to delete its machines, run "
-        f"`kubectl patch nodepool {pool.name} --type merge -p '{patch}'`",
+        message=f"the pool was deleted, but is protected; to delete its machines and their local volumes, "
+        f"run `kubectl patch nodepool {pool.name} --type merge -p '{patch}'`",
         reason_code=Reason.DELETION_PROTECTED,
     )
 

@@ -72,8 +72,7 @@ def test_masters_that_cannot_be_launched_need_a_user() -> None:
 
 def test_a_reason_that_no_list_has_becomes_a_stall(monkeypatch) -> None:
     stage, wait = Stage(1, 1), Wait(message="the moon is not full", reason_code="OfANewerVersion")
-    for module in ("pools.scale", "reconcile.gaps"):
-        monkeypatch.setattr(f"wdrip.planning.{module}.plan_pool", lambda *_: wait)
+    monkeypatch.setattr("wdrip.planning.pools.scale._list_decisions", lambda *_: (wait,))
     run(stage, 32)
     assert exit_code(stage) == 1
     (text,) = notifications(stage)

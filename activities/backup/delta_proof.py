@@ -12,7 +12,7 @@ from wdrip.models.backup.deltas import HEARTBEAT_SECONDS, UPLOAD_SECONDS
 from wdrip.models.backup.index import BackupEntry, BackupIndex, DeltaProof, ProofOutcome, Verification
 from wdrip.nodes.replay import ReplayFile, find_key_digest
 from wdrip.store.backups import BackupStore
-from wdrip.store.deltas import DamagedDeltaError
+from wdrip.store.deltas import DamagedDeltaError, ForkedDeltaError
 from wdrip.store.timeline import TimelineStore
 
 _UPLOAD_DELAY = timedelta(seconds=HEARTBEAT_SECONDS + 15)
@@ -24,7 +24,8 @@ def find_previous(index: BackupIndex, entry: BackupEntry) -> BackupEntry | None:
     if not entry.history:
         return None
     for other in index.of_cluster(entry.cluster_uid).entries:
-        if other.history == entry.history and other.good and other.revision < entry.revision:
+        # Without a marker, etcd accepted no write, so that the snapshot has no checkpoint either.
+        if other.history == entry.history and other.good and other.marker and other.revision < entry.revision:
             return other
     return None
 
@@ -51,7 +52,8 @@ def prove_deltas(
         ):
             verification, replay_log = replay(changes)
     except DamagedDeltaError as error:
-        return result(outcome=ProofOutcome.DAMAGED, reason=str(error))
+        outcome = ProofOutcome.GAP if isinstance(error, ForkedDeltaError) else ProofOutcome.DAMAGED
+        return result(outcome=outcome, reason=str(error))
     except (WdripError, OSError) as error:
         return result(outcome=ProofOutcome.UNKNOWN, reason=str(error))
     expected, replayed = find_key_digest(log), find_key_digest(replay_log)
@@ -83,6 +85,8 @@ def _check_coverage(store: TimelineStore, base: BackupEntry, entry: BackupEntry)
         return None
     damaged = (span for span in timeline.damaged if span.history == base.history)
     first_missing = reached + 1
-    is_damaged = any(span.overlaps(first_missing, first_missing) for span in damaged)
+    is_damaged = any(
+        span.overlaps(first_missing, first_missing) for span in damaged if span.key not in timeline.forked
+    )
     outcome = ProofOutcome.DAMAGED if is_damaged else ProofOutcome.GAP
     return DeltaProof(base=base.date, outcome=outcome, reason=timeline.describe_gap(base.history, reached))

@@ -17,7 +17,7 @@ from wdrip.errors import WdripError
 from wdrip.models.backup.deltas import DeltaEvent
 from wdrip.models.backup.index import BackupEntry
 from wdrip.nodes.replay import NO_CHANGES, ReplayFile
-from wdrip.store.deltas import DamagedDeltaError
+from wdrip.store.deltas import DamagedDeltaError, ForkedDeltaError
 from wdrip.store.replay import merge_events, write_replay_file
 from wdrip.store.timeline import TimelineStore
 
@@ -39,7 +39,9 @@ def publish_changes(bucket: Bucket, base: BackupEntry, revision: int) -> Iterato
             events = _until_cancelled(store.events(base.history, base.revision, revision))
             changes = write_replay_file(merge_events(events), path, store.password(base.history))
         except DamagedDeltaError as error:
-            store.mark_damaged(error)
+            # A delta that does not continue this snapshot may well continue another one.
+            if not isinstance(error, ForkedDeltaError):
+                store.mark_damaged(error)
             raise
         bucket.upload(key, path)
     try:

@@ -16,7 +16,7 @@ from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.backup.requests import UploadedSnapshot
 from wdrip.models.backup.timeline import Recording
 from wdrip.models.cluster.record import ClusterRecord
-from wdrip.planning.backup.lineage import is_same_branch, list_ends
+from wdrip.planning.backup.lineage import is_other_branch, list_ends
 from wdrip.planning.backup.timeline import Timeline
 from wdrip.store.backups import BackupStore
 from wdrip.store.delta_maintenance import MANIFEST_DELTAS, record_hashes
@@ -51,7 +51,7 @@ def has_gone_back(clients: Clients, record: ClusterRecord, date: str, snapshot: 
         # A snapshot of 0.5.0 has no lineage. Only a member without a quorum can lag behind it.
         is_behind = not of_previous and bool(facts.marker) and facts.revision < previous.revision
         lineages = [of_previous, *map(store.read_lineage, list_ends(store.load(), previous))]
-        has_forked = is_behind or not all(is_same_branch(snapshot.lineage, other) for other in lineages)
+        has_forked = is_behind or any(is_other_branch(snapshot.lineage, other) for other in lineages)
     except WdripError as error:
         activity.logger.warning("backup %s was not compared with the deltas before it: %s", date, error)
         return False
@@ -77,7 +77,9 @@ def read_timeline(clients: Clients, record: ClusterRecord, index: BackupIndex) -
     store = _open(clients, record, index)
     # Collect the new deltas in a manifest now. If that waited hours for the next backup, every check and
     # `wdrip status` would list thousands of them.
-    if sum(len(found.deltas) for found in store.list_unrecorded()) >= MANIFEST_DELTAS:
+    deltas = [delta for found in store.list_unrecorded() for delta in found.deltas]
+    # A recorder's first delta has no duration. Only reading it shows whether etcd has gone back meanwhile.
+    if len(deltas) >= MANIFEST_DELTAS or any(delta.started_at == delta.ended_at for delta in deltas):
         _try_recording(store, _CHECK_SECONDS)
     return store.load()
 

@@ -99,7 +99,9 @@ class Recorders:
 
     def begin_history(self, instance_id: str, history: str) -> None:
         """Make the recorders continue the snapshot that this master has just taken, in a new history."""
-        with self._logging_failure():
+        with self._logging_failure(), self._updating_state() as state:
+            # A disk rollback may also have brought back an earlier version of the service.
+            state.installed = {}
             self._run(instance_id, operations.begin_history(history))
 
     def renew(self) -> None:

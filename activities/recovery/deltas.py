@@ -19,7 +19,7 @@ from wdrip.models.backup.timeline import PointInTime, Span
 from wdrip.models.base.text import truncate
 from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.planning.backup.timeline import find_doubt, format_time, resolve_newest
-from wdrip.store.deltas import DamagedDeltaError
+from wdrip.store.deltas import DamagedDeltaError, ForkedDeltaError
 from wdrip.store.timeline import TimelineStore
 
 VERIFY_SECONDS = 15
@@ -82,6 +82,19 @@ def find_newest_point(
         return _without_deltas(base, str(error))
 
 
+def find_earlier_base(bucket: Bucket, plan: RecoveryPlan, index: BackupIndex) -> BackupEntry | None:
+    """Return the snapshot before the plan's, if only that one may lead to the newest deltas.
+
+    A member without a quorum may have lagged, and nothing may prove that the deltas continue its snapshot.
+    """
+    backup = plan.backup
+    earlier = index.find_entry(plan.fallbacks[0]) if plan.fallbacks else None
+    if earlier is None or earlier.history != backup.history:
+        return None
+    store = TimelineStore(bucket, backup.name, backup.cluster_uid, index)
+    return None if store.is_checkpointed(backup) else earlier
+
+
 def _read_newest_point(store: TimelineStore, base: BackupEntry) -> PointInTime | None:
     """Return the newest point in time after `base`, and verify its deltas if that can be done quickly."""
     try:
@@ -119,7 +132,7 @@ def falling_back(bucket: Bucket, plan: RecoveryPlan, point: PointInTime) -> Iter
         # marked it. Store any other failure in the bucket, where `find_newest_point` looks for it.
         folder = deltas_folder(base.name, base.cluster_uid)
         is_marked = isinstance(error, DamagedDeltaError) and error.delta.key.startswith(folder)
-        if not is_marked:
+        if not is_marked or isinstance(error, ForkedDeltaError):
             reason = f"the replay has failed (`--at {format_time(point.time)}` tries again): {error}"
             bucket.put(_failure_key(base), reason.encode())
         raise ApplicationError(truncate(message), type=BACKUP_REFUSED, non_retryable=True) from None

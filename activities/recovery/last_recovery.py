@@ -1,7 +1,10 @@
 """Remembers the state that a recovery has restored. Until the next backup, nothing else records it."""
 
+from contextlib import suppress
+
 from activities.runtime.stage_activity import StageCall
 from wdrip import names
+from wdrip.clients.errors import ImmutableError
 from wdrip.clients.oss import Bucket
 from wdrip.models.backup.last_recovery import LastRecovery, RestoredState, last_recovery_key
 from wdrip.store.backups import BackupStore
@@ -24,6 +27,10 @@ def remember_recovery(bucket: Bucket, task: StageCall) -> None:
         time=point.time if point else backup.taken_at,
         replaced_until=max(dates, default=""),
     )
+    if point is not None:
+        # An earlier replay that failed must not keep the next recovery from repeating this one.
+        with suppress(ImmutableError):
+            bucket.delete(names.backup_replay_failure_key(backup.name, backup.date))
     _write(bucket, name, LastRecovery(cluster_uid=task.record.uid, restored=restored, previous=last.restored))
 
 

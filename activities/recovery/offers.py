@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
 from temporalio import activity
 
@@ -10,7 +11,7 @@ from activities.backup.shared_resources import sample_shared_resources
 from activities.backup.timeline import has_mixed_deltas
 from activities.machine.local_data import read_workload, recall_mounts
 from activities.machine.lookup import list_by_tags, machines_in_service
-from activities.recovery.deltas import find_newest_point
+from activities.recovery.deltas import find_earlier_base, find_newest_point
 from activities.store.index import parse_uid, read_stored_objects
 from activities.store.packages import read_package_index
 from activities.store.records import find_backup_bucket, read_record
@@ -135,24 +136,33 @@ class RecoveryOffers(ActivityGroup):
             uid = uid or index.entries[0].cluster_uid
             point = TimelineStore(bucket, source.name, uid, index.without(lost)).resolve_time(request.at, now)
             require_usable_base(point, source, target, index, sizes)
-        plan = plan_recovery(
+        plan_from = partial(
+            plan_recovery,
             source,
             target,
             index,
             sizes,
             now,
-            date=point.date if point else request.date,
             last_revision=task.last_revision,
             sizes_choice=request.sizes,
             only_while_lost=task.only_while_lost,
         )
+        plan = plan_from(date=point.date if point else request.date)
         # If the user chose neither a time nor a backup, replay all usable deltas.
         if point is None and request.date is None:
-            etcd_is_split = plan.in_place and has_mixed_deltas(self._clients, record)
-            too_new = has_unreadable_deltas(plan.backup, source, target, index)
-            point = find_newest_point(
-                bucket, plan.backup, index, split=etcd_is_split, upgraded=too_new, until=until
+            find_point = partial(
+                find_newest_point,
+                bucket,
+                index=index,
+                split=plan.in_place and has_mixed_deltas(self._clients, record),
+                upgraded=has_unreadable_deltas(plan.backup, source, target, index),
+                until=until,
             )
+            point = find_point(plan.backup)
+            if point and point.warning and (earlier := find_earlier_base(bucket, plan, index)):
+                other = find_point(earlier)
+                if other and other.revision > point.revision:
+                    plan, point = plan_from(date=earlier.date), other
         return with_deltas(plan.model_copy(update={"at": request.at}), point, now, task.last_revision)
 
     def _add_local_volumes(self, plan: RecoveryPlan, record: ClusterRecord) -> RecoveryPlan:

@@ -21,7 +21,7 @@ from wdrip.errors import PermanentError
 from wdrip.models.backup.deltas import Delta, deltas_prefix
 from wdrip.models.backup.timeline import DeltaManifest, Span, timeline_prefix
 from wdrip.planning.backup.continuous import DeltaRetention
-from wdrip.planning.backup.lineage import find_fork
+from wdrip.planning.backup.lineage import find_fork, is_checkpointed
 from wdrip.planning.backup.timeline import group_consecutive, place_deltas
 from wdrip.store.delta_reader import PARALLEL_REQUESTS, Unrecorded, require_unchanged
 from wdrip.store.deltas import DamagedDeltaError, ForkedDeltaError, decode_delta, decode_lineage
@@ -65,10 +65,10 @@ def _record_in_batches(store: TimelineStore, gap: Unrecorded, verified: Iterator
         # No recovery gets past a damaged delta, so it does not matter which branch follows it.
         with suppress(DamagedDeltaError):
             lineages[previous.key] = store.read_lineage(previous)
+    snapshots = _read_snapshot_lineages(store, gap.deltas[0].history, previous)
     while batch := {found.delta.key: found for found in islice(verified, MANIFEST_DELTAS)}:
         lineages |= {key: found.lineage for key, found in batch.items()}
         deltas = {key: found.delta for key, found in batch.items()}
-        snapshots = _read_snapshot_lineages(store, list(deltas.values()))
         while True:
             # A span is a delta that is trimmed to the revisions which its neighbours do not cover.
             spans = place_deltas(deltas.values(), previous, gap.following, store.index.entries)
@@ -83,13 +83,16 @@ def _record_in_batches(store: TimelineStore, gap: Unrecorded, verified: Iterator
             lineages = {previous.key: lineages[previous.key]}
 
 
-def _read_snapshot_lineages(store: TimelineStore, deltas: Sequence[Delta]) -> dict[int, str]:
-    """Return the lineages of the good snapshots that these deltas may continue, by revision."""
-    first, last = deltas[0].first_revision - 1, max(delta.last_revision for delta in deltas)
-    return {
-        entry.revision: store.read_snapshot_lineage(entry)
+def _read_snapshot_lineages(store: TimelineStore, history: str, previous: Span | None) -> dict[int, str]:
+    """Return the lineages of the good snapshots with checkpoints that follow this span, by revision."""
+    first = previous.last_revision if previous else 0
+    lineages = (
+        (entry.revision, store.read_snapshot_lineage(entry))
         for entry in store.index.entries
-        if entry.history == deltas[0].history and entry.good and first <= entry.revision < last
+        if entry.history == history and entry.good and entry.revision >= first
+    )
+    return {
+        revision: lineage for revision, lineage in lineages if lineage and is_checkpointed(lineage, revision)
     }
 
 

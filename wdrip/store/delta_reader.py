@@ -19,7 +19,7 @@ from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.backup.timeline import DeltaManifest, Span, timeline_folder
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
 from wdrip.models.config.provider import Provider
-from wdrip.planning.backup.lineage import is_same_branch
+from wdrip.planning.backup.lineage import as_base, is_checkpointed, is_same_branch
 from wdrip.planning.backup.timeline import (
     Timeline,
     group_consecutive,
@@ -79,6 +79,7 @@ class DeltaReader:
         self._read_password = password or (lambda entry: read_backup_key(bucket.provider, bucket, entry))
         self._passwords: dict[str, str] = {}
         self._damaged: dict[str, Span] = {}
+        self._snapshot_lineages: dict[str, str] = {}
         self._forked: set[str] = set()
         self._verified: dict[str, str] = {}
         """The lineage of each delta that was found intact, by key."""
@@ -108,7 +109,7 @@ class DeltaReader:
         deltas = self.list_deltas(history, after, until, since)
         bases = (entry for entry in self.index.entries if (entry.history, entry.revision) == (history, after))
         base = next(bases, None) if since is None else None
-        return self._read_branch(deltas, self.read_snapshot_lineage(base) if base else "")
+        return self._read_branch(deltas, as_base(self.read_snapshot_lineage(base), after) if base else "")
 
     def list_deltas(self, history: str, after: int, until: int, since: datetime | None = None) -> list[Span]:
         """Return the deltas with `after < revision <= until`, in order, trimmed so that none overlap.
@@ -153,8 +154,14 @@ class DeltaReader:
 
     def read_snapshot_lineage(self, entry: BackupEntry) -> str:
         """Return a snapshot's lineage; empty if it has none."""
-        content = self.bucket.get(names.backup_lineage_key(entry.name, entry.date))
-        return (content or b"").decode(errors="replace")
+        key = names.backup_lineage_key(entry.name, entry.date)
+        if key not in self._snapshot_lineages:
+            self._snapshot_lineages[key] = (self.bucket.get(key) or b"").decode(errors="replace")
+        return self._snapshot_lineages[key]
+
+    def is_checkpointed(self, entry: BackupEntry) -> bool:
+        """False if etcd accepted no write after the snapshot, so that deltas may be unable to continue it."""
+        return is_checkpointed(self.read_snapshot_lineage(entry), entry.revision)
 
     def list_manifests(self) -> list[Span]:
         """List the manifests. Also exclude each delta that a marker in the same folder reports as damaged."""

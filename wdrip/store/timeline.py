@@ -1,12 +1,14 @@
 """Finds the state of etcd at a time or a revision, and verifies the deltas that lead to it."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TypeVar
 
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.timeline import PointInTime, Span
+from wdrip.planning.backup.lineage import as_base
 from wdrip.planning.backup.timeline import (
     Chain,
     Timeline,
@@ -31,7 +33,7 @@ class TimelineStore(DeltaReader):
         """Return the verified state at a time. Raises InvalidInput with the nearest recoverable times."""
 
         def choose(timeline: Timeline) -> PointInTime:
-            chain = locate_time(timeline, at, now)
+            chain = self._prefer_checkpointed(locate_time(timeline, at, now))
             if (point := self._find_time(chain, at)) is not None:
                 return point
             start = self._find_revision(chain, chain.first_revision).time
@@ -41,10 +43,12 @@ class TimelineStore(DeltaReader):
 
     def resolve_revision(self, history: str, revision: int) -> PointInTime:
         """Return the verified state at a revision. Raises InvalidInput if it cannot be recovered."""
-        point = self._resolve(
-            lambda timeline: self._find_revision(locate_revision(timeline, history, revision), revision)
-        )
-        return with_doubt(point, self.index.entries)
+
+        def choose(timeline: Timeline) -> PointInTime:
+            chain = self._prefer_checkpointed(locate_revision(timeline, history, revision))
+            return self._find_revision(chain, revision)
+
+        return with_doubt(self._resolve(choose), self.index.entries)
 
     def resolve_newest(self, base: BackupEntry) -> PointInTime | None:
         """Return the newest verified state after this snapshot; None if no delta is newer than the snapshot.
@@ -65,6 +69,11 @@ class TimelineStore(DeltaReader):
             else:
                 return point
 
+    def _prefer_checkpointed(self, chain: Chain) -> Chain:
+        """Return the chain without the later snapshots that its deltas may be unable to continue."""
+        first, *later = chain.bases
+        return replace(chain, bases=(first, *filter(self.is_checkpointed, later)))
+
     def _verify(self, point: PointInTime) -> str:
         """Raise unless the point's snapshot is retained, and intact deltas of its branch lead to the point.
 
@@ -81,7 +90,7 @@ class TimelineStore(DeltaReader):
                 for _ in events:
                     pass
             self._verified[delta.key] = lineage
-        lineage = self.read_snapshot_lineage(base)
+        lineage = as_base(self.read_snapshot_lineage(base), base.revision)
         for delta in deltas:
             lineage = follow_lineage(lineage, delta, self._verified[delta.key])
         return lineage
@@ -114,7 +123,9 @@ class TimelineStore(DeltaReader):
         """Return the warning for a time between the end of this delta and the start of the next one."""
         if at == delta.end:
             return ""
-        span = next(span for span in chain.spans if span.last_revision > delta.last_revision)
+        span = next((span for span in chain.spans if span.last_revision > delta.last_revision), None)
+        if span is None:
+            return "the recorder's clock was set back at about that time, so this is the newest state"
         following = next(other for other in self.expand(span) if other.last_revision > delta.last_revision)
         period = f"{format_time(delta.end)} to {format_time(following.start)}"
         return f"no recorder ran from {period}, so this is the state before that period"

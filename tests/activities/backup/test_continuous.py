@@ -135,7 +135,7 @@ def test_a_window_that_the_deltas_do_not_fit_is_reported_and_shrinks_gradually(
     full = len(lengths) // 2
     assert min(lengths[full:]) >= 0.75 * hours_that_fit
     assert (reasons[0], set(reasons[full:])) == ("", {"RecoveryWindowNotMet"})
-    assert "the deltas exceed their limit" in assess(cluster, record).message
+    assert "its deltas do not fit" in assess(cluster, record).message
 
 
 def test_a_window_that_just_fits_is_not_reported(cluster, record, monkeypatch):

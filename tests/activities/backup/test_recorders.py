@@ -1,5 +1,6 @@
 """Backups install the recorders and renew their credential with few commands, and never fail over it."""
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -210,3 +211,28 @@ def test_the_last_deltas_are_hashed_after_recording_is_turned_off(recorded, bund
     else:
         read_timeline(recorded.cloud.clients(), recorded.record, recorded.store.index())
     assert cluster.store().list_manifests()[-1].last_revision == 104
+
+
+def test_the_check_reads_the_first_delta_of_a_recorder_and_so_finds_a_fork(recorded, bundle):
+    base = recorded.take("first")
+    old = RecordedCluster(
+        recorded.cloud.oss,
+        "c1",
+        base.cluster_uid,
+        bundle.backup_key,
+        base.history,
+        now=datetime.now(UTC),
+        writer="old",
+    )
+    old.record(1, 1)
+    new = replace(old, writer="new", now=old.now + timedelta(seconds=3))
+    old.record(1, 1)
+    new.record(2, 0)
+    assert read_timeline(recorded.cloud.clients(), recorded.record, recorded.store.index()).forked
+
+
+def test_a_snapshot_of_older_data_begins_a_history_and_renews_the_recorders(recorded):
+    first = recorded.take("first")
+    recorded.store.write_entry(first.model_copy(update={"revision": first.revision + 1}))
+    assert recorded.take("second").history != first.history
+    assert commands(recorded.cloud)[-3:] == ["begin-history", "install-recorder", "install-recorder"]

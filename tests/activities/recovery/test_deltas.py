@@ -247,3 +247,14 @@ def test_a_drill_records_its_comparison_and_the_snapshot_stays_good(
         del recovery.objects[keys[0]]
         recovery.run(Drills(recovery.cloud.clients()).verify_backup, VerifyTask(cluster=cluster, date=""))
         assert recovery.store("c1").entry(NEWEST).delta_proof == entry.delta_proof
+
+
+def test_deltas_that_cannot_continue_a_survivors_snapshot_are_replayed_on_the_one_before(recovery):
+    recovery.back_up(OLDER, history=HISTORY)
+    recovery.back_up(NEWEST, history=HISTORY, revision=102, marker="")
+    recovery.objects[names.backup_lineage_key("c1", NEWEST)] = b"first:101"
+    events = [put(revision, after(10), "/registry/configmaps/default/a") for revision in (101, 102, 103)]
+    key = secrets_of("c1").backup_key
+    write_delta(recovery.cloud.oss, "c1", recovery.record.uid, key, events, lineage="next:103 first:101")
+    plan = make_offer(recovery)
+    assert (plan.backup.date, plan.point.revision, plan.refused) == (OLDER, 103, ())

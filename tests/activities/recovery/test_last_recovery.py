@@ -8,6 +8,7 @@ from tests.activities.recovery.offers import make_offer
 from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER
 from tests.activities.recovery.test_deltas import after, record_edits
 from tests.deltas import HISTORY
+from wdrip import names
 from wdrip.errors import PermanentError
 from wdrip.models.backup.index import Quality
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
@@ -82,3 +83,9 @@ def test_another_clusters_backup_is_offered_again_but_needs_a_users_approval(rec
         QuorumLost(reason="no member is left", evidence=()),
     )
     assert isinstance(decide_auto_approval(policy, lost, after(0), plan, after(3600)), Wait)
+
+
+def test_a_replay_that_failed_before_the_last_recovery_does_not_shorten_the_next(recovery):
+    recovery.objects[names.backup_replay_failure_key("c1", OLDER)] = b"the replay has failed"
+    recover(recovery, at=after(15))
+    assert offered(recovery) == (OLDER, 101)

@@ -139,9 +139,12 @@ def _describe_short_window(timeline: Timeline, window: timedelta, now: datetime)
         return ""
     size = sum(span.size for chain in timeline.chains for span in chain.spans)
     bases = _list_wanted_dates(timeline, now - window, window) | {timeline.snapshots[0].date}
-    # Retention deletes the deltas of a whole base, so the rest can be well below the limit.
-    if size > MAX_RETAINED_BYTES * 2 / 3 and size * window > MAX_RETAINED_BYTES * covered:
-        cause = f"etcd changes so much that the deltas exceed their limit of {MAX_RETAINED_BYTES >> 30} GiB"
+    # Retention deletes the deltas of a whole base, so the rest can be well below the limit. And the window
+    # also needs those of the base before its start.
+    is_near_limit = size > MAX_RETAINED_BYTES * 2 / 3
+    needed = size * window.total_seconds() / max(1, covered.total_seconds())
+    if is_near_limit and needed + MAX_RETAINED_BYTES / _BASES_PER_LIMIT > MAX_RETAINED_BYTES:
+        cause = f"etcd changes so much that its deltas do not fit into {MAX_RETAINED_BYTES >> 30} GiB"
     elif len(bases) >= MAX_BASES:
         cause = f"gaps, recoveries and changed settings need more than {MAX_BASES} base snapshots"
     else:

@@ -278,7 +278,8 @@ def resolve_newest(timeline: Timeline, base: BackupEntry) -> PointInTime | None:
 
     def may_be_forged(span: Span) -> bool:
         """True if a damaged span claims to lie beyond a gap, but ends before the recovered state's time."""
-        return span.end < time and span.first_revision != revision + 1 and span in timeline.damaged
+        is_damaged = span in timeline.damaged and span.key not in timeline.forked
+        return is_damaged and span.end < time and span.first_revision != revision + 1
 
     # The spans after `revision` cannot be replayed, so their changes are lost.
     lost = [span for span in timeline.list_after(base.history, revision) if not may_be_forged(span)]

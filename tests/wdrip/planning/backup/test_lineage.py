@@ -6,10 +6,11 @@ import pytest
 
 from tests.deltas import HISTORY
 from tests.recorded import RecordedCluster, at
+from wdrip import names
 from wdrip.errors import InvalidInput
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.planning.backup.continuous import assess_recording, needs_snapshot
-from wdrip.planning.backup.lineage import is_same_branch
+from wdrip.planning.backup.lineage import MAX_CHECKPOINTS, is_other_branch, is_same_branch
 from wdrip.store.deltas import ForkedDeltaError
 
 
@@ -90,3 +91,39 @@ def test_a_snapshot_is_not_continued_by_the_deltas_of_another_branch(forked, aba
     for _ in range(2):
         assert old.store().resolve_newest(base).revision == base.revision
         old.record_hashes()
+
+
+def test_lineages_that_are_too_far_apart_do_not_contradict_each_other():
+    later = " ".join(f"w{number}:{1000 - number}" for number in range(MAX_CHECKPOINTS))
+    assert not is_other_branch("a:10", later)
+    assert is_other_branch("a:2000", later)
+
+
+def test_late_deltas_of_the_abandoned_branch_do_not_displace_those_after_a_snapshot():
+    old = RecordedCluster(writer="old")
+    old.snapshot()
+    old.record()
+    new = replace(old, writer="new", now=at(300))
+    new.record()
+    base = new.snapshot()
+    new.record()
+    old.record(5)
+    old.record_hashes()
+    new.record(5)
+    new.record_hashes()
+    point = new.store().resolve_newest(base)
+    assert (point.revision, point.warning) == (116, "")
+
+
+@pytest.mark.parametrize(("writer", "revision"), [("old", 108), ("forced", 105)])
+def test_only_its_last_writer_continues_a_snapshot_without_a_checkpoint(writer, revision):
+    old = RecordedCluster(writer="old")
+    first = old.snapshot()
+    old.record()
+    survivor = replace(old, writer="").snapshot(revision=105)
+    old.bucket.put(names.backup_lineage_key(old.name, survivor.date), b"old:102")
+    replace(old, writer=writer).record(3)
+    old.record_hashes()
+    assert old.store().resolve_newest(survivor).revision == revision
+    point = old.store().resolve_time(at(230), at(300))
+    assert (point.date, point.revision, point.warning) == (first.date, 107, "")

@@ -12,6 +12,7 @@ from tests.recorded import RecordedCluster, at
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.deltas import from_milliseconds
 from wdrip.models.backup.index import DeltaProof, ProofOutcome
+from wdrip.models.backup.timeline import Span
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.planning.backup.continuous import assess_recording, is_full, needs_snapshot
 from wdrip.store.delta_maintenance import record_hashes
@@ -324,3 +325,26 @@ def test_only_small_deltas_are_downloaded_by_other_threads(cluster, monkeypatch)
     sizes = {"a": 900, "b": 5_000_000, "c": 900, "d": 5_000_000}
     downloads = store.download(SimpleNamespace(key=key, size=size) for key, size in sizes.items())
     assert [content for _, content in downloads] == [("a", False), ("b", True), ("c", False), ("d", True)]
+
+
+def test_a_time_that_a_corrected_clock_has_not_reached_again_has_a_warning(cluster):
+    cluster.record()
+    cluster.write([put(103, at(54), "/key")])
+    assert "clock was set back" in resolve(cluster, 57).warning
+
+
+@pytest.mark.parametrize(
+    ("kilobytes_per_second", "days", "is_met"), [(20, 6.9, True), (27.5, 6.3, False), (200, 0.9, False)]
+)
+def test_a_window_of_a_week_is_met_only_if_its_deltas_fit_the_limit(
+    cluster, kilobytes_per_second, days, is_met
+):
+    end = at(days * 86_400)
+    span = Span(
+        "manifest.json", HISTORY, 101, 200, at(0), end, int(kilobytes_per_second * 1000 * days * 86_400)
+    )
+    timeline = replace(cluster.store().load(), spans=(span,))
+    recording = assess_recording(
+        timeline, BackupPolicy(continuous=True, recovery_window_seconds=604_800), end
+    )
+    assert recording.reason == ("" if is_met else "RecoveryWindowNotMet")

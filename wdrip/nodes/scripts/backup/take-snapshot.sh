@@ -40,7 +40,7 @@ fi
 printf -v cluster %016x "$(field cluster_id <<<"$status")"
 history=$cluster lineage=''
 if [[ $WDRIP_CONTINUOUS == yes ]]; then
-    member=$(find_member_process)
+    member=$(find_member_process) || member=unknown
     # The snapshot is still a backup if it is unknown which deltas continue it.
     if ! read_history || ! read_checkpoints; then history=''; fi
     earlier=$lineage

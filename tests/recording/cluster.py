@@ -14,6 +14,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.backup.backups import Backups
 from activities.backup.replay import publish_changes
+from activities.backup.timeline import read_timeline
 from activities.recovery.last_recovery import remember_recovery
 from activities.recovery.offers import RecoveryOffers
 from activities.runtime.stage_activity import StageCall
@@ -173,6 +174,10 @@ class Cluster:
     def retain(self):
         self._run(Backups(self.cloud).retain_backups, self.record.key)
 
+    def read_checked_timeline(self):
+        """Return the timeline as the regular check of the backups sees it."""
+        return self._run(read_timeline, self.cloud, self.record, self.open_timeline().index)
+
     def offer(self, at=None):
         request = RecoverRequest(at=at)
         task = OfferTask(
@@ -191,6 +196,7 @@ class Cluster:
                 new.perform(replay_changes(changes, new.ip))
 
         self._run(replay)
+        self.writer.end_branch()
         self._set_masters([new])
         remember_recovery(self.bucket, StageCall(self.record, plan, token, None))
         self.writer.follow_recovery()

@@ -51,8 +51,9 @@ class History:
         self._calm_times = []
         self._needs_snapshot = False
         """True if a fault of this round may have left a gap, or begun a history."""
-        self._before_fork = {}
-        """By the date of each snapshot whose history has forked: the deltas that were uploaded before."""
+        self._forks = []
+        """For each rollback of etcd: the dates of the snapshots before it, the names of the deltas that were
+        written before it, and the names of those that were uploaded."""
         self._recovered = None
         """The state that the last recovery produced, until a backup follows it."""
 
@@ -113,11 +114,13 @@ class History:
         if self.random.random() < 0.3 and not is_lagging:
             self.back_up()
         with self.writer.lock:
+            self.writer.end_branch()
             self.cluster.keep_only([master])
             master.stop_etcd()
-            deltas = rules.list_all_deltas(self.cluster)
-            for date in self.cluster.snapshot_branches:
-                self._before_fork.setdefault(date, deltas)
+            # The recorder finishes a delta that etcd has just confirmed.
+            time.sleep(1)
+            spooled, uploaded = master.list_spool(), set(map(_name, rules.list_all_deltas(self.cluster)))
+            self._forks.append((set(self.cluster.snapshot_branches), {*spooled, *uploaded}, uploaded))
             if not is_lagging:
                 master.roll_back_disk(with_recorder=how == "all disks")
             master.restart_etcd(alone=True)
@@ -142,12 +145,6 @@ class History:
         entry = self.cluster.back_up()
         self._note(f"  {entry.date}: revision {entry.revision} of {entry.history}")
         self._recovered = None
-        others = (
-            other for other in self.cluster.open_timeline().index.entries if other.history == entry.history
-        )
-        if any(other.date in self._before_fork for other in others):
-            # The history goes on because the bucket has nothing of the other branch. That may still arrive.
-            self._before_fork[entry.date] = []
         if self.random.random() < 0.7:
             self.retain()
 
@@ -156,7 +153,7 @@ class History:
 
     def break_master_clock(self):
         master = self._choose_master()
-        master.set_clock_error(self.random.choice((-3600, -20, -8, 8, 20, 3600)))
+        master.set_clock_error(self.random.choice((-3600, -20, -8, -2, 2, 8, 20, 3600)))
         if self.random.random() < 0.7:
             master.reboot_recorder()
 
@@ -173,8 +170,11 @@ class History:
 
     def check(self):
         def list_usable(base, deltas):
-            known = self._before_fork.get(base.date)
-            return deltas if known is None else [delta for delta in deltas if delta in known]
+            for dates, written, uploaded in self._forks:
+                if base.date in dates:
+                    return [delta for delta in deltas if _name(delta) in uploaded]
+                deltas = [delta for delta in deltas if _name(delta) not in written]
+            return deltas
 
         rules.check_newest(self.cluster, list_usable)
         store, now = self.cluster.open_timeline(), time.time()
@@ -204,9 +204,9 @@ class History:
             self._note(f"  revision {revision} after {plan.backup.date}")
             self.cluster.restore(plan)
             state = self.writer.branch.initial
-        branches = rules.find_real_branches(self.cluster, state, revision)
+        branches = rules.find_real_branches(self.writer.branches[:-1], state, revision)
         if at and not plan.point.warning:
-            rules.check_currency(branches[:-1] or branches, revision, at)
+            rules.check_currency(branches, revision, at)
         assert self._recovered in (None, state), "the recovery has not restored what the last one produced"
         self._recovered = state
 
@@ -218,7 +218,7 @@ class History:
         # Masters that were cut off still upload their spools.
         if not wait_until(lambda: rules.is_offered(self.cluster, write), 0 if self._needs_snapshot else 30):
             assert self._needs_snapshot, "changes are lost without a compaction or a rollback of etcd"
-            assert rules.asks_for_snapshot(self.cluster) or rules.is_offered(self.cluster, write)
+            assert rules.asks_for_snapshot(self.cluster, write) or rules.is_offered(self.cluster, write)
             self.back_up()
             write = rules.await_recording(self.cluster)
             assert wait_until(lambda: rules.is_offered(self.cluster, write)), (
@@ -226,7 +226,10 @@ class History:
             )
         self._needs_snapshot = False
         time.sleep(_SETTLING_SECONDS)
-        self._calm_times.append(time.time() + self.random.uniform(0, _CALM_SECONDS))
+        self._calm_times = [
+            *self._calm_times[::3],
+            *(time.time() + self.random.uniform(0, _CALM_SECONDS) for _ in range(3)),
+        ]
         time.sleep(_CALM_SECONDS + _SETTLING_SECONDS)
         rules.await_recording(self.cluster)
 
@@ -263,6 +266,10 @@ class History:
 
     def _note(self, text):
         self.log.append(f"{rules.to_datetime(time.time()):%H:%M:%S.%f} {text}")
+
+
+def _name(delta):
+    return delta.key.rpartition("/")[2]
 
 
 def choose_rounds(seed, count):

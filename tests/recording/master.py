@@ -101,6 +101,9 @@ class Master(EtcdMachine):
         found = map(int, subprocess.run(command, capture_output=True, check=False).stdout.split())
         return sorted(found, key=lambda pid: pid != int(command[2]))
 
+    def list_spool(self):
+        return [file.name.rpartition("+")[2] for file in self.path(f"{RECORDER_STATE}/spool").glob("*")]
+
     def cut_off(self, *, cut=True):
         """Make the recorder's uploads fail, or work again."""
         self.succeed("touch /run/cut-off" if cut else "rm -f /run/cut-off")

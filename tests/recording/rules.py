@@ -24,9 +24,9 @@ def list_all_deltas(cluster):
     return list_deltas(cluster.bucket, "c1", cluster.record.uid)
 
 
-def find_real_branches(cluster, state, revision):
-    """Return the branches that had this state at this revision. There must be one."""
-    branches = [branch for branch in cluster.writer.branches if branch.state_at(revision) == state]
+def find_real_branches(branches, state, revision):
+    """Return those of the branches that had this state at this revision. There must be one."""
+    branches = [one for one in branches if revision <= one.last_revision and one.state_at(revision) == state]
     assert branches, f"etcd never had the state that wdrip offers for revision {revision}"
     return branches
 
@@ -44,7 +44,7 @@ def check_state(cluster, store, point):
         is_covered = any(span.overlaps(delta.first_revision, delta.last_revision) for span in covered)
         assert delta.sha256 or not is_covered, f"{delta.key} replaces a delta of a manifest"
     existing = {key: value for key, value in state.items() if value is not None}
-    return find_real_branches(cluster, existing, point.revision)
+    return find_real_branches(cluster.writer.branches, existing, point.revision)
 
 
 def check_currency(branches, revision, at):
@@ -62,6 +62,8 @@ def check_time(cluster, store, at):
     branches = check_state(cluster, store, point)
     if not point.warning:
         check_currency(branches, point.revision, at)
+    elif "before that period" in point.warning:
+        assert any(branch.had_reached(point.revision, at + ACCURACY_SECONDS) for branch in branches), point
     return point
 
 
@@ -115,9 +117,11 @@ def is_offered(cluster, write):
     return point.revision >= write.revision and cluster.writer.branch in check_state(cluster, store, point)
 
 
-def asks_for_snapshot(cluster):
-    """True if a health check in a few minutes would start a backup, unless the timeline changes."""
-    cluster.retain()
-    timeline = cluster.open_timeline().load()
-    latest = max(datetime.now(UTC), timeline.snapshots[0].uploaded_at)
-    return needs_snapshot(timeline, POLICY, latest + MAX_LAG + timedelta(minutes=1))
+def asks_for_snapshot(cluster, write):
+    """True if the check of the backups starts one, now or when it sees that this write never arrives."""
+    timeline = cluster.read_checked_timeline()
+    newest = timeline.snapshots[0]
+    now = max(datetime.now(UTC), newest.uploaded_at + timedelta(minutes=1))
+    ends = [span.end for span in timeline.spans if span.history == newest.history]
+    is_stalled = max(ends, default=to_datetime(0)) < to_datetime(write.sent)
+    return needs_snapshot(timeline, POLICY, now + (MAX_LAG + timedelta(minutes=1)) * is_stalled)

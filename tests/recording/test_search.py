@@ -22,7 +22,9 @@ ROUNDS = 4
             1, ["break_worker_clock", "back_up", "kill_recorder", "write_large_values"], id="handover"
         ),
         pytest.param(2, ["back_up", "force_older_data", "back_up"], id="fork"),
-        pytest.param(3, ["cut_off", "break_master_clock", "freeze_recorder", "retain"], id="clock"),
+        pytest.param(
+            3, ["cut_off", "break_master_clock", "freeze_recorder", "retain", "recover"], id="clock"
+        ),
     ],
 )
 def test_what_is_offered_after_these_faults_is_a_real_state(tmp_path, programs, bundle, seed, faults):
@@ -32,7 +34,7 @@ def test_what_is_offered_after_these_faults_is_a_real_state(tmp_path, programs, 
 @pytest.mark.long
 @pytest.mark.timeout(0)
 def test_what_is_offered_after_new_random_faults_is_a_real_state(tmp_path_factory, programs, bundle, capsys):
-    """Each of the two versions of etcd gets half of the time."""
+    # This test runs once for each of the two versions of etcd.
     given = os.environ.get("WDRIP_RECORDING_SEED")
     seed, end = (
         int(given or time.time()),

@@ -8,7 +8,7 @@ import ssl
 import threading
 import time
 from base64 import b64decode, b64encode
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 COUNTER = b"/registry/counter"
 """Every write changes this key, which makes it safe to repeat a write whose reply was lost."""
@@ -32,6 +32,7 @@ class Branch:
     writes: list = field(default_factory=list)
     began: float = field(default_factory=time.time)
     ended: float = math.inf
+    last_revision: float = math.inf
 
     def state_at(self, revision):
         state = dict(self.initial)
@@ -43,12 +44,16 @@ class Branch:
             state |= write.puts
         return state
 
+    def had_reached(self, revision, moment):
+        return all(write.sent <= moment for write in self.writes if write.revision <= revision)
+
     def was_current(self, revision, earliest, latest):
         """True if etcd may have had this revision at some time in the period."""
-        return (self.began <= latest and earliest <= self.ended) and all(
-            write.sent <= latest if write.revision <= revision else write.acknowledged >= earliest
-            for write in self.writes
+        is_superseded = any(
+            write.acknowledged < earliest for write in self.writes if write.revision > revision
         )
+        was_live = self.began <= latest and earliest <= self.ended
+        return was_live and self.had_reached(revision, latest) and not is_superseded
 
 
 class Writer:
@@ -102,11 +107,17 @@ class Writer:
         for number in range(count):
             self.write({b"/registry/large/%d" % (number % 2): self._random.randbytes(900_000)})
 
+    def end_branch(self):
+        """Note that etcd is about to be lost. The recorders may still write some revisions."""
+        self.branch.last_revision = (
+            int(self.request("kv/range", _encode(key=COUNTER))["header"]["revision"]) + 30
+        )
+
     def follow_rollback(self):
         """Begin the branch of an etcd that has gone back to some earlier revision."""
         self._counter, revision = self._read_counter()
         writes = [write for write in self.branch.writes if write.revision <= revision]
-        self._begin(replace(self.branch, writes=writes, began=time.time()))
+        self._begin(Branch(self.branch.initial, writes))
         assert self.read_state() == self.branch.state_at(revision)
 
     def follow_recovery(self):

@@ -1,5 +1,6 @@
 """The state of one pass, and the documents that it loads from and saves to the bucket."""
 
+import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Protocol
@@ -31,6 +32,7 @@ from wdrip.planning.facts.blockers import (
     select_write_blockers,
 )
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.credentials import forget_denied_attempts
 from wdrip.planning.facts.symptoms import refresh_memory, retain_workers
 from wdrip.planning.facts.system_events import cloud_blockers
 from wdrip.planning.gates.pause import pause_blockers, record_pauses
@@ -56,6 +58,9 @@ class Access(Protocol):
         """Return the copy of MasterSet and NodePools, if there is one, and whether it is in the bucket."""
 
     def save_objects(self, record: ClusterRecord, objects: StoredObjects) -> None: ...
+
+    def credentials(self, record: ClusterRecord) -> str:
+        """Return a value that changes when a user replaces the credentials, and that reveals no secret."""
 
     def observe(self, record: ClusterRecord, memory: Memory) -> Observed: ...
 
@@ -98,6 +103,11 @@ class CloudAccess:
         _raise_if_cancelled()
         bucket, text = self._clients.bucket(record.provider), objects.model_dump_json(indent=2)
         DOCUMENTS.write(bucket, names.stored_objects_key(record.name), text.encode(), cache_on_failure=True)
+
+    def credentials(self, record: ClusterRecord) -> str:
+        provider = self._clients.provider(record.provider)
+        identity = f"{provider.account} {provider.credentials.model_dump_json()}"
+        return hashlib.sha256(identity.encode()).hexdigest()[:16]
 
     def observe(self, record: ClusterRecord, memory: Memory) -> Observed:
         return observe(self._clients, record, memory)
@@ -198,6 +208,7 @@ def begin_pass(access: Access, task: Task) -> PassContext:
     if not loaded.fresh:
         observation = observation.model_copy(update={"bucket_reachable": False})
         observed = observed.model_copy(update={"observation": observation})
+    previous = forget_denied_attempts(previous, access.credentials(record), observation.at)
     memory = _update_memory(previous, observed, record, task)
     objects, stored = _store_objects(access, record, observed, task, notes)
     record_observation(record, observation, memory, objects)

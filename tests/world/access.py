@@ -54,6 +54,9 @@ class SimulatedAccess:
         with self._world.look("save_objects"):
             self._world.kept_objects[record.name] = objects
 
+    def credentials(self, record: ClusterRecord) -> str:
+        return record.provider
+
     def observe(self, record: ClusterRecord, memory: Memory) -> Observed:
         with self._world.look("observe"):
             return self._world.cluster.observed(record, memory)

@@ -1,5 +1,6 @@
 """Events that happen to a cluster, and the check that wdrip breaks no rule and the cluster converges."""
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
@@ -376,13 +377,14 @@ class Stage:
 
     def _follow_advice(self) -> None:
         """Do what the wait's message advises: `kubectl delete node` lets a machine be replaced."""
+        if name := self.advised_node():
+            self.cluster.delete_node(name)
+
+    def advised_node(self) -> str:
+        """Return the Node that the current wait advises users to delete; empty if there is none."""
         decision = self.loop.decision
-        if isinstance(decision, Wait) and "kubectl delete node" in decision.reason:
-            role = names.ROLE_MASTER if "To replace a master" in decision.reason else names.ROLE_WORKER
-            hosts = (host for host in self.cluster.hosts.values() if host.role == role)
-            sick = [host for host in hosts if not self.loop.judge.is_sound(host)]
-            for host in sick[:1]:
-                self.cluster.delete_node(host.node_name)
+        advice = isinstance(decision, Wait) and re.search(r"`kubectl delete node (\S+)`", decision.reason)
+        return advice[1] if advice and advice[1] in self.cluster.nodes else ""
 
     def unfinished(self) -> str:
         """Return what has not converged, or that a lost quorum went unnoticed; empty if neither."""

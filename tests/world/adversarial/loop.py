@@ -75,6 +75,10 @@ class HostileAccess(CloudAccess):
         super().__init__(cast(Clients, SimpleNamespace(bucket=lambda _provider: bucket)))
         self._cluster = cluster
 
+    def credentials(self, _record: ClusterRecord) -> str:
+        """See `Access`."""
+        return "simulated"
+
     def observe(self, record: ClusterRecord, memory: Memory) -> Observed:
         """See `Access`. The secrets with which wdrip signs in to the API server are in the bucket."""
         try:

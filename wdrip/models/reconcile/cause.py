@@ -3,6 +3,7 @@
 import hashlib
 import re
 from dataclasses import replace
+from enum import StrEnum
 from typing import Self
 
 from pydantic import Field
@@ -15,6 +16,26 @@ _MAX_QUOTE_BYTES = 253
 """The limit of a refuser's name and of its message. No Kubernetes object has a longer name."""
 
 _LEGACY_UNELECTED = re.compile(r"(\S+) does not use its leader lease")
+
+
+class Denial(StrEnum):
+    """Why the cloud denied a request."""
+
+    CREDENTIALS = "credentials"
+    """It does not accept the access key, its secret or its token."""
+    PERMISSION = "permission"
+    """The credentials are valid, but lack a permission."""
+
+
+_DENIALS = {
+    Denial.CREDENTIALS: re.compile(
+        r"accessKeyId: the cloud does not accept the key|accessKeySecret: does not match the access key id"
+    ),
+    Denial.PERMISSION: re.compile(
+        r"the credentials lack \S+|a Deny statement \(.*\) forbids|grant the access key's user the permission"
+    ),
+}
+"""How `wdrip.clients.errors` words these errors. A failed step leaves only its error's text."""
 
 
 class Cause(WorkflowState):
@@ -34,6 +55,8 @@ class Cause(WorkflowState):
     """True if a file or a command of `nodeSetup` failed. The machine's Node may be Ready all the same."""
     reclaimed: bool = Field(False, exclude_if=lambda reclaimed: not reclaimed)
     """True if the machine was drained because ECS reclaims it."""
+    denial: str = Field("", exclude_if=lambda denial: not denial)
+    """A `Denial`, of this or another version; empty if the cloud denied nothing."""
 
     @classmethod
     def from_error(cls, error: str) -> Self:
@@ -48,7 +71,8 @@ class Cause(WorkflowState):
             refusal = replace(refusal, name=name, message=message)
         # Mask every word with a digit: ids, addresses and times differ between repeats of one error.
         pattern = re.sub(r"\S*\d\S*", "#", truncate(error)).encode(errors="replace")
-        return cls(refusal=refusal, fingerprint=hashlib.sha256(pattern).hexdigest()[:8])
+        denial = next((kind.value for kind, wording in _DENIALS.items() if wording.search(error)), "")
+        return cls(refusal=refusal, fingerprint=hashlib.sha256(pattern).hexdigest()[:8], denial=denial)
 
     @classmethod
     def from_legacy_detail(cls, detail: str) -> Self:

@@ -86,20 +86,24 @@ def find_differing_members(hashes: Mapping[str, DataHash]) -> frozenset[str]:
     return frozenset(member for member, data_hash in comparable.items() if data_hash != common_hash)
 
 
-def describe_data_difference(members: Sequence[EtcdMember], different: Collection[str]) -> str:
-    """Say which members have different data, and what to do; empty if none does. different: their ids."""
+def describe_data_difference(
+    members: Sequence[EtcdMember], different: Collection[str], advice: str = ""
+) -> str:
+    """Say which members have different data, and what to do; empty if none does.
+
+    different: their ids. advice: how to replace the master, from a caller that knows its local volumes.
+    """
     names = sorted(member.name for member in members if member.id in different)
     if not names:
         return ""
     if len(names) > 1:
         return (
             f"the data of {' and '.join(names)} differs, and there is no majority; compare them with "
-            "`etcdctl get --consistency=s`, then replace the wrong master: `kubectl delete node NAME`"
+            "`etcdctl get --consistency=s`, then `kubectl delete node NAME` replaces the wrong master and "
+            "deletes its local volumes"
         )
-    return (
-        f"the data of {names[0]} differs from that of the other members; replace this master: "
-        f"`kubectl delete node {names[0]}`"
-    )
+    advice = advice or f"`kubectl delete node {names[0]}` replaces that machine and deletes its local volumes"
+    return f"the data of {names[0]} differs from that of the other members; {advice}"
 
 
 def describe_corrupt_alarm(members: Sequence[EtcdMember]) -> str:

@@ -10,9 +10,10 @@ from wdrip.models.events.alerts import MAX_ALERTS, Problem, rate_severity
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import ActionNeeded, Memory
-from wdrip.planning.etcd.consistency import describe_corrupt_alarm, describe_data_difference
+from wdrip.planning.etcd.consistency import describe_corrupt_alarm
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 from wdrip.planning.facts import symptoms
+from wdrip.planning.facts.advice import advise_on_data_difference
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.subscriptions import find_expiring
 from wdrip.planning.facts.system_events import list_events
@@ -110,7 +111,7 @@ def _check_control_plane(plane: ControlPlane) -> Iterator[tuple[str, str]]:
         yield Reason.ETCD_SPLIT, "the masters form two etcd clusters"
     if alarm := describe_corrupt_alarm(members):
         yield Reason.ETCD_CORRUPT, alarm
-    if difference := describe_data_difference(members, plane.memory.different_members):
+    if difference := advise_on_data_difference(plane):
         yield Reason.DATA_DIFFERS, difference
     if plane.is_etcd_full or any(map(is_nearly_full, members)):
         reason = Reason.ETCD_FULL if plane.is_etcd_full else Reason.NEARLY_FULL

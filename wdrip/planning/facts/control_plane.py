@@ -158,6 +158,22 @@ class ControlPlane:
         by_wdrip = machine.instance_id in self.memory.lost_nodes
         return self.nodes_readable and machine.instance_id in self.memory.joined and not by_wdrip
 
+    def was_given_up(self, instance_id: str) -> bool:
+        """True if the machine was being healed when its Node disappeared, and a restart has not helped.
+
+        Then a user has deleted the Node, even if many are missing. Nodes that an older snapshot of etcd lacks
+        belong to working machines, which register them again.
+        """
+        since = self.since(symptoms.NODE_MISSING, instance_id)
+        if since is None or instance_id in self.memory.lost_nodes:
+            return False
+        # While a circuit breaker is tripped, a broken machine's services are restarted once an hour.
+        restarts = self.memory.tried(instance_id, (StepKind.RESTART_SERVICES,), since - 2 * RECENT)
+        grace = remediation.GRACE_PERIODS[StepKind.RESTART_SERVICES]
+        return any(restart.finished <= since for restart in restarts) and any(
+            since < restart.finished <= self.at - grace for restart in restarts
+        )
+
     @property
     def change_ignores_nodes(self) -> bool:
         """True if the running change ignores the preflight check `nodes`, so local volumes may be lost."""
@@ -517,8 +533,20 @@ class ControlPlane:
         if not to_remove or self.desired_masters is None:
             return None
         serving = {master.id for master in self.serving_masters}
-        staying = serving - set(self.to_replace) - self.outdated.unchecked
+        staying = (serving | self.excused_masters) - set(self.to_replace) - self.outdated.unchecked
         return to_remove[0] if len(staying) >= self.desired_masters else None
+
+    @cached_property
+    def excused_masters(self) -> frozenset[str]:
+        """The unhealthy masters for which the replacement of a master whose Node was deleted does not wait.
+
+        The circuit breaker keeps them from being healed, so they would block that replacement forever. Their
+        etcd members are healthy.
+        """
+        if not any(master.node is None and master.id in self.to_replace for master in self.masters):
+            return frozenset()
+        broken = (master for master in self.masters if master.node is not None and self.is_tripped(master))
+        return frozenset(master.id for master in broken if master in self.unhealthy_masters)
 
     def _is_broken(self, master: Master) -> bool:
         """True if the master is not a healthy voter, or has failed to join the control plane."""
@@ -603,7 +631,8 @@ class ControlPlane:
     def _why_replace(self, master: Master) -> str:
         """Return why the master must be replaced; empty if it need not be."""
         lost_node = self.has_symptom_for(symptoms.NODE_MISSING, master.id, CONFIRM_AFTER)
-        if lost_node and not self.has_lost_master_nodes and master.member is not None:
+        by_user = not self.has_lost_master_nodes or self.was_given_up(master.id)
+        if lost_node and by_user and master.member is not None:
             return f"the Node of {master.id} was deleted"
         if not master.running and self.has_given_up(master.id, StepKind.START_MACHINE):
             return f"{master.id} cannot be started"

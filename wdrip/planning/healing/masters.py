@@ -14,6 +14,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import MASTERS
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import blockers, leases, symptoms
+from wdrip.planning.facts.advice import advise_replacement
 from wdrip.planning.facts.control_plane import LEASE_OVERDUE, ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, Remediation
 from wdrip.planning.facts.retries import MAX_PAUSE, RECENT
@@ -83,9 +84,12 @@ def _register_nodes(plane: ControlPlane) -> Act | Wait | None:
     """
     if not plane.has_lost_master_nodes:
         return None
-    missing = [master for master in plane.masters if plane.since(symptoms.NODE_MISSING, master.id)]
+    missing = [master for master in plane.remaining_masters if plane.since(symptoms.NODE_MISSING, master.id)]
+    if not missing:
+        return None
     for master in missing:
-        if not plane.recent_attempts(master.id, StepKind.RESTART_SERVICES):
+        since = max(plane.since(symptoms.NODE_MISSING, master.id) or plane.at, plane.at - RECENT)
+        if not plane.memory.tried(master.id, (StepKind.RESTART_SERVICES,), since):
             reason = f"{len(plane.masters_without_node)} masters lost their Nodes at once"
             return master.act(StepKind.RESTART_SERVICES, reason)
     return Wait(
@@ -139,10 +143,10 @@ def _plan_remediation(plane: ControlPlane, master: Master, remediation: Remediat
     """Return the remediation, the step that must precede it, or the reason why it must wait."""
     why = f"{master.id} is unhealthy {plane.describe_remediations(master.id)}".rstrip()
     if _is_blocked(plane, master):
+        advice = advise_replacement(plane, (master.machine for master in plane.unhealthy_masters))
         return Wait(
-            message=f"{len(plane.unready_masters)} of {len(plane.masters)} masters became NotReady at once "
-            "although etcd is healthy, and rebooting one did not help, so none is replaced. Check "
-            "for a shared cause, e.g. the network. To replace a master, run `kubectl delete node NAME`",
+            message=f"{len(plane.unready_masters)} of {len(plane.masters)} masters became NotReady at once, "
+            f"and a reboot did not help; look for a shared cause, e.g. the network; {advice}",
             until=plane.at + timedelta(minutes=1),
             reason_code=Reason.CIRCUIT_BREAKER,
         )

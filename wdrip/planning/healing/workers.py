@@ -13,6 +13,7 @@ from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory, Outcome, pool_group
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts import symptoms
+from wdrip.planning.facts.advice import advise_replacement
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, GRACE_PERIODS, UNHEALTHY_AFTER, next_remediation
@@ -184,7 +185,7 @@ class _PoolHealer:
             return Wait(message=f"{subject} is stopped", until=since + CONFIRM_AFTER)
         if self.plane.has_given_up(subject, StepKind.START_MACHINE):
             tripped = self.plane.disrupted_zones.get(machine.zone_id) or self.breakers.stopped.get(self.name)
-            if tripped and subject in self.plane.memory.joined:
+            if tripped and subject in self.plane.memory.joined and not self.plane.was_node_deleted(machine):
                 return self._wait_for_breaker(tripped)
             return self._replace(machine, None, f"{subject} does not start")
         return self._act_with_backoff(machine, StepKind.START_MACHINE, f"{subject} was stopped")
@@ -198,9 +199,10 @@ class _PoolHealer:
             return None
         if now - since < CONFIRM_AFTER:
             return Wait(message=f"the Node of {subject} does not exist", until=since + CONFIRM_AFTER)
-        if tripped := self.breakers.node_missing.get(self.name):
+        tripped = self.breakers.node_missing.get(self.name)
+        if tripped and not self.plane.was_given_up(subject):
             # Many missing Nodes suggest that etcd was restored. A restarted kubelet registers its Node.
-            if not self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), now - RECENT):
+            if not self.plane.memory.tried(subject, (StepKind.RESTART_SERVICES,), max(since, now - RECENT)):
                 return self._act(StepKind.RESTART_SERVICES, machine, f"{subject} has no Node; {tripped}")
             return self._wait_for_breaker(tripped)
         message = f"the Node of {subject} was deleted"
@@ -313,9 +315,21 @@ class _PoolHealer:
             return Wait(message=last.describe_failure(prefix), until=until)
         return self._act(step, machine, why)
 
+    @cached_property
+    def _advice(self) -> str:
+        """How a user can have one of the pool's broken machines replaced despite a circuit breaker."""
+        plane = self.plane
+        broken = (
+            machine
+            for machine in self._machines
+            if machine.instance_id not in plane.memory.held
+            and any(plane.since(kind, machine.instance_id) for kind in (symptoms.UNREADY, symptoms.STOPPED))
+        )
+        return advise_replacement(plane, broken)
+
     def _wait_for_breaker(self, why: str) -> Wait:
         return Wait(
-            message=f"{why}: destructive steps are paused; `kubectl delete node` replaces one machine",
+            message=f"{why}: destructive steps are paused; {self._advice}",
             until=self.plane.at + timedelta(minutes=1),
             reason_code=Reason.CIRCUIT_BREAKER,
         )

@@ -395,7 +395,11 @@ def _wait_for_paused(plane: ControlPlane) -> Wait | None:
 
 
 def _wait_for_health(plane: ControlPlane) -> Wait | None:
-    unhealthy = [master for master in plane.remaining_masters if master not in plane.healthy_masters]
+    unhealthy = [
+        master
+        for master in plane.remaining_masters
+        if master not in plane.healthy_masters and master.id not in plane.excused_masters
+    ]
     if not unhealthy:
         return None
     return Wait(

@@ -12,9 +12,9 @@ from wdrip.models.base.text import Text
 from wdrip.models.observation.addon import AddonHealth
 from wdrip.models.reconcile.decision import Decision, Wait
 from wdrip.models.reconcile.master_replicas import ReplicasCheck, check_replicas
-from wdrip.planning.etcd.consistency import describe_data_difference
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 from wdrip.planning.facts import blockers
+from wdrip.planning.facts.advice import advise_on_data_difference
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.masters.certificates import describe_expiry, expires_soon
 from wdrip.planning.pools.status import with_transition_times
@@ -158,7 +158,7 @@ def _etcd_conditions(plane: ControlPlane) -> Iterator[Condition]:
         if plane.is_etcd_full:
             reason = Reason.FULL
         yield _condition(Type.ETCD_HAS_SPACE, reason == Reason.ENOUGH, reason, f"the database size is {size}")
-    if difference := describe_data_difference(members, plane.memory.different_members):
+    if difference := advise_on_data_difference(plane):
         yield _condition(Type.ETCD_CONSISTENT, False, Reason.DATA_DIFFERS, difference)
     elif plane.memory.comparison_failed and len(members) > 1:
         message = "the members' data could not be compared, and wdrip retries every hour; "

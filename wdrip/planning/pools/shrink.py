@@ -16,6 +16,7 @@ from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolStat
 from wdrip.models.observation.workload import NodeLoad
 from wdrip.models.reconcile.decision import Act, Decision, StepKind, Target, Wait
 from wdrip.models.reconcile.memory import Attempt
+from wdrip.planning.facts.advice import advise_replacement
 from wdrip.planning.facts.circuit_breakers import TRIP_THRESHOLD, is_tripped
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.system_events import find_due, find_near
@@ -190,7 +191,7 @@ def _report_circuit_breaker(context: PoolContext, protected: Sequence[MachineSta
     return Wait(
         message=f"{len(protected)} of {len(context.machines.all)} machines failed at once, more than "
         f"{TRIP_THRESHOLD:.0%}: {describe_machines(protected)} {state} not replaced; "
-        "`kubectl delete node` replaces one machine",
+        f"{advise_replacement(context.plane, protected)}",
         until=context.plane.at + timedelta(minutes=1),
         reason_code=Reason.CIRCUIT_BREAKER,
     )

@@ -74,7 +74,8 @@ def _may_remove_master(plane: ControlPlane) -> bool:
     masters = plane.masters
     rolling = plane.record is not None and plane.record.stage_kind is StageKind.ROLL_MASTERS
     desired = plane.desired_masters or len(masters)
-    return rolling or len(masters) > desired or len(plane.healthy_masters) < len(masters)
+    is_unhealthy = len(plane.healthy_masters) < len(masters) or bool(plane.memory.different_members)
+    return rolling or len(masters) > desired or is_unhealthy
 
 
 def _list_surplus(

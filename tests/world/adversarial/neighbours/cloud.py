@@ -3,11 +3,13 @@
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 import yaml
+from pydantic import SecretStr
 
 from activities.api import session as cluster_api
 from activities.machine import bootstrap, run_command
@@ -30,6 +32,7 @@ from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.ros import Stack
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.config.provider import Endpoints, Provider
 from wdrip.models.observation.cluster import MachineState
 from wdrip.nodes.launcher import ExitCode
 
@@ -331,6 +334,19 @@ class SimulatedClients:
         self._cluster, self._bucket, self._sleep = cluster, bucket, timeline.sleep
         self._ecs = Ecs(cluster, record, timeline, judge)
         self._server = ApiServer(cluster, judge, timeline.count_write)
+
+    def provider(self, key: str) -> Provider:
+        """See `Clients`."""
+        return Provider(
+            key,
+            self._cluster.access_key,
+            SecretStr("secret"),
+            "bucket",
+            "cn-hangzhou",
+            Endpoints(),
+            Path(),
+            "exact",
+        )
 
     def install(self, patch: pytest.MonkeyPatch) -> None:
         """Stand in for what has no bearing on the API: software, keys, and etcd's own reports."""

@@ -72,6 +72,8 @@ class SharedCluster(PodControllers):
     """By instance id, of the machines whose kubelet is configured."""
     registering: set[str] = field(default_factory=set)
     """Machines whose kubelet has started and has no Node yet. It tries for ever, but only once per start."""
+    access_key: str = "LTAI-first"
+    """The id of the key in the worker's configuration."""
     bought: list[Host] = field(default_factory=list)
     types: dict[str, str] = field(default_factory=dict)
     """The instance types of the machines that pools have bought, by instance id."""

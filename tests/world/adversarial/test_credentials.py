@@ -1,0 +1,72 @@
+"""Failures that the credentials caused delay nothing once the credentials are replaced."""
+
+from datetime import timedelta
+from types import SimpleNamespace
+
+import pytest
+
+from tests.world.adversarial.history import POOL, Workers
+from tests.world.adversarial.neighbours.cloud import Ecs
+from tests.world.adversarial.neighbours.history import SharedStage
+from wdrip.clients.errors import classify
+from wdrip.models.reconcile.cause import Cause, Denial
+
+MINUTE = timedelta(minutes=1)
+
+
+def cloud_error(code: str, **details: object) -> Exception:
+    return classify(SimpleNamespace(code=code, message="denied", status=403, **details), "call ECS")
+
+
+def deny(patch: pytest.MonkeyPatch, stage: SharedStage, call: str, code: str) -> list[str]:
+    """Let that call fail for the present access key. Returns the list to which each denial is added."""
+    key, allowed, denials = stage.cluster.access_key, getattr(Ecs, call), []
+
+    def checked(*arguments, **keywords):
+        if stage.cluster.access_key != key:
+            return allowed(*arguments, **keywords)
+        denials.append(call)
+        raise cloud_error(code)
+
+    patch.setattr(Ecs, call, checked)
+    return denials
+
+
+@pytest.mark.parametrize("code", ["InvalidAccessKeyId.Inactive", "Forbidden.RAM"])
+@pytest.mark.parametrize(("call", "size", "tries"), [("delete_instance", 1, 1), ("run_instance", 3, 5)])
+def test_new_credentials_end_the_backoff(monkeypatch, call, size, tries, code) -> None:
+    with SharedStage(1, 2) as stage:
+        denials = deny(monkeypatch, stage, call, code)
+        stage.happen([Workers(0, size)])
+        stage.run(20 * MINUTE, until=lambda: len(denials) >= tries)
+        assert len(stage.cluster.workers(POOL)) == 2
+
+        stage.cluster.access_key, replaced = "LTAI-second", stage.cluster.now()
+        stage.run(20 * MINUTE, until=lambda: len(stage.cluster.workers(POOL)) == size)
+        assert len(stage.cluster.workers(POOL)) == size
+        assert stage.cluster.now() - replaced < 3 * MINUTE
+
+
+def test_a_missing_permission_backs_off_while_the_credentials_stay(monkeypatch) -> None:
+    with SharedStage(1, 2) as stage:
+        denials = deny(monkeypatch, stage, "delete_instance", "Forbidden.RAM")
+        stage.happen([Workers(0, 1)])
+        stage.run(20 * MINUTE)
+        assert len(denials) == 1
+
+
+@pytest.mark.parametrize(
+    ("code", "details", "denial"),
+    [
+        ("InvalidAccessKeyId.NotFound", {}, Denial.CREDENTIALS),
+        ("InvalidSecurityToken.Expired", {}, Denial.CREDENTIALS),
+        ("SignatureDoesNotMatch", {}, Denial.CREDENTIALS),
+        ("Forbidden.RAM", {}, Denial.PERMISSION),
+        ("Forbidden.RAM", {"AuthAction": "ecs:DeleteInstance"}, Denial.PERMISSION),
+        ("Forbidden.RAM", {"AuthAction": "ecs:X", "NoPermissionType": "ExplicitDeny"}, Denial.PERMISSION),
+        ("InvalidOperation.DeletionProtection", {}, ""),
+        ("OperationDenied.NoStock", {}, ""),
+    ],
+)
+def test_the_clients_errors_are_recognized_as_denials(code, details, denial) -> None:
+    assert Cause.from_error(str(cloud_error(code, access_denied_detail=details))).denial == denial

@@ -1,0 +1,44 @@
+"""The advice to replace a machine by deleting its Node, which also deletes the machine's local volumes."""
+
+from collections.abc import Iterable
+
+from wdrip.models.base.text import abbreviate_list, singular_or_plural
+from wdrip.models.observation.cluster import MachineState
+from wdrip.planning.etcd.consistency import describe_data_difference
+from wdrip.planning.facts.control_plane import ControlPlane
+
+
+def advise_replacement(plane: ControlPlane, machines: Iterable[MachineState]) -> str:
+    """Return the command that replaces one of the machines, and what it destroys.
+
+    It names the machine with the least data. The loss comes last, because a long message keeps its end.
+    """
+
+    def rank(machine: MachineState) -> tuple[int, bool, float]:
+        data = plane.node_data(machine)
+        return len(data.volumes), bool(data.unknown), machine.created.timestamp()
+
+    nodes = plane.nodes
+    with_node = (one for one in machines if one.node_name in nodes and not plane.was_node_deleted(one))
+    machine = min((one for one in with_node if not plane.is_paused(one.instance_id)), key=rank, default=None)
+    if machine is None:
+        return "check the kubelets' logs and the machines in the ECS console"
+    return f"`kubectl delete node {machine.node_name}` replaces that machine{_describe_loss(plane, machine)}"
+
+
+def _describe_loss(plane: ControlPlane, machine: MachineState) -> str:
+    data = plane.node_data(machine)
+    if data.volumes:
+        claims = [volume.claim or volume.name for volume in data.volumes]
+        noun = singular_or_plural(claims, "claim", "claims")
+        return f" and deletes the local data of {noun} {abbreviate_list(claims)}"
+    return " and deletes any local volumes, which cannot be listed now" if data.unknown else ""
+
+
+def advise_on_data_difference(plane: ControlPlane) -> str:
+    """Say which etcd members have different data, and how to replace their master; empty if none does."""
+    wrong = [master.machine for master in plane.masters if plane.has_different_data(master)]
+    # The volumes are read from the pass after the comparison on.
+    are_read = any(machine.node_name in plane.observation.node_data for machine in wrong)
+    advice = advise_replacement(plane, wrong) if are_read else ""
+    return describe_data_difference(plane.members, plane.memory.different_members, advice)

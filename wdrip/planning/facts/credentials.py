@@ -1,0 +1,30 @@
+"""Forgetting the failures that were caused by credentials which no longer apply."""
+
+from datetime import datetime
+
+from wdrip.models.reconcile.cause import Denial
+from wdrip.models.reconcile.memory import Attempt, Memory
+
+
+def forget_denied_attempts(memory: Memory, credentials: str, at: datetime) -> Memory:
+    """Return the memory without the attempts that the cloud denied to earlier credentials.
+
+    They say nothing about a machine or a spec, so they must neither delay a retry nor count towards giving
+    up. Call this after an observation, which has proved that the cloud accepts the present credentials.
+
+    credentials: see `Memory.credentials`.
+    """
+    is_new = memory.credentials not in ("", credentials)
+    changed = at if is_new else memory.credentials_changed
+
+    def is_obsolete(attempt: Attempt) -> bool:
+        denial = attempt.cause.denial if attempt.cause else ""
+        if denial == Denial.PERMISSION:
+            return changed is not None and attempt.started < min(changed, at)
+        return denial == Denial.CREDENTIALS
+
+    attempts = tuple(attempt for attempt in memory.attempts if not is_obsolete(attempt))
+    if attempts == memory.attempts and credentials == memory.credentials:
+        return memory
+    update = {"attempts": attempts, "credentials": credentials, "credentials_changed": changed}
+    return memory.model_copy(update=update)

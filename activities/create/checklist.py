@@ -263,7 +263,8 @@ def _require_unused_name(cluster: str, bucket: Bucket) -> None:
         raise InvalidInput(
             "clusterid",
             f"cluster {cluster} already exists in bucket {bucket.name}",
-            f"choose another name, or `wdrip delete -n {cluster}` first",
+            f"choose another name, or `wdrip delete -n {cluster}` first, "
+            "which deletes its machines and their data",
         )
 
 

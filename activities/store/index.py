@@ -45,7 +45,8 @@ class Index:
             raise InvalidInput(
                 "clusterid",
                 f"cluster {record.name} already exists in bucket {bucket.name}",
-                f"choose another name, or `wdrip delete -n {record.name}` first",
+                f"choose another name, or `wdrip delete -n {record.name}` first, "
+                "which deletes its machines and their data",
             )
         first_owner = Owner.of(
             self._clients.installation(),

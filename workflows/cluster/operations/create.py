@@ -60,7 +60,10 @@ class CreateOperation(LongOperation[CreateRequest, Accepted]):
                 problem += f" with {existing.describe()}"
                 raise invalid_request("clusterid", problem, f"choose another name; {NAMESPACE_HINT}")
             raise invalid_request(
-                "clusterid", problem, f"choose another name, or `wdrip delete -n {name}` first"
+                "clusterid",
+                problem,
+                f"choose another name, or `wdrip delete -n {name}` first, "
+                "which deletes its machines and their data",
             )
         reject_if(find_bad_manifest(request))
 

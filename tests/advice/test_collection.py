@@ -1,0 +1,66 @@
+"""Every message that advises a command which changes something has a test that carries the advice out.
+
+`untested.txt` lists the older messages that still lack one. It only gets shorter.
+"""
+
+import shlex
+from collections import Counter
+from pathlib import Path
+
+import click
+import pytest
+
+from starters.cli import LazyCommands
+from tests.advice.messages import ROOT, collect, find
+from tests.advice.scenarios import SCENARIOS
+
+
+def read_untested() -> Counter[tuple[str, str]]:
+    lines = Path(__file__).with_name("untested.txt").read_text("utf-8").splitlines()
+    return Counter(tuple(line.split(": ")) for line in lines)
+
+
+def test_every_advised_command_has_a_scenario():
+    found = Counter((advice.path, advice.command) for advice in collect())
+    known = read_untested() + Counter({key: count for key, (count, _) in SCENARIOS.items()})
+    assert not found - known, "write a test that carries this advice out, and list it in scenarios.py"
+    assert not known - found, "remove this advice from scenarios.py or untested.txt"
+
+
+def test_every_scenario_exists():
+    tests = {test for _, tests in SCENARIOS.values() for test in tests}
+    parts = (test.split("::") for test in sorted(tests))
+    assert [name for path, name in parts if f"def {name}(" not in (ROOT / path).read_text("utf-8")] == []
+
+
+def find_unknown_words(words: str) -> list[str]:
+    """Return the options that the advised `wdrip` command does not have, and a wrong subcommand."""
+    _, name, *arguments = shlex.split(words)
+    context = click.Context(LazyCommands())
+    command = context.command.get_command(context, name)
+    if isinstance(command, click.Group) and arguments and arguments[0].isalpha() and arguments[0].islower():
+        command = command.get_command(context, arguments[0])
+        if command is None:
+            return arguments[:1]
+    options = {name for one in command.params for name in (*one.opts, *one.secondary_opts)}
+    return [word for word in arguments if word.startswith("-") and word.removesuffix("{}") not in options]
+
+
+def test_every_advised_wdrip_command_and_option_exists():
+    commands = [advice for advice in collect() if advice.command.startswith("wdrip ")]
+    assert [(advice, wrong) for advice in commands if (wrong := find_unknown_words(advice.words))] == []
+    assert find_unknown_words("wdrip key rotate --now") == ["--now"]
+    assert find_unknown_words("wdrip key spin") == ["spin"]
+
+
+@pytest.mark.parametrize(
+    ("source", "commands"),
+    [
+        ('Wait(message=f"it is stuck; run `kubectl drain {node}`")', ["kubectl drain"]),
+        ('InvalidInput("x", "y", "run `wdrip " "scale NAME`")', ["wdrip scale"]),
+        ('x = "see `wdrip status`, `wdrip rollout status` and `kubectl get pods`"', []),
+        ('def f():\n    """Like `wdrip delete`."""', []),
+    ],
+)
+def test_advice_is_found_in_messages_and_not_in_docstrings(source, commands):
+    assert [advice.command for advice in find("a.py", source)] == commands

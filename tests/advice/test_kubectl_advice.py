@@ -1,0 +1,230 @@
+"""The `kubectl` commands that conditions and notifications advise help, and destroy only what they name."""
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from datetime import timedelta
+
+import pytest
+
+from starters.client.health import build_status
+from tests.advice import kubectl
+from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Stops
+from tests.world.adversarial.neighbours.history import Finalizers
+from tests.world.adversarial.neighbours.pods import Storage, Workload
+from tests.world.adversarial.workloads.history import DeletesNode, WorkloadStage
+from wdrip import names
+from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.step_kind import StepKind
+
+MINUTE = timedelta(minutes=1)
+
+
+@pytest.fixture
+def start() -> Iterator[Callable[..., WorkloadStage]]:
+    """Takes the numbers of masters and worker nodes, and how many of each have a local volume."""
+
+    def enter(masters: int, workers: int, on_masters: int = 0, on_workers: int = 0) -> WorkloadStage:
+        replicas = {"metrics": ("", on_masters), "db": (POOL, on_workers)}
+        workloads = tuple(
+            Workload(name, pool, count, storage=Storage.LOCAL)
+            for name, (pool, count) in replicas.items()
+            if count
+        )
+        return stages.enter_context(WorkloadStage(masters, workers, workloads=workloads))
+
+    with ExitStack() as stages:
+        yield enter
+
+
+def break_kubelets(stage: WorkloadStage, *which: int) -> None:
+    """Only a new machine repairs them."""
+    stage.happen([Breaks(0, one, StepKind.DELETE_MACHINE, Part.KUBELET) for one in which])
+
+
+def await_advice(stage: WorkloadStage, command: str) -> str:
+    """Return the first message that advises the command: in a notification, a wait or a warning."""
+
+    def find() -> str:
+        loop = stage.loop
+        shown = [alert.problem for alert in loop.stalls.alerts.open if alert.announced]
+        shown += [loop.decision] if isinstance(loop.decision, Wait) else []
+        messages = (one.message for one in (*shown, *loop.memory.obstacles))
+        return next((message for message in messages if re.search(f"`{command}", message)), "")
+
+    stage.loop.turn()
+    stage.run(90 * MINUTE, until=find)
+    assert find(), "\n".join([*stage.judge.log, repr(stage.loop.decision)])
+    return find()
+
+
+def list_data(stage: WorkloadStage) -> set[tuple[str, str]]:
+    """Return the machine and the claim of each local volume."""
+    cluster = stage.cluster
+    return {
+        (host.id, one.claim) for host in cluster.hosts.values() for one in cluster.data_on(host.node_name)
+    }
+
+
+def follow(stage: WorkloadStage, message: str, improved: Callable[[], object]) -> set[str]:
+    """Run the message's command, and require the improvement. Return the claims whose data is lost."""
+    before = list_data(stage)
+    kubectl.run(stage, kubectl.find_command(message))
+    stage.run(30 * MINUTE, until=improved)
+    assert improved(), "\n".join([*stage.judge.log, repr(stage.loop.decision)])
+    lost = {claim for machine, claim in before if machine not in stage.cluster.hosts}
+    assert [claim for claim in lost if claim not in message] == [], message
+    return lost
+
+
+def replace_as_advised(stage: WorkloadStage, pool: str = POOL) -> set[str]:
+    """Delete the advised Node, and require that a working machine takes the place of its machine."""
+    message = await_advice(stage, "kubectl delete node")
+    host = stage.cluster._host_named(kubectl.find_command(message).split()[-1])
+    known = set(stage.cluster.hosts)
+
+    def is_replaced() -> bool:
+        return host.id not in stage.cluster.hosts and any(one.id not in known for one in stage.sound(pool))
+
+    return follow(stage, message, is_replaced)
+
+
+@pytest.mark.parametrize(("with_data", "lost"), [(1, 0), (3, 1)], ids=["one has data", "all have data"])
+def test_a_circuit_breaker_names_the_machine_with_the_least_data_and_that_data(start, with_data, lost):
+    stage = start(1, 3, on_workers=with_data)
+    break_kubelets(stage, 1, 2)
+    assert len(replace_as_advised(stage)) == lost
+
+
+def test_the_advice_for_a_disrupted_zone_names_the_volume_that_it_deletes(start):
+    stage = start(1, 6, on_workers=6)
+    break_kubelets(stage, 1, 4)
+    assert "zone" in await_advice(stage, "kubectl delete node")
+    assert len(replace_as_advised(stage)) == 1
+
+
+def test_a_stopped_machine_that_does_not_start_is_replaced_as_advised(start, monkeypatch):
+    stage = start(1, 3)
+    stage.cluster.in_stock = False
+    stage.happen([Stops(0, 1), Stops(0, 2)])
+    await_advice(stage, "kubectl delete node")
+    # The instance type of the stopped machines stays sold out.
+    stage.cluster.in_stock = True
+    effects = stage.loop._effects
+    carry_out = effects.of
+
+    def fail_starts(act, token):
+        stage.cluster.in_stock = act.step is not StepKind.START_MACHINE
+        try:
+            return carry_out(act, token)
+        finally:
+            stage.cluster.in_stock = True
+
+    monkeypatch.setattr(effects, "of", fail_starts)
+    assert not replace_as_advised(stage)
+
+
+def test_three_masters_with_broken_kubelets_are_replaced_one_by_one_as_advised(start):
+    stage = start(3, 0, on_masters=1)
+    old = set(stage.cluster.hosts)
+    break_kubelets(stage, 0, 1, 2)
+    assert not replace_as_advised(stage, "")
+    assert not replace_as_advised(stage, "")
+    stage.run(120 * MINUTE, until=lambda: len(stage.sound()) == len(stage.cluster.members) == 3)
+    assert len({host.id for host in stage.sound()} - old) == len(stage.cluster.members) == 3
+
+
+@pytest.mark.parametrize("pool", ["", POOL], ids=["masters", "pool"])
+def test_broken_machines_are_replaced_if_the_advice_is_followed_for_all_at_once(start, pool):
+    stage = start(1, 3) if pool else start(3, 0)
+    old = stage.sound(pool)
+    break_kubelets(stage, *((1, 2, 3) if pool else (0, 1, 2)))
+    await_advice(stage, "kubectl delete node")
+    for host in old:
+        kubectl.run(stage, f"kubectl delete node {host.node_name}")
+
+    def is_done() -> bool:
+        return len(stage.sound(pool)) == 3 and not any(host.id in stage.cluster.hosts for host in old)
+
+    stage.run(45 * MINUTE, until=is_done)
+    assert is_done(), "\n".join([*stage.judge.log, repr(stage.loop.decision)])
+
+
+def test_a_master_whose_etcd_data_differs_is_replaced_as_advised(start, monkeypatch):
+    stage = start(3, 0, on_masters=3)
+    wrong = stage.cluster.masters()[1]
+    ids = {key for key, member in stage.cluster.members.items() if member.name == wrong.node_name}
+    monkeypatch.setattr(
+        "activities.observation.cluster.compare_members", lambda *_: tuple(ids & stage.cluster.members.keys())
+    )
+    assert len(replace_as_advised(stage, "")) == 1
+    assert wrong.id not in stage.cluster.hosts
+
+
+def test_consent_deletes_only_the_data_that_the_hold_names(start):
+    stage = start(1, 2, on_workers=2)
+    held = stage.cluster.workers(POOL)[0]
+    break_kubelets(stage, 1)
+    message = await_advice(stage, "kubectl annotate node")
+    assert len(follow(stage, message, lambda: held.id not in stage.cluster.hosts)) == 1
+
+
+def test_a_paused_node_is_healed_once_its_annotation_is_removed_as_advised(start):
+    stage = start(1, 1, on_workers=1)
+    (host,) = stage.cluster.workers(POOL)
+    stage.cluster.nodes[host.node_name].annotations[names.ANNOTATION_PAUSED] = "true"
+    stage.happen([Breaks(0, 1, StepKind.RESTART_SERVICES, Part.KUBELET)])
+    stage.run(10 * MINUTE)
+    assert not stage.sound(POOL)
+    assert not follow(
+        stage, await_advice(stage, "kubectl annotate node"), lambda: stage.sound(POOL) == [host]
+    )
+
+
+def test_a_node_that_a_finalizer_holds_is_removed_as_advised(start):
+    stage = start(1, 2, on_workers=1)
+    host = stage.cluster.workers(POOL)[1]
+    stage.happen([Finalizers(0), DeletesNode(0, 2)])
+    stage.judge.count_loss(host)
+    message = await_advice(stage, "kubectl patch node")
+    assert not follow(
+        stage, message, lambda: host.id not in stage.cluster.hosts and len(stage.sound(POOL)) == 2
+    )
+
+
+def test_a_protected_pool_is_deleted_as_advised_with_the_volumes_that_it_mentions(start):
+    stage = start(1, 2, on_workers=1)
+    stage.patch_pool({"deletionProtection": True})
+    stage.happen([PoolDeleted(0)])
+    message = await_advice(stage, "kubectl patch nodepool")
+    assert "its machines and their local volumes" in message
+    kubectl.run(stage, kubectl.find_command(message))
+    stage.run(20 * MINUTE, until=lambda: POOL not in stage.cluster.pool_objects)
+    assert list(stage.cluster.hosts.values()) == stage.cluster.masters()
+
+
+@pytest.mark.parametrize("differing", [1, 2], ids=["one differs", "no majority"])
+def test_status_says_that_replacing_a_master_with_other_data_deletes_its_volumes(
+    start, monkeypatch, differing
+):
+    stage = start(3, 0, on_masters=3)
+    wrong = stage.cluster.masters()[1:][:differing]
+    nodes = {host.node_name for host in wrong}
+    ids = {key for key, member in stage.cluster.members.items() if member.name in nodes}
+    monkeypatch.setattr(
+        "activities.observation.cluster.compare_members",
+        lambda *_: tuple(ids) if ids <= stage.cluster.members.keys() else (),
+    )
+
+    def find_advice() -> list[str]:
+        status = build_status(stage.loop.read_facts(), None, "test", stage.cluster.now())
+        return [reason for reason in status.reasons if "kubectl delete node" in reason]
+
+    stage.loop.turn()
+    stage.run(90 * MINUTE, until=find_advice)
+    (message,) = find_advice()
+    assert "deletes its local volumes" in message
+    kubectl.run(stage, kubectl.find_command(message).replace("NAME", wrong[0].node_name))
+    stage.run(30 * MINUTE, until=lambda: not stage.unfinished())
+    assert (stage.unfinished(), find_advice(), len(list_data(stage)) >= 2) == ("", [], True)
+    assert wrong[0].id not in stage.cluster.hosts

@@ -328,7 +328,7 @@ class PoolObservation(_Model):
     accepted: AcceptedSpec | None = None
     """The spec from which lost machines are replaced while the present one is refused."""
     disk_waits: tuple[DiskWait, ...] = ()
-    """One for each machine that a fixed pool lacks in the zone of a volume."""
+    """One for each machine that the pool lacks in the zone of a volume."""
     disk_zones: tuple[str, ...] = ()
     """The zones of these pods, until they are scheduled and the pool has its size again."""
     spare_nodes: tuple[str, ...] = ()

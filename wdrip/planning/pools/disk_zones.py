@@ -1,8 +1,8 @@
-"""Giving a fixed pool a machine in the zone of a pending pod's cloud disk.
+"""Giving a pool a machine in the zone of a pending pod's cloud disk.
 
 A replacement goes to another zone if its own is sold out, or if wdrip did not know of the disk. The pool then
 has its size, but the pod cannot run. So the pool launches one more machine in the disk's zone, and afterwards
-removes one that no volume needs. In an autoscaled pool, the autoscaler handles such pods.
+removes one that no volume needs. Below `autoscaling.max`, the autoscaler adds the machine instead.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -24,11 +24,12 @@ from wdrip.planning.workloads.volumes import VolumeLocations
 
 
 def list_left_zones(plane: ControlPlane, pool: NodePoolState, *, lost_only: bool = False) -> list[str]:
-    """Return the zones in which a fixed pool has had one more machine within a day, or still needs one.
+    """Return the zones in which the pool has had one more machine within a day, or still needs one.
 
     Only then are pods read. lost_only: ignore the machines that were removed because the pool shrank.
     """
-    if pool.spec.autoscaling is not None or pool.deleting or not pool.desired:
+    can_grow = pool.spec.autoscaling is not None and pool.desired != pool.spec.autoscaling.max
+    if can_grow or pool.deleting or not pool.desired:
         return []
     memory = plane.memory
     active = {machine.instance_id for machine in classify_machines(plane, pool.name).active}

@@ -121,6 +121,17 @@ def test_pool_gets_a_machine_in_the_zone_of_a_cloud_disk_and_says_so_until_then(
         assert (len(stage.cluster.bought), zone in zones(stage)) == (size + 1, True)
 
 
+def test_autoscaled_pool_at_its_maximum_gets_a_machine_in_the_zone_of_a_cloud_disk():
+    with BillingStage(1, 1, workloads=(DATABASE, WEB), spot={}) as stage:
+        stage.patch_pool({"autoscaling": {"min": 1, "max": 1}})
+        zone = stage.cluster.volumes["db-0"].zone
+        settle(stage, SoldOut(0, ZONES.index(zone)), Reclaims(10, missed=True), minutes=15)
+        assert stage.down() == "db runs 0 of 1 pods"
+        stage.require_pods(FIVE_MINUTES)
+        settle(stage)
+        assert (zones(stage), len(stage.cluster.bought), stage.unfinished()) == ([zone], 2, "")
+
+
 def test_machine_whose_notice_was_missed_is_replaced_in_its_zone():
     with BillingStage(1, 1, workloads=(DATABASE,), spot={}) as stage:
         (host,), volume = stage.cluster.workers(POOL), stage.cluster.volumes["db-0"]

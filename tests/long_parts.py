@@ -63,7 +63,7 @@ PARTS = {
     "lost-masters": Part("released and switched-off masters", 20, _e2e("lost_masters")),
     "pools": Part("node pools and the autoscaler", 20, _e2e("node_pools")),
     "node-setup": Part("own files and commands, their rollout and recovery", 20, _e2e("node_setup"), _BOTH),
-    "spot": Part("reclaimed spot instances, and the fallback", 15, _e2e("spot"), _BOTH),
+    "spot": Part("reclaimed spot instances, and the fallback", 25, _e2e("spot"), _BOTH),
     "recovery": Part("recovery in place and onto another cluster", 25, _e2e("recovery")),
     "continuous": Part("deltas, undo, point-in-time recovery", 20, _e2e("continuous_backup"), _BOTH),
     "recorder": Part(

@@ -14,9 +14,11 @@ from tests.recording import rules
 from tests.recording.cluster import HEARTBEAT_SECONDS, UPLOAD_SECONDS, recorded_cluster
 from tests.recording.master import send
 from wdrip.errors import InvalidInput
+from wdrip.models.backup.deltas import RECORDER_PREFIX
 
 FAULTS = {
     "kill_recorder": 4,
+    "hand_over": 2,
     "freeze_recorder": 4,
     "cut_off": 4,
     "move_leader": 1,
@@ -73,6 +75,17 @@ class History:
         master = self._choose_master()
         master.stop_recorder()
         self._repair_later(master, master.start_recorder)
+
+    def hand_over(self):
+        """Kill the holder just after a manifest, before it has told its peers how far it has uploaded."""
+        holder, key = self.cluster.find_holder(), f"{RECORDER_PREFIX}position"
+        position = holder.etcdctl("get", key, "--print-value-only").strip()
+        self._wait(2 * UPLOAD_SECONDS)
+        self.retain()
+        self._wait(2 * UPLOAD_SECONDS)
+        holder.stop_recorder()
+        holder.etcdctl("put", key, position)
+        self._repair_later(holder, holder.start_recorder)
 
     def freeze_recorder(self):
         master, part = self._choose_master(), self.random.choice(("all", "script", "watch"))

@@ -18,12 +18,10 @@ ROUNDS = 4
 @pytest.mark.parametrize(
     ("seed", "faults"),
     [
-        pytest.param(
-            1, ["break_worker_clock", "back_up", "kill_recorder", "write_large_values"], id="handover"
-        ),
+        pytest.param(1, ["hand_over", "write_large_values"], id="handover"),
         pytest.param(2, ["back_up", "force_older_data", "back_up"], id="fork"),
         pytest.param(
-            3, ["cut_off", "break_master_clock", "freeze_recorder", "retain", "recover"], id="clock"
+            3, ["break_worker_clock", "back_up", "cut_off", "break_master_clock", "recover"], id="clock"
         ),
     ],
 )

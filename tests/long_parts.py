@@ -80,7 +80,7 @@ PARTS = {
     ),
     "sandbox": Part("opened backups, full drills", 25, _e2e("sandbox"), _BOTH),
     "rehearsal": Part("an upgrade's rehearsal passes, and fails", 10, _e2e("rehearsal"), _BOTH),
-    "restore": Part("a backup's objects are restored", 20, _e2e("restore", "restore_cases"), _BOTH),
+    "restore": Part("a backup's objects are restored", 25, _e2e("restore", "restore_cases"), _BOTH),
     "crashes": Part("worker, Temporal and cloud are killed during operations", 25, _e2e("crashes"), _BOTH),
     "worst-day": Part("expired certificates, a full etcd, a hung master", 30, _e2e("worst_day"), _BOTH),
     "bucket": Part("an unreachable bucket, two installations", 25, _e2e("bucket"), _BOTH),

@@ -38,8 +38,6 @@ is_rebooting() {
 # await_reboot FIELD: sleeps until the shutdown ends this script. Nothing may run or join in the meantime.
 await_reboot() {
     say "waiting for the reboot" >>"$phase/output"
-    # The launch after the reboot prints the output, even if it has nothing left to run.
-    : >"$phase/reboot"
     # With logind's delay for inhibitors, a reboot can begin a little after its time.
     sleep "$((WDRIP_SECONDS + 30))"
     finish_failed "$1 asked for a reboot, which did not happen in time"
@@ -85,7 +83,11 @@ run_entry() {
     say "$2" >>"$phase/output"
     env -u PRIVATE -u LC_ALL timeout --kill-after=5 "$left" /bin/bash -e "$phase/$1.sh" \
         >>"$phase/output" 2>&1 </dev/null 7>&- || code=$?
-    ! is_rebooting || reboots=yes
+    if is_rebooting; then
+        reboots=yes
+        # The launch after the reboot prints the output, even if it has nothing left to run.
+        : >"$phase/reboot"
+    fi
     if ((code == 0)) && [[ $is_stopped == no ]]; then
         mv "$phase/$1.started" "$phase/$1.done"
     elif [[ $reboots == yes ]]; then

@@ -106,6 +106,9 @@ def test_an_unclear_time_is_answered_with_the_recoverable_times(
     back_up, user_without_worker, name, folder, capsys, arguments
 ):
     events = [put(101, moment(NEWEST) + timedelta(seconds=3), "/registry/a")]
-    write_delta(user_without_worker.bucket, name, UID, back_up(history=HISTORY).backup_key, events)
+    times = moment(NEWEST), events[0].received_at
+    write_delta(
+        user_without_worker.bucket, name, UID, back_up(history=HISTORY).backup_key, events, times=times
+    )
     assert backup.main(["download", name, "-w", str(folder / "snapshot.db"), "--at", *arguments]) == 2
     assert "you can recover 2021-10-02T10:24:00Z to 2021-10-02T10:24:03Z" in capsys.readouterr().err

@@ -26,7 +26,7 @@ from wdrip.models.cluster.record import Phase
 from wdrip.models.events.alerts import PATIENCE, Alerts
 from wdrip.models.reconcile.decision import Act, Settled, Wait
 from wdrip.planning.events.messages import compose, describe_event
-from wdrip.planning.pools.scale import plan_pool
+from wdrip.planning.pools.scale import _list_decisions
 from workflows.cluster.state import RECONCILE
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
@@ -85,8 +85,10 @@ def waits(monkeypatch) -> dict[str, Wait]:
     """What the planner decides for a pool, by its name. Other pools are planned as usual."""
     waits = {}
     monkeypatch.setattr(
-        "wdrip.planning.pools.scale.plan_pool",
-        lambda plane, pool, *more: waits.get(pool.name) or plan_pool(plane, pool, *more),
+        "wdrip.planning.pools.scale._list_decisions",
+        lambda plane, pool, *more: (
+            (waits[pool.name],) if pool.name in waits else _list_decisions(plane, pool, *more)
+        ),
     )
     return waits
 

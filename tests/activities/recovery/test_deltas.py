@@ -4,7 +4,6 @@ import dataclasses
 import gzip
 import json
 from base64 import b64decode
-from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -19,10 +18,10 @@ from activities.tasks import VerifyTask
 from starters.view.offers import describe_plan
 from tests.activities.backup.harness import store_members
 from tests.activities.indexed import add_to_index
+from tests.activities.recovery.edits import after, record_edits
 from tests.activities.recovery.offers import make_offer
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, OLDER, secrets_of
 from tests.deltas import HISTORY, put, write_delta
-from tests.wdrip.backup_entries import moment
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
 from wdrip.failures import BACKUP_REFUSED
@@ -32,26 +31,6 @@ from wdrip.models.recovery.plan import RecoveryPlan
 from wdrip.nodes.backup_operations import REVISION_BUMP
 from wdrip.planning.change.differences import with_value
 from wdrip.security.snapshot_cipher import decrypt_bytes
-
-
-def after(seconds):
-    return moment(OLDER) + timedelta(seconds=seconds)
-
-
-def record_edits(recovery, cluster):
-    """Store a snapshot of revision 100, and three deltas that edit one key every ten seconds."""
-    recovery.back_up(OLDER, of=cluster, history=HISTORY)
-    return [
-        write_delta(
-            recovery.cloud.oss,
-            cluster.name,
-            cluster.uid,
-            secrets_of(cluster.name).backup_key,
-            [put(100 + edit, after(10 * edit), "/registry/configmaps/default/a", b"edit %d" % edit)],
-            times=(after(10 * edit - 10), after(10 * edit)),
-        ).key
-        for edit in (1, 2, 3)
-    ]
 
 
 @pytest.fixture(autouse=True)

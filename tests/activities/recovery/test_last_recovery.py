@@ -4,9 +4,9 @@ import pytest
 
 from activities.recovery.last_recovery import forget_recovery, remember_recovery
 from activities.runtime.stage_activity import StageCall
+from tests.activities.recovery.edits import after, record_edits
 from tests.activities.recovery.offers import make_offer
 from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER
-from tests.activities.recovery.test_deltas import after, record_edits
 from tests.deltas import HISTORY
 from wdrip import names
 from wdrip.errors import PermanentError

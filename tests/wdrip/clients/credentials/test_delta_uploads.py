@@ -1,5 +1,7 @@
 """The recorder's script uploads with an STS token, under the least policy. Only etcdctl is scripted."""
 
+import os
+
 import pytest
 
 from tests.localcloud.running import wait_until
@@ -18,6 +20,8 @@ case "$*" in
     *" put "*/credential) cat >/run/published.new && mv /run/published.new /run/published ;;
     *" get "*/credential*) cat /run/published ;;
     *" get "*marker*) echo '{"mod_revision":1}' ;;
+    *" get "*/history*) echo '"Revision" : 1' ;;
+    *" txn "*) cat >/dev/null; printf '%s\\n' '"Revision" : 1' '"Succeeded" : true' ;;
     *" lock "*) echo held; exec sleep infinity ;;
     *" watch "*) exec tail -n +1 -s 0.1 -f /run/changes ;;
 esac
@@ -28,6 +32,11 @@ VALUE, IN_BASE64 = b"password!", "cGFzc3dvcmQh"
 @pytest.fixture
 def master(sandbox, bundle):
     sandbox.program("etcdctl", ETCDCTL)
+    # Any process that stays alive can stand for etcd.
+    member = f"\n[[ $2 != *MainPID ]] || exec echo MainPID={os.getpid()}\n"
+    sandbox.program(
+        "systemctl", sandbox.path("/usr/local/sbin/systemctl").read_text().replace("\n", member, 1)
+    )
     sandbox.run("mkdir -p /etc/wdrip; touch /run/changes")
     sandbox.path("/etc/wdrip/backup.key").write_text(bundle.backup_key)
     return sandbox

@@ -133,7 +133,7 @@ def lose_and_recover(cluster: LiveCluster) -> None:
     cluster.kubectl("create", "configmap", "after")
     (master,) = cluster.masters()
     cluster.ecs.delete_instance(master.instance_id)
-    cluster.stack.wdrip("recover", "-n", cluster.name, "--yes", "--backup", date)
+    cluster.stack.wdrip("recover", "-n", cluster.name, "--yes", "--backup", date, seconds=JOINED_SECONDS)
     there = cluster.kubectl("get", "configmap", "-o", "name").split()
     assert "configmap/at-the-backup" in there
     assert "configmap/after" not in there

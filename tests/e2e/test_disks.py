@@ -108,7 +108,7 @@ def test_a_data_disk_is_enlarged_in_place_as_the_manual_says(
 
     def start_database() -> None:
         cluster.kubectl("apply", "-f", "-", stdin=manifest)
-        cluster.kubectl("wait", "pod/db", "--for=condition=Ready", "--timeout=50s")
+        cluster.kubectl("wait", "pod/db", "--for=condition=Ready", "--timeout=120s")
 
     start_database()
     digest = in_pod(

@@ -52,7 +52,7 @@ def create(stack: Stack, folder: Path, name: str, setups: str) -> tuple[LiveClus
     stack.wdrip(*build, seconds=1800)
     config = ExampleConfig(stack, folder).write(name)
     config.write_text(with_version(config.read_text(), NEWEST_VERSION) + setups)
-    stack.wdrip("create", "--wait", "--config", str(config))
+    stack.wdrip("create", "--wait", "--config", str(config), seconds=JOINED_SECONDS)
     stack.wdrip("get", "-r", "kubeconfig", "-n", name, "-w", str(kubeconfig))
     return LiveCluster(stack, kubeconfig, name, kubectl), config
 

@@ -143,7 +143,7 @@ class Backups(ActivityGroup):
         snapshots.complete_upload(date, claim.upload_id, uploaded.etags, uploaded.stored.size)
         if min_revision and is_lagging(self._clients, record, uploaded, min_revision):
             # Without an entry, the snapshot is garbage that retention deletes.
-            raise nothing_newer_error(min_revision)
+            raise nothing_newer_error(max(min_revision, uploaded.facts.revision))
         if record.config.backup.continuous and has_gone_back(self._clients, record, date, uploaded):
             facts = uploaded.facts.model_copy(update={"history": derive_history(uploaded.facts)})
             uploaded = uploaded.model_copy(update={"facts": facts})

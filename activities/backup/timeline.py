@@ -61,12 +61,26 @@ def has_gone_back(clients: Clients, record: ClusterRecord, date: str, snapshot: 
 
 
 def is_lagging(clients: Clients, record: ClusterRecord, snapshot: UploadedSnapshot, revision: int) -> bool:
-    """True if a survivor is below the newest backup's revision, and not because etcd has gone back since."""
-    if _had_quorum(snapshot.facts) or snapshot.facts.revision >= revision:
+    """True if a survivor's snapshot would hide newer data, and not because etcd has gone back since.
+
+    revision: that of the newest backup.
+    """
+    facts = snapshot.facts
+    if _had_quorum(facts):
         return False
     store = _open(clients, record)
     newest = next((entry for entry in store.index.entries if entry.good), None)
-    return newest is not None and not is_other_branch(snapshot.lineage, store.read_snapshot_lineage(newest))
+    if newest is None:
+        return False
+    if facts.revision < revision:
+        return not is_other_branch(snapshot.lineage, store.read_snapshot_lineage(newest))
+    # A history begins only after its first snapshot is uploaded. A member that stopped meanwhile names the
+    # abandoned one, so the new deltas would not continue its snapshot. If they are unreadable, it is needed.
+    if snapshot.lineage and newest.history not in ("", facts.history):
+        with suppress(WdripError):
+            if chain := store.load().find_chain(newest.history, facts.revision):
+                return not is_other_branch(snapshot.lineage, store.read_lineage(chain.spans[-1]))
+    return False
 
 
 def _had_quorum(facts: SnapshotFacts) -> bool:

@@ -1,6 +1,8 @@
 """What backups do for deltas: hashes, retention, copies, health checks and deletion."""
 
+import dataclasses
 import sqlite3
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -21,7 +23,7 @@ from tests.activities.backup.harness import (
 )
 from tests.activities.backup.health_checks import check
 from tests.activities.backup.schedules import schedule
-from tests.deltas import delete, put
+from tests.deltas import HISTORY, delete, put, write_delta
 from tests.recorded import RecordedCluster, TimedBucket, at
 from wdrip import names
 from wdrip.errors import PermanentError
@@ -33,6 +35,7 @@ from wdrip.security.encryption import encrypt_object, load_key
 from wdrip.store.backups import BackupStore
 from wdrip.store.delta_maintenance import copy_deltas
 from wdrip.store.replay import merge_events
+from wdrip.store.timeline import TimelineStore
 
 HOUR = 3600
 
@@ -280,3 +283,45 @@ def test_a_survivor_that_only_lags_does_not_become_the_newest_backup(
         harness.take("second", from_survivor=True)
     assert commands(cloud).count("take-snapshot") == 2
     assert [entry.date for entry in harness.store.index().entries] == [newest.date]
+
+
+@pytest.mark.parametrize(
+    ("lineage", "recorded_until", "offered"),
+    [("y:99 b:90 a:50", 200, 200), ("y:99 b:90 a:50", 99, 100), ("q:99 y:95 b:90 a:50", 200, 100)],
+    ids=["lags", "is ahead of the deltas", "has gone back again"],
+)
+def test_a_survivor_that_missed_the_beginning_of_a_history_hides_none_of_its_deltas(
+    tmp_path, run, record, monkeypatch, lineage, recorded_until, offered
+):
+    cloud, secrets, now = backed_up_cloud(tmp_path), SecretsBundle.new("token"), datetime.now(UTC)
+    record = with_policy(running(cloud, record), encrypt=False)
+    harness, key = Harness(cloud, run, record), names.secrets_key(record.name)
+    harness.objects[key] = encrypt_object(secrets.to_bytes(), load_key(cloud.provider("")), key)
+    harness.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
+
+    def back_up(attempt, lineage, **facts):
+        entry = harness.take(attempt).model_copy(update=facts)
+        harness.store.write_entry(entry)
+        harness.objects[names.backup_lineage_key(record.name, entry.date)] = lineage.encode()
+
+    back_up("before the rollback", "x:80 a:50", revision=80)
+    back_up("after the rollback", "b:90 y:89 a:50", revision=90, history=HISTORY)
+    delta = {"revisions": (91, recorded_until), "times": (now, now), "history": HISTORY}
+    continued = f"z:{recorded_until} y:99 b:90 a:50"
+    write_delta(cloud.oss, record.name, record.uid, secrets.backup_key, **delta, lineage=continued)
+    # The survivor is at revision 100, and still names the abandoned history.
+    cloud.machines.report, read_result = WITHOUT_QUORUM, cloud.machines.command_result
+
+    def add_lineage(*arguments):
+        result = read_result(*arguments)
+        is_snapshot = commands(cloud)[-1] == "take-snapshot"
+        return dataclasses.replace(result, output=f"wdrip-lineage {lineage}\n" * is_snapshot + result.output)
+
+    monkeypatch.setattr(cloud.machines, "command_result", add_lineage)
+    with suppress(PermanentError):
+        harness.take("survivor", from_survivor=True)
+
+    assert commands(cloud).count("take-snapshot") == 3
+    store = TimelineStore(cloud.oss, record.name, record.uid, password=lambda _: secrets.backup_key)
+    newest = store.index.entries[0]
+    assert (store.resolve_newest(newest) or newest).revision == offered

@@ -1,6 +1,7 @@
 """What backups do for deltas: hashes, retention, copies, health checks and deletion."""
 
 import dataclasses
+import re
 import sqlite3
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
@@ -263,17 +264,32 @@ async def test_the_check_reports_a_gap_and_starts_a_backup(client, cloud, unique
     assert (await find_attempt(client, record.name)).workflow_type == "Backup"
 
 
+def continuous_harness(folder, run, record, secrets):
+    cloud = backed_up_cloud(folder)
+    record = with_policy(running(cloud, record), encrypt=False)
+    harness, key = Harness(cloud, run, record), names.secrets_key(record.name)
+    harness.objects[key] = encrypt_object(secrets.to_bytes(), load_key(cloud.provider("")), key)
+    harness.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
+    return harness
+
+
+def edit_snapshot_output(harness, monkeypatch, edit):
+    read_result = harness.cloud.machines.command_result
+
+    def read_edited(*arguments):
+        result = read_result(*arguments)
+        is_snapshot = commands(harness.cloud)[-1] == "take-snapshot"
+        return dataclasses.replace(result, output=edit(result.output)) if is_snapshot else result
+
+    monkeypatch.setattr(harness.cloud.machines, "command_result", read_edited)
+
+
 @pytest.mark.parametrize("has_gone_back", [False, True], ids=["same history", "earlier history"])
 def test_a_survivor_that_only_lags_does_not_become_the_newest_backup(
     tmp_path, run, record, monkeypatch, has_gone_back
 ):
-    cloud = backed_up_cloud(tmp_path)
-    record = with_policy(running(cloud, record), encrypt=False)
-    harness, key = Harness(cloud, run, record), names.secrets_key(record.name)
-    harness.objects[key] = encrypt_object(
-        SecretsBundle.new("token").to_bytes(), load_key(cloud.provider("")), key
-    )
-    harness.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
+    harness = continuous_harness(tmp_path, run, record, SecretsBundle.new("token"))
+    cloud = harness.cloud
     newest = harness.take("first").model_copy(update={"revision": 900})
     harness.store.write_entry(newest)
     cloud.machines.report = WITHOUT_QUORUM
@@ -293,11 +309,9 @@ def test_a_survivor_that_only_lags_does_not_become_the_newest_backup(
 def test_a_survivor_that_missed_the_beginning_of_a_history_hides_none_of_its_deltas(
     tmp_path, run, record, monkeypatch, lineage, recorded_until, offered
 ):
-    cloud, secrets, now = backed_up_cloud(tmp_path), SecretsBundle.new("token"), datetime.now(UTC)
-    record = with_policy(running(cloud, record), encrypt=False)
-    harness, key = Harness(cloud, run, record), names.secrets_key(record.name)
-    harness.objects[key] = encrypt_object(secrets.to_bytes(), load_key(cloud.provider("")), key)
-    harness.objects[names.cluster_key(record.name)] = record.model_dump_json(by_alias=True).encode()
+    secrets, now = SecretsBundle.new("token"), datetime.now(UTC)
+    harness = continuous_harness(tmp_path, run, record, secrets)
+    cloud = harness.cloud
 
     def back_up(attempt, lineage, **facts):
         entry = harness.take(attempt).model_copy(update=facts)
@@ -310,14 +324,8 @@ def test_a_survivor_that_missed_the_beginning_of_a_history_hides_none_of_its_del
     continued = f"z:{recorded_until} y:99 b:90 a:50"
     write_delta(cloud.oss, record.name, record.uid, secrets.backup_key, **delta, lineage=continued)
     # The survivor is at revision 100, and still names the abandoned history.
-    cloud.machines.report, read_result = WITHOUT_QUORUM, cloud.machines.command_result
-
-    def add_lineage(*arguments):
-        result = read_result(*arguments)
-        is_snapshot = commands(cloud)[-1] == "take-snapshot"
-        return dataclasses.replace(result, output=f"wdrip-lineage {lineage}\n" * is_snapshot + result.output)
-
-    monkeypatch.setattr(cloud.machines, "command_result", add_lineage)
+    cloud.machines.report = WITHOUT_QUORUM
+    edit_snapshot_output(harness, monkeypatch, lambda output: f"wdrip-lineage {lineage}\n{output}")
     with suppress(PermanentError):
         harness.take("survivor", from_survivor=True)
 
@@ -325,3 +333,22 @@ def test_a_survivor_that_missed_the_beginning_of_a_history_hides_none_of_its_del
     store = TimelineStore(cloud.oss, record.name, record.uid, password=lambda _: secrets.backup_key)
     newest = store.index.entries[0]
     assert (store.resolve_newest(newest) or newest).revision == offered
+
+
+@pytest.mark.parametrize("has_marker", [True, False])
+@pytest.mark.parametrize(("revision", "has_gone_back"), [(100, False), (101, True)])
+def test_a_snapshot_below_one_without_a_lineage_begins_a_history(
+    tmp_path, run, record, monkeypatch, has_marker, revision, has_gone_back
+):
+    harness = continuous_harness(tmp_path, run, record, SecretsBundle.new("token"))
+    earlier = harness.take("first").model_copy(update={"revision": revision})
+    harness.store.write_entry(earlier)
+    if not has_marker:
+        edit_snapshot_output(
+            harness, monkeypatch, lambda output: re.sub(r'"marker": "[^"]+"', '"marker": ""', output)
+        )
+
+    entry = harness.take("second")
+
+    assert (entry.revision, bool(entry.marker)) == (100, has_marker)
+    assert (entry.history != earlier.history) == has_gone_back

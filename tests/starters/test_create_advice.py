@@ -79,6 +79,20 @@ def test_a_failed_delete_is_repeated(user: User, name: str, capsys, told_by: str
     assert "remove_backups" not in user.world.calls
 
 
+def test_the_notification_of_a_failed_delete_repeats_the_deletion_of_the_backups(
+    user: User, name: str
+) -> None:
+    user.start_cluster(name)
+    user.world.fail("remove_backups", Fault.REFUSED)
+    assert main(["delete", name, "--delete-backups", *_CONFIRMED]) == 1
+    (event,) = (event for event in user.world.history.values() if event.reason == "delete")
+    notified = describe_event(name, event, "en", "")
+    user.world.calls.clear()
+    delete_as_advised(user, name, notified.command)
+    assert "remove_backups" in user.world.calls
+    assert "the cluster and its backups" in notified.what
+
+
 def test_a_failed_delete_is_repeated_with_its_options(user: User, name: str, capsys) -> None:
     record = user.add_cluster(name, lambda document: edit(document, {"deletionProtection": True}))
     user.world.index[name] = record.model_copy(update={"phase": Phase.FAILED})

@@ -51,7 +51,10 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ("wdrip/planning/create/arguments.py", "wdrip build"): (1, [_FLAGS]),
     ("wdrip/planning/create/optional_addons.py", "wdrip build"): (1, [_CREATE_GETS_PACKAGES]),
     ("wdrip/planning/create/versions.py", "wdrip build"): (2, [_CREATE_GETS_PACKAGES]),
-    ("wdrip/planning/events/messages.py", "wdrip delete"): (1, [_DELETE_AGAIN]),
+    ("wdrip/planning/events/messages.py", "wdrip delete"): (
+        2,
+        [_DELETE_AGAIN, _CREATES + "the_notification_of_a_failed_delete_repeats_the_deletion_of_the_backups"],
+    ),
     ("wdrip/planning/pools/spec.py", "wdrip apply"): (1, [_APPLY_SETUP]),
     ("wdrip/store/keys/package_hashes.py", "wdrip build"): (
         1,

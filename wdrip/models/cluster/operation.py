@@ -9,6 +9,9 @@ from wdrip.models.reconcile.memory import Outcome
 MAX_OPERATIONS = 100
 """The number of operations that the workflow keeps across continue-as-new: about 100 KB."""
 
+CLUSTER_AND_BACKUPS = "the cluster and its backups"
+"""The subject of a failed delete that was requested with --delete-backups."""
+
 
 class Operation(BaseModel):
     """One thing that wdrip did, or that a user requested."""

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.base.text import truncate_bytes
+from wdrip.models.cluster.operation import CLUSTER_AND_BACKUPS
 from wdrip.models.config.notifications import Language
 from wdrip.models.events.event import Event
 
@@ -345,6 +346,7 @@ _OF_OPERATION = {
     ("delete", False): Wording(_FAILED, _NOT_REPEATED, "wdrip delete {cluster}"),
     ("delete", True): Wording(_DONE, _both("Nothing: the cluster is gone.", "集群已删除。"), "wdrip get"),
 }
+_BACKUPS_NOT_DELETED = Wording(_FAILED, _NOT_REPEATED, "wdrip delete {cluster} --delete-backups")
 _UNKNOWN = Wording(_both("{reason}", "{reason}"), _WATCHING, _STATUS)
 """For a kind of event that only a newer wdrip knows, which can occur after a rollback of wdrip."""
 
@@ -356,6 +358,8 @@ def _choose_wording(event: Event) -> Wording:
         return _APPROVED_BY_POLICY_LATER
     if wordings := _OF_REASON.get(event.reason):
         return wordings[event.resolved]
+    if (event.reason, event.subject) == ("delete", CLUSTER_AND_BACKUPS):
+        return _BACKUPS_NOT_DELETED
     if event.kind.is_operation and (special := _OF_OPERATION.get((event.reason, event.is_good))):
         return special
     return (_RESOLVED if event.resolved else _BEGUN).get(event.kind, _UNKNOWN)

@@ -8,6 +8,7 @@ from temporalio.exceptions import ApplicationError, FailureError
 
 with workflow.unsafe.imports_passed_through():
     from wdrip.failures import DELETE_FAILED
+    from wdrip.models.cluster.operation import CLUSTER_AND_BACKUPS
     from wdrip.models.cluster.record import Phase
     from wdrip.models.cluster.requests import Accepted, DeleteRequest
 from workflows.cluster.operations.base import LongOperation
@@ -116,7 +117,10 @@ class DeleteOperation(LongOperation[DeleteRequest, Accepted]):
     async def _log(self, failure: str, *, erase: bool = False) -> None:
         """Record the delete as the last event, and publish all events. erase: also delete the history."""
         by = self.state.delete.requested_by if self.state.delete else ""
-        self.cluster.log_request(self.name, by, self._started, failure)
+        if failure and self.state.delete and self.state.delete.delete_backups:
+            self.cluster.log_request(self.name, by, self._started, failure, CLUSTER_AND_BACKUPS)
+        else:
+            self.cluster.log_request(self.name, by, self._started, failure)
         await self.cluster.events.finish(erase=erase)
 
     async def _fail(self, failure: str) -> None:

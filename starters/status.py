@@ -1,6 +1,7 @@
 """`wdrip status`: the health of clusters, and what they wait for."""
 
 import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import click
@@ -73,10 +74,17 @@ async def _show_all(config: "WdripConfig", output: str) -> int:
 
     overview = await read_all_statuses(config)
     if output in TABLES:
-        from starters.view.status_table import status_table
+        from starters.view.status_table import add_own_context, status_table
 
-        print(status_table(overview, output))
-        for reminder in dict.fromkeys(line for status in overview.statuses for line in status.reminders):
+        current = ""
+        with suppress(InvalidInput):
+            current = config.current_context
+        print(status_table(overview, output, current))
+        for reminder in dict.fromkeys(
+            add_own_context(line, status, current)
+            for status in overview.statuses
+            for line in status.reminders
+        ):
             log(f"reminder: {reminder}")
     else:
         items = [status.model_dump(mode="json") for status in overview.statuses]

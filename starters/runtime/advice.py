@@ -27,12 +27,12 @@ _ADVISED = re.compile(
 )
 
 
-def add_context(message: str) -> str:
-    """Add the user's --context to each `wdrip` command in the message.
+def add_context(message: str, name: str = "") -> str:
+    """Add the context `name`, or else the user's --context, to each `wdrip` command in the message.
 
     Without it, a copied command would act on the current context's bucket, or its cluster of the same name.
     """
-    name = advised_context.get()
+    name = name or advised_context.get()
     return (
         _ADVISED.sub(lambda match: f"{match[0]} --context {shlex.quote(name)}", message) if name else message
     )

@@ -10,6 +10,7 @@ from rich.console import Console, Group
 from rich.table import Table
 from rich.text import Text
 
+from starters.runtime.advice import add_context
 from starters.runtime.logging import log
 from starters.runtime.terminal import escape_controls
 from wdrip.errors import WdripError
@@ -147,7 +148,7 @@ def _grid(shown: Sequence[Row], rows: Sequence[Row], now: datetime, width: int) 
         )
         if row.state == "failed" and row.detail:
             # Put the reason in the NAME column of an extra row.
-            grid.add_row("", *[""] * (len(name) - 1), Text(escape_controls(row.detail), "red"))
+            grid.add_row("", *[""] * (len(name) - 1), Text(escape_controls(add_context(row.detail)), "red"))
     return grid
 
 
@@ -160,7 +161,7 @@ def _footer(progress: Progress, rows: Sequence[Row], shown: Sequence[Row], now: 
         if done < len(left_out):
             text += f", {len(left_out) - done} more to come"
         yield Text(text, "dim")
-    yield Text(summary(progress, now), "bold")
+    yield Text(add_context(summary(progress, now)), "bold")
 
 
 def _count_lines(frame: Group, width: int) -> int:

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from starters.client.cluster_status import Overview
 from starters.client.last_seen import GONE
 from starters.client.status_models import ClusterStatus
+from starters.runtime.advice import add_context
 from starters.view.tables import table
 from wdrip.planning.backup.schedule import format_duration
 
@@ -13,7 +14,12 @@ def describe_age(seen: datetime | None, now: datetime) -> str:
     return f"last observed {format_duration(now - seen)} ago" if seen else "last observed at an unknown time"
 
 
-def status_table(overview: Overview, output: str) -> str:
+def add_own_context(message: str, status: ClusterStatus, current: str) -> str:
+    """Make the commands in a message about a cluster act on its context, if that is not the `current` one."""
+    return add_context(message, "" if status.context == current else status.context)
+
+
+def status_table(overview: Overview, output: str, current: str = "") -> str:
     """Return a table with a row for each cluster. A `?` marks a count that may be stale."""
     now = datetime.now(UTC)
     head = ("NAME", "CONTEXT", "PHASE", "HEALTH", "MASTERS", "WORKERS", "BACKUP", "WHY")
@@ -24,7 +30,7 @@ def status_table(overview: Overview, output: str) -> str:
         workers = sum(pool.machines or 0 for pool in status.pools)
         desired_workers = sum(pool.desired or 0 for pool in status.pools)
         age = format_duration(now - status.last_backup.taken_at) if status.last_backup else "none"
-        why = [*status.reasons, *status.warnings]
+        why = [add_own_context(text, status, current) for text in (*status.reasons, *status.warnings)]
         pause = [status.pause.describe()] if status.pause else []
         rows.append(
             (

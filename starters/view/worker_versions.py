@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from starters.client.worker_versions import WorkerVersions
+from starters.runtime.advice import add_context
 from starters.view.tables import table
 from wdrip.models.deployment import VersionState
 from wdrip.planning.worker_versions.plan import (
@@ -26,6 +27,7 @@ def versions_table(state: WorkerVersions, output: str = "table") -> str:
         others = len(state.unversioned) - clusters
         hint = "of wdrip 0.2.0 or earlier (`wdrip migrate`), or not started yet"
         rows.append(("none", "-", str(len(state.unversioned_workers)), str(clusters), str(others), hint))
+    rows = [(*cells, add_context(advice)) for *cells, advice in rows]
     return table(_HEAD, rows, output, below="WHAT TO DO")
 
 

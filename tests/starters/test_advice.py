@@ -6,6 +6,7 @@ from starters.cli import main
 from tests.advice.follow import Output, find_arguments, follow
 from tests.advice.messages import ROOT
 from tests.starters.conftest import User
+from tests.starters.contexts import add_staging
 from tests.starters.recoveries import NEWEST, answer, restored
 from tests.wdrip.backup_entries import entry
 from wdrip import names
@@ -40,6 +41,23 @@ def test_an_unmanaged_cluster_is_adopted(user: User, name: str, capsys: Output) 
     follow(capsys, "adopt")
     assert main(["watch", name]) == 0
     assert machines == user.world.cluster.hosts.keys()
+
+
+def test_the_status_of_all_contexts_advises_a_command_in_the_clusters_context(
+    user: User, name: str, capsys: Output, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def read_row() -> str:
+        assert main(["status"]) == 1
+        return next(row for row in capsys.readouterr().out.splitlines() if row.startswith(name))
+
+    user.add_cluster(name)
+    assert "--context" not in read_row()
+    add_staging(user.config, f"{user.bucket.name}-staging")
+    monkeypatch.setenv("WDRIP_CONTEXT", "staging")
+
+    assert main(find_arguments(read_row(), "wdrip")) == 0
+
+    assert main(["watch", name, "--context", "local"]) == 0
 
 
 @pytest.mark.parametrize("phase", [Phase.CREATING, Phase.DELETING])

@@ -168,6 +168,8 @@ def test_a_ramp_is_promoted_or_ended_as_its_line_advises(
             assert main(find_arguments(line(capsys, NEW), "wdrip rollout undo")) == 0
         until(lambda: versions(capsys)[NEW]["percentage"] is None)
         roll_out(capsys, "ramp 10")
+        assert rollout.main(["status", "--context", "local"]) == 0
+        assert "`wdrip --context local rollout promote`" in capsys.readouterr().out
         assert main(find_arguments(line(capsys, NEW), "wdrip rollout promote")) == 0
         until(lambda: "takes new workflows" in line(capsys, NEW))
 

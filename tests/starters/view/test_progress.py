@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from rich.console import Console
 
+from starters.runtime.advice import advised_context
 from starters.view.progress import Row, changed_lines, line, step_rows, summary, table
 from tests.world.examples import example_config
 from wdrip.infrastructure.template import stack_template
@@ -122,6 +123,18 @@ def test_table_shows_every_row_and_the_count() -> None:
     for step in progress.steps:
         assert step.title in text
     assert "waits for etcd to be healthy" in text
+
+
+def test_the_commands_in_the_table_keep_the_users_context() -> None:
+    row = Row("WDRIP::STEP", "etcd", "Failed", "failed", _at(0), _at(1), "run `wdrip build --upload`")
+    progress = _progress().model_copy(update={"waiting_for": "`wdrip approve c`"})
+    output, earlier = io.StringIO(), advised_context.set("staging")
+    try:
+        Console(file=output, width=200).print(table(progress, [row], _at(60)))
+    finally:
+        advised_context.reset(earlier)
+    assert "`wdrip --context staging build --upload`" in output.getvalue()
+    assert "`wdrip --context staging approve c`" in output.getvalue()
 
 
 def test_times_are_local_and_include_the_zone() -> None:

@@ -193,7 +193,7 @@ def _find_stalls(context: PassContext, plan: Plan) -> Stalls:
         _log.exception("cannot measure the progress of %s", context.record.name)
         message = f"wdrip cannot measure its progress: {type(error).__name__}: {error}"
         gaps = [Gap(CLUSTER, Wait(message=message, reason_code=Reason.FAULT), is_measured=False)]
-    return track_progress(plane, gaps, during_step=isinstance(context.task, StepWatchTask))
+    return track_progress(plane, gaps, context.task.step if isinstance(context.task, StepWatchTask) else None)
 
 
 def _decide(context: PassContext, released: str = "", *, ignore_specs: bool = False) -> Plan:

@@ -305,6 +305,31 @@ def test_a_pool_that_is_complete_during_a_step_has_made_progress() -> None:
     assert stage.loop.read_facts().memory.shortfalls[f"nodepool/{POOL}"].since > BEGIN + 20 * MINUTE
 
 
+@pytest.mark.slow
+def test_a_pool_that_recovered_during_another_pools_drain_gets_30_minutes_for_its_next_fault() -> None:
+    with WorkloadStage(1, 2, workloads=(Workload("web", POOL, 2, max_unavailable=0),)) as stage:
+        stage.cluster.apply_manifest("b", {"infra": {"desiredCapacity": 1}})
+        stage.run(3 * MINUTE)
+        (host,) = stage.cluster.workers("b")
+        stage.patch_pool({"drain": {"timeoutSeconds": 2700}, "infra": {"desiredCapacity": 1}})
+        # The first fault ends before healing would preempt the drain.
+        for seconds, lasts in ((200, 90), (2300, 240)):
+            stage.later(seconds, lambda: setattr(host, "fault", StepKind.REBOOT))
+            stage.later(seconds + lasts, lambda: setattr(host, "fault", None))
+        stage.run(44 * MINUTE)
+        stalled = {event.subject for event in stage.loop.stalls.events if event.reason == "Stalled"}
+        assert stalled == {f"nodepool/{POOL}"}
+
+
+@pytest.mark.parametrize(("size", "stalls"), [(3, 0), (6, 1)])
+def test_a_paused_node_is_no_stall_and_does_not_hide_that_its_pool_is_sold_out(size, stalls) -> None:
+    stage = Stage(1, 3)
+    host = stage.cluster.workers(POOL)[0]
+    host.status, stage.cluster.nodes[host.node_name].paused = "Stopped", True
+    run(sell_out(stage, size), 33)
+    assert ["sold out" in text for text in notifications(stage)] == [True] * stalls
+
+
 def test_the_judge_objects_to_a_false_stall_of_a_complete_pool(monkeypatch) -> None:
     stage = Stage(1, 1)
     monkeypatch.setattr("wdrip.planning.pools.scale._list_decisions", lambda *_: (Wait(message="in vain"),))

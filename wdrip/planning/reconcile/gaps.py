@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
 
-from wdrip.models.api.conditions import NEEDS_USER
+from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.observation.cluster import MachineState, NodePoolState, Observed
 from wdrip.models.observation.workload import NodeCapacity, PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Decision, Settled, Wait, first_of
@@ -58,6 +58,11 @@ class Gap:
     def distance_to(self, size: int) -> int:
         """Count the changes that are left to reach that size. A launch counts once its machine works."""
         return max(size - self.good, 0) + max(self.staying - size, 0) + self.leftover
+
+
+def is_node_pause(decision: Decision) -> bool:
+    """True if wdrip waits only because a user has paused a Node."""
+    return isinstance(decision, Wait) and decision.reason_code == Reason.NODE_PAUSED
 
 
 def find_gaps(plane: ControlPlane, observed: Observed, plan: Plan) -> list[Gap]:
@@ -138,7 +143,7 @@ class _Pool:
         tainted = self._list_tainted()
         usable = [machine for machine in machines.ready if machine.node_name not in tainted]
         active = [machine for machine in machines.active if machine.node_name not in tainted]
-        decision = self._decide()
+        decision = self._decide(machines, size)
         if isinstance(decision, Settled):
             # The autoscaler gives up a size that does not help, so the pool looks complete to its planner.
             why = self._why_pods_wait(machines) if scaling and scaling.unplaced else ""
@@ -204,14 +209,21 @@ class _Pool:
         starting = {node.name for node in self._nodes if is_starting(node, taints, as_of, self.plane.at)}
         return starting | {node.name for node in self._stuck}
 
-    def _decide(self) -> Decision:
+    def _decide(self, machines: PoolMachines, size: int) -> Decision:
         """Return the decision for this pool alone. Healing comes first, because the pool waits for it."""
         plane, pool = self.plane, self.pool
         if isinstance(self.plan.chosen, Settled):
             return Settled()
         planned = plan_pool(plane, pool, self._facts, plane.config.iaas.all_zones, self._scaling)
-        decisions = (heal_pool(plane, pool.name), guard_step(plane, planned))
-        return settle_notice(first_of(spare_paused_nodes(plane.memory, decision) for decision in decisions))
+        decisions = [
+            spare_paused_nodes(plane.memory, decision)
+            for decision in (heal_pool(plane, pool.name), guard_step(plane, planned))
+        ]
+        has_broken = any(not plane.is_paused(machine.instance_id) for machine in machines.unhealthy)
+        if has_broken or len(machines.active) < size or self._facts.disk_waits:
+            # A wait for a paused Node is no stall, so it must not hide what else the pool lacks.
+            decisions.sort(key=is_node_pause)
+        return settle_notice(first_of(decisions))
 
     def _why_pods_wait(self, machines: PoolMachines) -> str:
         """Return why the pool provides no machine for the pending pods; empty if the pool is not at fault."""

@@ -16,7 +16,7 @@ from wdrip.models.reconcile.memory import ActionNeeded, Attempt, Memory, Outcome
 from wdrip.models.reconcile.shortfall import Shortfall
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.reconcile.gaps import CLUSTER, MASTER_SET, NODE_POOL, Gap
+from wdrip.planning.reconcile.gaps import CLUSTER, MASTER_SET, NODE_POOL, Gap, is_node_pause
 
 STALLED_AFTER = timedelta(minutes=30)
 
@@ -46,20 +46,21 @@ class Stalls:
     """One for each stall."""
 
 
-def track_progress(plane: ControlPlane, gaps: Sequence[Gap], *, during_step: bool = False) -> Stalls:
+def track_progress(plane: ControlPlane, gaps: Sequence[Gap], step: Act | None = None) -> Stalls:
     """Update the time of each part's last progress, and return the parts that have stalled.
 
-    during_step: a step is running. It may still fail and undo its work, so no shortfall is forgotten yet.
+    step: the one that is running. It may still undo its work, so the shortfalls of its parts are kept.
     """
     memory = plane.memory
     if memory.pause is not None:
         return Stalls()
-    remembered = memory.shortfalls.items() if during_step else ()
+    kept = _list_subjects(step) if step else ()
+    remembered = ((subject, before) for subject, before in memory.shortfalls.items() if subject in kept)
     # This holds for the parts without a gap. The others are updated below.
     shortfalls = {subject: _note_completion(before, plane.at) for subject, before in remembered}
     stalled = []
     for gap in gaps:
-        if isinstance(gap.decision, Wait) and gap.decision.reason_code == Reason.NODE_PAUSED:
+        if is_node_pause(gap.decision):
             shortfalls.pop(gap.subject, None)
             continue
         shortfall = shortfalls[gap.subject] = _update(memory.shortfalls.get(gap.subject), gap, plane.at)
@@ -75,6 +76,12 @@ def track_progress(plane: ControlPlane, gaps: Sequence[Gap], *, during_step: boo
         message = f"{gap.subject} has stalled: {_describe_cause(gap, failure)}"
         actions.append(ActionNeeded(reason=Reason.STALLED, message=message, subject=gap.subject))
     return Stalls(shortfalls, tuple(actions))
+
+
+def _list_subjects(step: Act) -> set[str]:
+    """Return the parts of the cluster on which the step may work."""
+    pools = {step.target.node_pool, *(launch.node_pool for launch in step.target.launches)} - {""}
+    return {CLUSTER, *([NODE_POOL + pool for pool in pools] or [MASTER_SET])}
 
 
 def _note_completion(before: Shortfall, now: datetime) -> Shortfall:

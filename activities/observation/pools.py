@@ -57,8 +57,9 @@ def _observe_pool(
     previous = (plane.memory.pools or {}).get(pool.name, PoolMemory())
     type_id, gpus, refusal = _choose_instance_type(ecs, plane, pool, previous)
     accepted = previous.accepted
+    is_refused = bool(refusal) or not is_valid(pool, plane.config)
     # The GPUs are known once ECS has confirmed that a type suits the spec.
-    if gpus is not None and not refusal and is_valid(pool, plane.config):
+    if gpus is not None and not is_refused:
         size = effective_size(plane, pool)
         accepted = accept(pool, min(size, pool.spec.autoscaling.max) if pool.spec.autoscaling else size)
     has_new_spec = previous.shape != pool.spec_digest
@@ -84,6 +85,7 @@ def _observe_pool(
     return PoolObservation(
         loads=_find_loads(view, pool, node_names),
         refusal=refusal,
+        is_refused=is_refused,
         instance_type=type_id,
         gpus=gpus,
         allocatable=allocatable,

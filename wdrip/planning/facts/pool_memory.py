@@ -56,7 +56,8 @@ def _pool_memory(
         opened=observed.newest_schedulable,
         in_vain=unhelped_pods,
         # The spec, labels and taints as first observed. They are assumed for machines that record none.
-        first_spec=before.first_spec or pool_digest(pool.spec),
+        # No machine was launched from a refused spec.
+        first_spec=before.first_spec or ("" if observed.is_refused else pool_digest(pool.spec)),
         first_marks=before.first_marks or pool.spec.marks.text,
         size=before.size if pool.spec.autoscaling else None,
         size_limit=limit,

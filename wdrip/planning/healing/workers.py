@@ -304,7 +304,12 @@ class _PoolHealer:
         if pool is None or for_new_machines(pool, memory, config) is not None:
             return ""
         problems = find_pool_problems(pool, config, config.iaas.all_zones)
-        fatal = pool.problems or [problem for problem in problems if problem.field.startswith(_JOIN_FIELDS)]
+        # The limit for the size of the join's command applies to the spec as a whole.
+        fatal = pool.problems or [
+            problem
+            for problem in problems
+            if problem.field == "spec" or problem.field.startswith(_JOIN_FIELDS)
+        ]
         return str(fatal[0]) if fatal else ""
 
     def _drain_then(

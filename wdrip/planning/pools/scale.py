@@ -149,7 +149,9 @@ def _replace_lost(context: PoolContext) -> Decision:
         return urgent or _plan_without_excess(
             context.with_size(max(pool.desired, len(context.machines.active)))
         )
-    return (None if context.surplus else grow.launch_for_disks(context)) or Settled()
+    # A refused pool gives no machine back, so each one above its size uses up a spare one.
+    may_launch = not context.surplus or len(facts.spare_nodes) > context.surplus
+    return (grow.launch_for_disks(context) if may_launch else None) or Settled()
 
 
 def _describe_problems(problems: Sequence[Finding]) -> str:

@@ -95,10 +95,28 @@ def test_machine_that_could_not_join_again_keeps_its_disk_until_the_pool_is_corr
         assert broken.fault and not broken.blank
         told = [action.message for action in stage.loop.memory.actions_needed]
         assert any("gets no new system disk" in text and FIELDS[mistake] in text for text in told)
-        if mistake is Mistake.UNPARSABLE:
-            # The correction removes `spot`, which the pool has had since wdrip first saw it.
-            stage.judge.note_edit()
         stage.finish()
+
+
+def test_machine_keeps_its_disk_if_the_labels_of_its_pool_are_too_long_for_a_join():
+    with BillingStage(1, 3) as stage:
+        domain = ".".join(["d" * 60] * 4)
+        stage.patch_pool({"labels": {f"{domain}/{'k' * 60}{number}": "v" * 60 for number in range(64)}})
+        stage.obstructed, broken = True, stage.cluster.workers(POOL)[0]
+        settle(stage, happens.Breaks(100, 1, StepKind.REPLACE_SYSTEM_DISK), minutes=20)
+        assert stage.loop.memory.last(broken.id, StepKind.REPLACE_SYSTEM_DISK) is None
+        assert any("gets no new system disk" in action.message for action in stage.loop.memory.actions_needed)
+
+
+@pytest.mark.parametrize("mistake", [Mistake.DECIMALS, Mistake.UNPARSABLE, Mistake.SIZE])
+def test_correction_of_a_pool_that_was_never_accepted_replaces_no_untagged_machine(mistake):
+    with BillingStage(1, 2) as stage:
+        stage.patch_pool({"strategy": {"maxSurge": 1}})
+        MisEdits(0, mistake).happen(stage)
+        settle(stage, minutes=2)
+        stage.patch_pool({"infra": {"spot": None, "memory": None}})
+        settle(stage, minutes=3)
+        assert (stage.cluster.bought, condition(stage)["reason"]) == ([], "Ready")
 
 
 @pytest.mark.parametrize("spec", [{"replicas": "three"}, {"replicas": 0}, {}])
@@ -143,6 +161,17 @@ def test_autoscaled_pool_at_its_maximum_gets_a_machine_in_the_zone_of_a_cloud_di
         stage.require_pods(FIVE_MINUTES)
         settle(stage)
         assert (zones(stage), len(stage.cluster.bought), stage.unfinished()) == ([zone], 2, "")
+
+
+@pytest.mark.parametrize(("size", "running"), [(3, 3), (1, 2)])
+def test_refused_pool_gets_a_machine_in_the_zone_of_each_cloud_disk_while_others_are_spare(size, running):
+    with BillingStage(1, 3, workloads=(replace(DATABASE, replicas=3),), spot={}) as stage:
+        settle(stage, minutes=1)
+        settle(stage, MisEdits(0, Mistake.LABEL), SoldOut(0, 0), SoldOut(0, 1), Reclaims(10, 3), minutes=15)
+        assert zones(stage) == [ZONES[2]] * 3
+        stage.cluster.sold_out.clear()
+        settle(stage, happens.Workers(0, size), minutes=12)
+        assert (len(stage.cluster.serving("db")), len(stage.cluster.workers(POOL))) == (running, running + 2)
 
 
 def test_machine_whose_notice_was_missed_is_replaced_in_its_zone():

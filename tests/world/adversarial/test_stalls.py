@@ -213,6 +213,19 @@ def test_a_list_that_hides_a_short_pool_is_announced_as_the_cause_of_a_stall(res
         assert (exit_code(stage), len(stage.sound(POOL))) == (0, 1)
 
 
+@pytest.mark.slow
+def test_an_autoscaled_pool_has_stalled_while_pods_cannot_be_listed() -> None:
+    with SharedStage(1, 0, manifest=autoscaled(0, 0)) as stage:
+        stage.happen([ListFails(0, "pods"), Jobs(0, 1)])
+        stage.run(35 * MINUTE)
+        (text,) = notifications(stage)
+        assert (exit_code(stage), f"nodepool/{AUTOSCALED} has stalled" in text, "pods" in text) == (
+            1,
+            True,
+            True,
+        )
+
+
 def slow_down_joins(monkeypatch, seconds: int) -> None:
     join = Scripts._join
     monkeypatch.setattr(Scripts, "_join", lambda self, *rest: (self._sleep(seconds), join(self, *rest))[1])

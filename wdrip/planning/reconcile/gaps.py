@@ -9,13 +9,13 @@ from datetime import datetime
 from functools import cached_property
 
 from wdrip.models.api.conditions import NEEDS_USER, Reason
-from wdrip.models.observation.cluster import MachineState, NodePoolState, Observed
+from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState, Observed
 from wdrip.models.observation.workload import NodeCapacity, PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Decision, Settled, Wait, first_of
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.system_events import find_near
-from wdrip.planning.gates.machine_guards import guard_step
+from wdrip.planning.gates.machine_guards import guard_step, wait_for_reads
 from wdrip.planning.gates.pause import spare_paused_nodes
 from wdrip.planning.healing.workers import heal_pool
 from wdrip.planning.pools.autoscaler.startup import StuckNode, find_stuck_node, is_starting
@@ -145,6 +145,10 @@ class _Pool:
         active = [machine for machine in machines.active if machine.node_name not in tainted]
         decision = self._decide(machines, size)
         if isinstance(decision, Settled):
+            blind = wait_for_reads(plane, ApiRead.PODS)
+            if pool.spec.autoscaling and not pool.deleting and isinstance(blind, Wait):
+                # Without the pods, the autoscaler cannot tell how many machines the pool needs.
+                return Gap(NODE_POOL + pool.name, blind, is_measured=False)
             # The autoscaler gives up a size that does not help, so the pool looks complete to its planner.
             why = self._why_pods_wait(machines) if scaling and scaling.unplaced else ""
             if not why and len(usable) >= size:

@@ -18,6 +18,7 @@ from temporalio.client import Client, WorkflowFailureError
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.testing import WorkflowEnvironment
 
+from starters.client.temporal import require_worker
 from tests.advice.follow import find_arguments
 from tests.forked import run_module
 from tests.ports import free_address
@@ -32,7 +33,7 @@ from tests.world.world import World
 from wdrip.build_id import build_id
 from wdrip.clients.ecs_assistant import CommandResult
 from wdrip.clients.temporal.worker_deployment import describe_deployment
-from wdrip.errors import PermanentError
+from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.base.log_reference import log_command
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.names import (
@@ -271,6 +272,21 @@ async def test_first_worker_becomes_current_and_one_of_another_build_waits(tmp_p
     assert f"{deployment.current} is now the current" in first
     assert "0.9.9-next takes no" in second
     assert deployment.current in second
+
+
+@pytest.mark.slow
+async def test_a_missing_worker_is_started_as_advised(tmp_path: Path, monkeypatch) -> None:
+    async with temporal_server() as environment:
+        client = environment.client
+        monkeypatch.setattr("starters.client.temporal._WORKER_SECONDS", -1)
+        with pytest.raises(InvalidInput) as refused:
+            await require_worker(client)
+        _, module = find_arguments(refused.value.remedy, "python -m")
+        monkeypatch.setattr("starters.client.temporal._WORKER_SECONDS", ENOUGH_SECONDS)
+        address = client.service_client.config.target_host
+        with run_module(module, environment=worker_environment(tmp_path, address)) as worker:
+            worker.line_with(" version ")
+            await require_worker(client)
 
 
 def read_refusal(environment: dict[str, str]) -> str:

@@ -113,12 +113,16 @@ def describe_sizes(plan: RecoveryPlan) -> list[str]:
     elif not plan.in_place:
         lines.append(
             "each size is the larger of the current one and the backup's, "
-            f"so that {plan.target} does not shrink; --sizes backup restores those of {_source_name(plan)}"
+            f"so that {plan.target} does not shrink; --sizes backup restores those of {_source_name(plan)} "
+            "and deletes surplus machines"
         )
     elif sizes.seen is None:
         lines.append("the current sizes are not known: nothing is scaled down")
     else:
-        lines.append("the current sizes are preserved; --sizes backup restores those of the backup")
+        lines.append(
+            "the current sizes are preserved; --sizes backup restores those of the backup "
+            "and deletes surplus machines"
+        )
     return lines
 
 

@@ -1,4 +1,5 @@
-"""Finds the texts in the product's source that advise a command which changes something.
+"""Finds the texts in the product's source that advise a command which changes something, or a flag that
+makes such a command go further.
 
 Commands that only install software on the user's own computer, or set a shell's variable, are left out.
 """
@@ -46,7 +47,14 @@ _COMMAND = re.compile(
     r"|`(journalctl [^`]*--vacuum|(crictl|ctr) [^`]*\b(rm[ip]?|stopp?)\b|etcdutl \w+)"
     r"|`kubeadm (certs renew|token|upgrade)"
     r"|`(ossutil|aliyun|temporal|systemctl|kubeadm reset|chmod|chown|rm) [\w-]+"
+    r"|`python -m \w+|\be2fsck\b"
 )
+_FLAG = re.compile(
+    r"(?<![\w-])--((allow|delete|ignore)-[\w-]+|back|force|keep-on-failure|overwrite|replace|sizes backup"
+    r"|take-over|[\w-]+(?=[^;.]* anyway))(?![\w-])"
+)
+"""Flags that override a guard, or destroy or spend more. Others only select, or complete a command line."""
+
 _DESCRIPTIONS = ("help", "description")
 """Keyword arguments that document an option or a field, and advise nothing."""
 
@@ -57,7 +65,7 @@ class Advice(NamedTuple):
     path: str
     line: int
     command: str
-    """The program and its subcommand."""
+    """The program and its subcommand, or a flag that is advised without them."""
     words: str
     """The whole command as far as it is written out. `{}` stands for a value."""
 
@@ -72,20 +80,26 @@ def collect() -> tuple[Advice, ...]:
 
 
 def find(path: str, source: str) -> Iterator[Advice]:
-    if not re.search('wdrip[ "]|ctl |helm |temporal |`', source):
+    if not re.search('wdrip[ "]|ctl |helm |temporal |`|--[a-z]|ALLOW_|e2fsck', source):
         return
     for line, text in _list_texts(ast.parse(source)) if path.endswith(".py") else _list_quoted(source):
+        prose = text
         for match in _COMMAND.finditer(text):
-            rest = text[match.start() :].lstrip("`")
-            if not _READ_ONLY_USE.match(rest):
-                yield Advice(path, line, match[0].lstrip("`"), re.split(r"[`;,\]]", rest)[0].strip())
+            words = re.split(r"[`;,\]]", text[match.start() :].lstrip("`"))[0].strip()
+            prose = prose.replace(words, match[0], 1)
+            if not _READ_ONLY_USE.match(words):
+                yield Advice(path, line, match[0].lstrip("`"), words)
+        # Anything shorter declares an option, or is a piece of a command.
+        if len(text.split()) > 2:
+            yield from (Advice(path, line, flag[0], flag[0]) for flag in _FLAG.finditer(prose))
 
 
 def _list_quoted(source: str) -> Iterator[tuple[int, str]]:
-    """Yield what a script or a YAML file has between backticks. Any other command is run, not advised."""
+    """Yield what a script or a YAML file advises: what is between backticks, or follows "repair it with"."""
     for line, text in enumerate(source.splitlines(), 1):
         if not text.lstrip().startswith("#"):
-            yield from ((line, quoted) for quoted in re.findall(r"`[^`]+`", text.replace("\\`", "`")))
+            found = re.findall(r"`[^`]+`|repair it with \w+", text.replace("\\`", "`"))
+            yield from ((line, quoted) for quoted in found)
 
 
 def _list_texts(node: ast.AST) -> Iterator[tuple[int, str]]:
@@ -108,4 +122,7 @@ def _list_texts(node: ast.AST) -> Iterator[tuple[int, str]]:
 
 
 def _get_text(node: ast.expr) -> str:
+    if isinstance(node, ast.FormattedValue) and (name := ast.unparse(node.value)).startswith("ALLOW_"):
+        # The constant of a flag.
+        return f"--{name.lower().replace('_', '-')}"
     return str(node.value) if isinstance(node, ast.Constant) else "{}"

@@ -59,6 +59,12 @@ def test_every_advised_wdrip_command_and_option_exists():
             'x = "run `journalctl --vacuum-size 1G`, then `crictl rmi --prune`"',
             ["journalctl --vacuum", "crictl rmi"],
         ),
+        ('x = "wait, or use --force to cancel it"', ["--force"]),
+        ('x = f"repeat it with {ALLOW_SHARED_RESOURCES}"', ["--allow-shared-resources"]),
+        ('x = "`--at TIME` replays them anyway"', ["--at"]),
+        ('x = "run `wdrip delete c --force`, or use --overwrite"', ["wdrip delete", "--overwrite"]),
+        ('x = "add --dry-run, or omit --output"; option("--force"); y = " --sizes backup"', []),
+        ('x = "start one with `python -m worker`"', ["python -m worker"]),
     ],
 )
 def test_advice_is_found_in_messages_and_not_in_docstrings(source, commands):
@@ -70,3 +76,5 @@ def test_advice_is_found_in_a_scripts_messages_and_not_in_its_commands_or_commen
         '# Like `kubeadm reset --force`.\nkubectl delete pod a || fail "run \\`systemctl restart etcd\\`"'
     )
     assert [advice.words for advice in find("a.sh", script)] == ["systemctl restart etcd"]
+    script = 'e2fsck -n "$1" || fail "repair it with e2fsck"'
+    assert [advice.words for advice in find("a.sh", script)] == ["e2fsck"]

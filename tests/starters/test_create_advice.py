@@ -104,6 +104,26 @@ def test_a_failed_delete_is_repeated_with_its_options(user: User, name: str, cap
     assert "remove_backups" in user.world.calls
 
 
+@pytest.mark.parametrize("state", ["being created", "failed and protected"])
+def test_a_refused_delete_is_forced_and_retains_the_backups(user: User, name: str, capsys, state) -> None:
+    if state == "being created":
+        user.world.fail("init_control_plane", Fault.HANGS)
+        assert main(["create", "--config", user.cluster_file(name)]) == 0
+        assert user.world.await_call("init_control_plane", ENOUGH_SECONDS)
+    else:
+        user.world.fail("start_first_etcd", Fault.REFUSED)
+        file = write_file(user, name, {"deletionProtection": True})
+        assert main(["create", "--config", file, "--wait", "--keep-on-failure"]) == 1
+        copy_entry(user.world, user.bucket, name)
+    capsys.readouterr()
+    assert main(["delete", name, *_CONFIRMED]) == 2
+    assert "--force" in capsys.readouterr().err
+    assert user.world.billed()
+    assert main(["delete", name, "--force", *_CONFIRMED]) == 0
+    assert (user.world.billed(), user.world.index) == ([], {})
+    assert "remove_backups" not in user.world.calls
+
+
 def test_a_cluster_whose_workflow_has_the_name_is_deleted(user: User, name: str, capsys) -> None:
     user.start_cluster(name)
     user.bucket.delete(names.cluster_key(name))

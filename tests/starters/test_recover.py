@@ -243,7 +243,8 @@ def test_offer_shows_the_sizes_at_the_backup_and_now() -> None:
         "masters: 1 at the backup, 3 now",
         "node pool gone: 2 at the backup, deleted since",
         "node pool since: none at the backup, 1 now",
-        "the current sizes are preserved; --sizes backup restores those of the backup",
+        "the current sizes are preserved; --sizes backup restores those of the backup "
+        "and deletes surplus machines",
     ]
     assert size_lines(choice=SizesChoice.BACKUP)[-2:] == [
         "the backup's sizes are restored: surplus machines are deleted (--sizes backup)",
@@ -267,7 +268,7 @@ def test_offer_onto_another_cluster_says_whose_sizes_they_are() -> None:
         "node pool gone: 2 of old at the backup, none of x now",
         "node pool since: none of old at the backup, 1 of x now",
         "each size is the larger of the current one and the backup's, "
-        "so that x does not shrink; --sizes backup restores those of old",
+        "so that x does not shrink; --sizes backup restores those of old and deletes surplus machines",
     ]
 
 

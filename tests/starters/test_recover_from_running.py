@@ -64,6 +64,7 @@ def test_yes_is_not_enough_when_both_clusters_would_share_cloud_resources(
     assert "prod still answers" in error
     assert named in error
     assert FLAG in error
+    assert "each may delete the other's load balancers and volumes" in error
     assert "pause_backups" not in user.world.calls
     assert recover.main(["-n", cluster, "-f", "prod", "--yes", FLAG, "--no-wait"]) == 0
     assert f"will act on {named}" in capsys.readouterr().out

@@ -96,7 +96,9 @@ def test_cluster_whose_entry_cannot_be_read_goes_back_only_by_force(
         start_on_new_version(operator, name, capsys, encrypted=False)
         operator.bucket.put(names.cluster_key(name), b"{")
         assert rollout.main(["undo"]) == 2
-        assert f"{names.cluster_key(name)} is damaged" in capsys.readouterr().err
+        refusal = capsys.readouterr().err
+        assert f"{names.cluster_key(name)} is damaged" in refusal
+        assert "(--force moves it anyway); if it uses such a feature, that version cannot manage" in refusal
         assert rollout.main(["undo", "--force"]) == 0
         until(lambda: clusters_on(capsys, OLD) == [name])
         operator.bucket.delete(names.cluster_key(name))

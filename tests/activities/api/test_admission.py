@@ -172,6 +172,7 @@ def test_the_advised_command_unblocks_the_cluster_and_deletes_no_other_webhook(i
     message = find_blocking_rule(api).message
     command = shlex.split(message.partition(": kubectl ")[2])
     assert command[0] == verb
+    assert ("admits requests unchecked" in message) == is_down
 
     match command:
         case ["delete", target, "policy"]:

@@ -258,6 +258,23 @@ def test_scheduler_avoids_outdated_nodes_only_during_the_rollout(cluster):
     assert taints() == []
 
 
+@pytest.mark.parametrize("allows", [True, False])
+def test_upgrade_evicts_a_pod_only_if_its_operator_allows_that_after_the_cordon(cluster, monkeypatch, allows):
+    """This is what follows `--ignore-preflight budgets`."""
+    old = cluster.start(1)
+    cluster.deploy("db", old)
+
+    def list_budgets():
+        return [budget_item("db", int(allows and old[0] in cluster.cordoned()), app="db")]
+
+    monkeypatch.setattr(cluster.api, "list_budgets", list_budgets)
+    cluster.upgrade()
+    cluster.run(8)
+    assert (remaining(cluster), cluster.ready("db")) == (set() if allows else set(old), 1)
+    removals = [change[0] for change in cluster.api.changes if "default/" in change[1]]
+    assert removals == (["evict"] if allows else [])
+
+
 def test_one_budget_can_be_ignored_by_name_and_its_pods_go_last(cluster):
     old = cluster.start(1)
     for name in ("storage", "web"):

@@ -175,6 +175,8 @@ def test_no_delta_is_offered_while_etcd_is_split(recovery, keys):
     plan = make_offer(recovery)
     assert plan.point is None
     assert "etcd is split" in plan.refused[0]
+    assert "may be mixed; `--at TIME` replays them anyway" in plan.refused[0]
+    assert make_offer(recovery, at=after(15)).point.revision == 101
 
 
 def test_deltas_that_cannot_be_listed_are_retried_and_then_left_out(recovery, keys):

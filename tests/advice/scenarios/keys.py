@@ -30,6 +30,10 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
         [_SETUP + "the_context_of_a_cluster_is_chosen_as_advised"],
     ),
     ("starters/client/session.py", "wdrip create"): (1, [_SETUP + "a_first_cluster_is_created_as_advised"]),
+    ("starters/client/temporal.py", "python -m worker"): (
+        1,
+        ["tests/test_worker.py::test_a_missing_worker_is_started_as_advised"],
+    ),
     ("starters/key.py", "wdrip key"): (
         10,
         [

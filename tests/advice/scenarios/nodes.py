@@ -8,6 +8,10 @@ _RESUME = _WDRIP + "a_paused_cluster_is_resumed"
 _APPROVE = _WDRIP + "an_offered_recovery_is_approved"
 
 SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
+    ("wdrip/nodes/scripts/machine/prepare-disks.sh", "e2fsck"): (
+        1,
+        ["tests/advice/test_disk_advice.py::test_a_disk_without_a_superblock_is_repaired_as_advised"],
+    ),
     ("wdrip/planning/facts/advice.py", "kubectl delete"): (
         1,
         [

@@ -232,6 +232,7 @@ def advise_on_sharing(source: str, command: str) -> str:
     return (
         f"repeat the {command} command with {ALLOW_SHARED_RESOURCES}, or after you have run "
         f"`wdrip pause {source}` and stopped its masters, which wdrip starts again when the pause ends"
+        "; while both clusters run, each may delete the other's load balancers and volumes"
     )
 
 

@@ -124,7 +124,8 @@ def plan_roll_forward(plane: ControlPlane) -> Act | None:
         step=StepKind.STOP_CHANGE,
         template=template,
         reason=f"the last master with {_describe(rollback, rollback.old)} is gone, so new masters get "
-        f"{_describe(rollback, rollback.new)}; upgrade again to finish, or roll back from a backup (--back)",
+        f"{_describe(rollback, rollback.new)}; upgrade again to finish, or roll back from a backup (--back)"
+        ", which loses every change since that backup",
     )
 
 

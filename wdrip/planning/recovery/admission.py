@@ -176,9 +176,11 @@ def _suggest_failing_open(webhook: Webhook, problem: str) -> str:
     patch = json.dumps(
         {"webhooks": [{"name": webhook.name, "failurePolicy": "Ignore"}]}, separators=(",", ":")
     )
-    remedy = f"to unblock it: kubectl patch {webhook.kind} {webhook.configuration} -p '{patch}'"
+    # The command comes last, so that it can be copied to the end of the line.
+    advice = "the fix admits requests unchecked; to unblock it"
+    remedy = f"{advice}: kubectl patch {webhook.kind} {webhook.configuration} -p '{patch}'"
     if len(f"{Reason.ADMISSION_BLOCKS}: {problem}; {remedy}") > MAX_TEXT_LENGTH:
         # A truncated command would be useless.
         command = f"kubectl edit {webhook.kind} {webhook.configuration}"
-        remedy = f"to unblock it, set failurePolicy: Ignore: {command}"
+        remedy = f"{advice}, set failurePolicy: Ignore: {command}"
     return remedy

@@ -196,4 +196,7 @@ def find_blocker(
     if not unknown or force:
         return ""
     why = f": {cluster}" if isinstance(cluster, str) else ""
-    return f"may use {' or '.join(unknown)}{why} (--force moves it anyway)"
+    return (
+        f"may use {' or '.join(unknown)}{why} (--force moves it anyway); "
+        "if it uses such a feature, that version cannot manage it correctly"
+    )

@@ -1,6 +1,7 @@
 """The preflight names what would make a change fail, and what it could not read."""
 
 import base64
+import re
 import ssl
 from datetime import timedelta
 
@@ -20,8 +21,10 @@ from tests.world.plenty import Plenty
 from wdrip.clients.account import AccountLimits
 from wdrip.clients.kubernetes.api import PODS
 from wdrip.errors import InvalidInput
+from wdrip.models.apply.plan import ChangePlan, ChangeRequest
 from wdrip.models.change.template import Template
 from wdrip.names import ANNOTATION_PAUSED
+from wdrip.planning.change.plan import with_findings
 from wdrip.planning.change.preflight.health import count_master_vcpus
 from wdrip.security.bundle import SecretsBundle
 
@@ -386,6 +389,15 @@ def test_budget_that_allows_nothing_refuses_only_a_change_that_drains_its_pods(c
     assert cluster.apply() == []
     cluster.pool["spec"]["drain"] = {"onTimeout": "Delete"}
     assert_finds(cluster.upgrade(), ("budgets", "Warning"))
+
+
+def test_ignoring_the_check_of_budgets_as_advised_lets_the_change_start(cluster):
+    cluster.add_pod("web-1", cluster.workers[0], {"app": "web"})
+    add_budget(cluster, "web")
+    plan, findings = ChangePlan(cluster="c1", summary="Upgrade"), cluster.upgrade()
+    refusal = with_findings(plan, findings, []).find_refusal(ChangeRequest())
+    check = re.search(r"use --ignore-preflight (\w+)", refusal.remedy)[1]
+    assert with_findings(plan, findings, [check]).find_refusal(ChangeRequest()) is None
 
 
 def test_budget_of_an_operator_can_be_ignored_by_name(cluster):

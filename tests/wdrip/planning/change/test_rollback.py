@@ -234,6 +234,13 @@ def test_new_masters_get_the_new_package_once_healing_has_removed_the_last_old_m
     assert roll_forward(record, (NEW_MASTER,), (member(NEW_MASTER),)) is None
 
 
+def test_the_rollback_that_is_advised_after_a_roll_forward_loses_what_the_advice_names():
+    step = roll_forward(GIVEN_UP, (OLD_MASTER, NEW_MASTER), (member(NEW_MASTER),))
+    assert step.reason.endswith("(--back), which loses every change since that backup")
+    plan = roll_back(apply_step(GIVEN_UP, step, NOW), NEW_MASTER, OLD_WORKER)
+    assert (kinds(plan), plan.restores) == ("WriteConfig", LAST)
+
+
 @pytest.mark.parametrize(
     ("machines", "members"),
     [

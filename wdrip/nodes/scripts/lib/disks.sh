@@ -36,5 +36,5 @@ is_mounted() {
 mount_at() {
     mkdir -p "$2"
     is_mounted "$1" "$2" || mount "$1" "$2" ||
-        fail "$DATA_IN_THE_WAY" "$1 cannot be mounted at $2, and was left unchanged; repair its file system"
+        fail "$DATA_IN_THE_WAY" "$1 cannot be mounted at $2, and was left unchanged; repair its file system after taking a snapshot of the disk, because a repair can discard files"
 }

@@ -13,7 +13,7 @@ format_if_blank() {
     written=$(head -c "$bytes" "$1" | tr -d '\0' | wc -c)
     # The unwritten blocks of an encrypted disk may not read as zeros, so also look for ext4's backup superblock.
     if [[ $3 == no && $written != 0 ]] || dumpe2fs -h -o superblock=32768 -o blocksize=4096 "$1" >/dev/null 2>&1; then
-        fail "$DATA_IN_THE_WAY" "$1 ($2) has data but no readable file system, and was left unchanged; repair it with e2fsck"
+        fail "$DATA_IN_THE_WAY" "$1 ($2) has data but no readable file system, and was left unchanged; repair it with e2fsck after taking a snapshot of the disk, because a repair can discard files"
     fi
     say "formatting $1 ($2)"
     mkfs.ext4 -q -F -b 4096 -m 0 "$1"

@@ -1,0 +1,82 @@
+"""The advice to add a flag that makes a command go further."""
+
+_FROM_RUNNING = "tests/starters/test_recover_from_running.py::test_"
+_RESTORE = "tests/starters/test_restore.py::test_"
+_CREATES = "tests/starters/test_create_advice.py::test_"
+
+SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
+    ("activities/create/addons.py", "--keep-on-failure"): (
+        1,
+        [_CREATES + "what_a_failed_create_left_is_deleted"],
+    ),
+    ("activities/recovery/deltas.py", "--at"): (
+        1,
+        [
+            "tests/activities/recovery/test_deltas.py::test_" + name
+            for name in (
+                "doubted_deltas_are_replayed_only_on_request_until_a_drill_matches",
+                "no_delta_is_offered_while_etcd_is_split",
+            )
+        ],
+    ),
+    ("starters/view/offers.py", "--allow-shared-resources"): (
+        1,
+        [_FROM_RUNNING + "answer_at_the_terminal_is_not_enough"],
+    ),
+    ("starters/view/offers.py", "--sizes backup"): (
+        2,
+        [
+            "tests/starters/test_recover.py::test_answering_yes_recovers_the_chosen_backup_with_its_sizes",
+            "tests/workflows/recovery/test_sizes.py"
+            "::test_the_sizes_at_the_backup_come_back_on_request_and_an_accepted_scale_is_named",
+        ],
+    ),
+    ("wdrip/models/recovery/plan.py", "--allow-shared-resources"): (
+        1,
+        [
+            _FROM_RUNNING + "yes_is_not_enough_when_both_clusters_would_share_cloud_resources",
+            _RESTORE + "another_running_cluster_keeps_its_load_balancers_unless_the_user_insists",
+        ],
+    ),
+    ("wdrip/planning/change/preflight/nodes.py", "--ignore-preflight"): (
+        1,
+        [
+            "tests/activities/change/preflight/test_preflight_checks.py"
+            "::test_ignoring_the_check_of_budgets_as_advised_lets_the_change_start",
+            "tests/activities/pools/test_rollout_workloads.py"
+            "::test_upgrade_evicts_a_pod_only_if_its_operator_allows_that_after_the_cordon",
+        ],
+    ),
+    ("wdrip/planning/change/rollback.py", "--back"): (
+        1,
+        [
+            "tests/wdrip/planning/change/test_rollback.py"
+            "::test_the_rollback_that_is_advised_after_a_roll_forward_loses_what_the_advice_names"
+        ],
+    ),
+    ("wdrip/planning/objects/plan.py", "--overwrite"): (
+        1,
+        [
+            "tests/starters/test_cascade.py::test_a_dependent_that_an_operator_has_made_again_can_be_overwritten",
+            _RESTORE + "a_repeated_overwrite_does_not_restore_the_backup_that_it_took",
+        ],
+    ),
+    ("wdrip/planning/worker_versions/features.py", "--force"): (
+        1,
+        [
+            "tests/starters/test_rollout_features.py"
+            "::test_cluster_whose_entry_cannot_be_read_goes_back_only_by_force"
+        ],
+    ),
+    ("workflows/cluster/operations/delete.py", "--force"): (
+        2,
+        [_CREATES + "a_refused_delete_is_forced_and_retains_the_backups"],
+    ),
+}
+
+MENTIONS: dict[tuple[str, str], tuple[int, str]] = {
+    ("starters/upgrade.py", "--back"): (1, "a usage error lists the operations"),
+    ("starters/view/offers.py", "--sizes backup"): (1, "says what the flag that was given does"),
+    ("wdrip/planning/change/plan.py", "--back"): (1, "says how far a rollback would reach"),
+    ("wdrip/planning/change/plan.py", "--ignore-preflight"): (1, "says what the flag that was given loses"),
+}

@@ -143,10 +143,7 @@ class History:
         master, how = self._choose_master(), self.random.choice(("lagging", "etcd's disk", "all disks"))
         is_lagging = how == "lagging" and len(self.cluster.masters) == 3
         self._note(f"  {how}")
-        if is_lagging:
-            master.stop_etcd()
-        else:
-            self._save_consistent_disk(master)
+        self._keep_consistent_disk(master, master.stop_etcd if is_lagging else master.save_disk)
         self._wait(self.random.choice((0.3, 2, 6)))
         if self.random.random() < 0.3 and not is_lagging:
             self.back_up()
@@ -237,8 +234,8 @@ class History:
         ]
         assert not crashes
 
-    def _save_consistent_disk(self, master):
-        """Copy the disk when the last entries of its log change nothing.
+    def _keep_consistent_disk(self, master, keep):
+        """Stop the member or copy its disk, with `keep`, when the last entries of its log change nothing.
 
         `--force-new-cluster` discards an entry whose commit is not on disk yet, even if the database has it.
         New members would then differ from this one, and etcd would have no single state to compare with.
@@ -249,7 +246,7 @@ class History:
             send(signal.SIGSTOP, running)
             for _ in range(2):
                 master.etcdctl("del", "/nothing")
-            master.save_disk()
+            keep()
             send(signal.SIGCONT, running)
 
     def _recover(self, at):

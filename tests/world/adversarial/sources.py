@@ -97,6 +97,10 @@ class HostileCluster(SimulatedCluster):
         lie, every = self.lies.get(source, (None, 1))
         return lie is Lie.LOSES and int("".join(filter(str.isdigit, instance_id))) % every == 0
 
+    def is_paused(self, host: Host) -> bool:
+        """Whether a user has paused the machine's Node."""
+        return host.node_name in self.nodes and self.nodes[host.node_name].paused
+
     def hides(self, host: Host) -> bool:
         """Whether nothing shows that the machine exists: ECS lacks it by tag and by id, and nothing on it
         runs."""

@@ -13,7 +13,7 @@ from tests.world.adversarial.neighbours.api import ApiServer
 from tests.world.adversarial.neighbours.pods import Storage
 from tests.world.adversarial.workloads.history import MisEdits, Mistake, SetsDrain, SoldOut
 from tests.world.machines import ZONES
-from wdrip.models.observation.workload import ZONE
+from wdrip.models.observation.workload import SCALE_DOWN_DISABLED, ZONE
 from wdrip.models.reconcile.step_kind import StepKind
 
 pytestmark = pytest.mark.slow
@@ -172,6 +172,21 @@ def test_refused_pool_gets_a_machine_in_the_zone_of_each_cloud_disk_while_others
         stage.cluster.sold_out.clear()
         settle(stage, happens.Workers(0, size), minutes=12)
         assert (len(stage.cluster.serving("db")), len(stage.cluster.workers(POOL))) == (running, running + 2)
+        settle(stage, minutes=40)
+        assert len(stage.cluster.workers(POOL)) == running + 2
+
+
+@pytest.mark.parametrize("mistakes", [(), (MisEdits(0, Mistake.LABEL),)], ids=["accepted", "refused"])
+def test_one_spare_machine_makes_room_for_the_zone_of_only_one_cloud_disk(mistakes):
+    with BillingStage(1, 3, workloads=(replace(DATABASE, replicas=3),), spot={}) as stage:
+        settle(stage, minutes=1)
+        settle(stage, *mistakes, SoldOut(0, 0), SoldOut(0, 1), Reclaims(10, 3), minutes=15)
+        for host in stage.cluster.workers(POOL)[:2]:
+            stage.cluster.nodes[host.node_name].annotations[SCALE_DOWN_DISABLED] = "true"
+        assert stage.down()
+        stage.cluster.sold_out.clear()
+        settle(stage, minutes=12)
+        assert (len(stage.cluster.serving("db")), stage.down()) == (2, "")
 
 
 def test_machine_whose_notice_was_missed_is_replaced_in_its_zone():

@@ -15,6 +15,7 @@ from tests.world.adversarial.neighbours.objects import Json, lease, merge, stati
 from tests.world.adversarial.neighbours.refusals import StatusError, Write
 from tests.world.adversarial.neighbours.rules import SharedJudge
 from tests.world.adversarial.sources import Source
+from wdrip import names
 from wdrip.models.api.resources import (
     API_VERSION,
     MASTER_SET_NAME,
@@ -264,6 +265,9 @@ class ApiServer:
         if cordoned and not node.unschedulable:
             self._judge.allow("drains", node.name)
             node.cordoned_by, node.cordoned_at = request.query["fieldManager"], self._cluster.now()
+        if node.paused:
+            # The flag stands for this annotation, so a copy must not outlast it.
+            metadata["annotations"].pop(names.ANNOTATION_PAUSED, None)
         node.labels, node.annotations, node.unschedulable = (
             metadata["labels"],
             metadata["annotations"],

@@ -183,7 +183,13 @@ class SharedStage(Stage):
 
     def down(self, left: Sequence[Host] = ()) -> str:
         """Name the workloads that lack pods which have run, and still can without the machines in `left`."""
-        return find_down(self.cluster, self.ran, self.sizes(), left) if self.cluster.is_quorate() else ""
+        if not self.cluster.is_quorate():
+            return ""
+        return find_down(self.cluster, self.ran, self.sizes(), left, self.list_refused())
+
+    def list_refused(self) -> list[str]:
+        """Return the pools in whose spec a user has made a mistake."""
+        return []
 
     def is_disturbed(self, group: str) -> bool:
         """See `Stage`. Only wdrip knows which size the autoscaler works towards."""

@@ -5,6 +5,7 @@ from datetime import datetime
 from typing import Any
 
 from tests.world.machines import Node
+from wdrip import names
 from wdrip.models.reconcile.members import Health
 
 Json = dict[str, Any]
@@ -87,7 +88,7 @@ class ApiNode(Node):
             "resourceVersion": "1",
             "creationTimestamp": timestamp(self.created),
             "labels": dict(self.labels),
-            "annotations": dict(self.annotations),
+            "annotations": self.annotations | ({names.ANNOTATION_PAUSED: "true"} if self.paused else {}),
         }
         spec: Json = {"podCIDR": "172.16.0.0/25"} if self.has_pod_cidr else {}
         status, reason, message = _READY[self.condition]

@@ -4,7 +4,7 @@ What wdrip reports is no excuse. A pod is excused only by a cause that nobody bu
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from tests.world.adversarial.neighbours.cluster import CPUS, TYPE, SharedCluster
 from tests.world.adversarial.neighbours.pods import Pod, Storage, Workload
@@ -25,12 +25,16 @@ def count_stranded(cluster: SharedCluster, pool: str, size: int) -> int:
 
 
 def find_down(
-    cluster: SharedCluster, ran: Mapping[str, int], sizes: Mapping[str, int], left: Sequence[Host] = ()
+    cluster: SharedCluster,
+    ran: Mapping[str, int],
+    sizes: Mapping[str, int],
+    left: Sequence[Host] = (),
+    refused: Collection[str] = (),
 ) -> str:
     """Name the workloads that lack pods which have run and still can; empty if there is none.
 
     ran: the most Ready pods that each workload has had. sizes: how many machines each pool is to have.
-    left: the broken machines that only users may replace.
+    left: the broken machines that only users may replace. refused: the pools with a mistake in their spec.
     """
     running, down = count_running(cluster), []
     for name, workload in cluster.workloads.items():
@@ -38,7 +42,10 @@ def find_down(
         size = max(0, sizes.get(workload.pool, 0) - len(broken))
         pods = [pod for pod in cluster.pods.values() if pod.owner.name == name]
         waiting = (pod for pod in pods if not pod.serves)
-        excused = sum(_needs_user(cluster, pod, size) or _waits_for(cluster, pod, broken) for pod in waiting)
+        excused = sum(
+            _needs_user(cluster, pod, size, workload.pool in refused) or _waits_for(cluster, pod, broken)
+            for pod in waiting
+        )
         expected = min(ran.get(name, 0), workload.replicas - excused, _count_room(cluster, workload, size))
         if running[name] < expected:
             down.append(f"{name} runs {running[name]} of {expected} pods")
@@ -87,7 +94,7 @@ def _count_new_cpus(cluster: SharedCluster, pool: str) -> int:
     return cluster.manifests.get(pool, {}).get("infra", {}).get("cpu", CPUS[TYPE])
 
 
-def _needs_user(cluster: SharedCluster, pod: Pod, size: int) -> bool:
+def _needs_user(cluster: SharedCluster, pod: Pod, size: int, is_refused: bool = False) -> bool:
     volume = cluster.volumes.get(pod.name)
     host = cluster._host_named(pod.node)
     if pod.owner.needs or pod.fails_probe:
@@ -99,7 +106,12 @@ def _needs_user(cluster: SharedCluster, pod: Pod, size: int) -> bool:
     if volume is None or volume.storage is Storage.HOST_PATH:
         return False
     if volume.storage is Storage.ZONAL:
-        return _count_needed_machines(cluster, pod.owner.pool) > size or _is_crowded_out(cluster, pod, size)
+        in_zone = (host for host in cluster.workers(pod.owner.pool) if host.zone == volume.zone)
+        if _lacks_zone(cluster, pod) and any(map(cluster.is_paused, in_zone)):
+            # The pod waits for the machine that a user is repairing.
+            return True
+        is_too_small = _count_needed_machines(cluster, pod.owner.pool) > size
+        return is_too_small or _is_crowded_out(cluster, pod, size, is_refused)
     with_data = cluster._host_named(volume.node)
     return with_data is None or not with_data.works
 
@@ -117,7 +129,7 @@ def _count_needed_machines(cluster: SharedCluster, pool: str) -> int:
     return len(working) + len(zones - {host.zone for host in working})
 
 
-def _is_crowded_out(cluster: SharedCluster, pod: Pod, size: int) -> bool:
+def _is_crowded_out(cluster: SharedCluster, pod: Pod, size: int, is_refused: bool) -> bool:
     """Whether a machine in the zone of the pod's disk would cost a protected Node, or another pod's room."""
     pool, zone = pod.owner.pool, cluster.volumes[pod.name].zone
     hosts = [host for host in cluster.workers(pool) if host.works and host.node_name in cluster.nodes]
@@ -131,7 +143,11 @@ def _is_crowded_out(cluster: SharedCluster, pod: Pod, size: int) -> bool:
     def is_spare(host: Host) -> bool:
         evicted = [other.owner for other in cluster.pods_on(host.node_name)]
         is_annotated = cluster.nodes[host.node_name].annotations.get(SCALE_DOWN_DISABLED) == "true"
-        if is_annotated or not all(workload.safe_to_evict for workload in evicted):
+        if is_annotated or cluster.is_paused(host) or not all(workload.safe_to_evict for workload in evicted):
+            return False
+        volumes = (cluster.volumes.get(other.name) for other in cluster.pods_on(host.node_name))
+        has_disk = any(volume and volume.storage is Storage.ZONAL for volume in volumes)
+        if has_disk and sum(other.zone == host.zone for other in hosts) == 1:
             return False
         free = [count_free(other) for other in hosts if other is not host]
         free.append(_count_new_cpus(cluster, pool) * 1000 - pod.owner.millicores)
@@ -140,4 +156,6 @@ def _is_crowded_out(cluster: SharedCluster, pod: Pod, size: int) -> bool:
         return min(free) >= 0
 
     others = [host for host in hosts if host.zone != zone]
-    return bool(others) and not any(map(is_spare, others))
+    # A refused pool removes no machine, so each one above its size already stands for a spare one.
+    surplus = len(hosts) - size if is_refused else 0
+    return bool(others) and sum(map(is_spare, others)) <= surplus

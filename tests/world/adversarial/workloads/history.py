@@ -71,6 +71,10 @@ class WorkloadStage(SharedStage):
             sizes[POOL] = min(sizes[POOL], self.accepted["infra"]["desiredCapacity"])
         return sizes
 
+    def list_refused(self) -> list[str]:
+        """See `SharedStage`."""
+        return [] if self.accepted is None else [POOL]
+
     def is_disturbed(self, group: str) -> bool:
         """See `SharedStage`. A refused edit or a stopped rollout keeps a pool short with all its machines."""
         spec = self.cluster.manifests[POOL]

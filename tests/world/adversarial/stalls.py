@@ -3,7 +3,7 @@
 If the masters or a pool have been short of their declared state for 30 minutes without coming closer to it,
 `wdrip status` exits with 1 and a notification about them is open. The distance is measured on the simulated
 machines and pods, and not by the product. If they were complete or came closer in that time, no stall is
-announced.
+announced. A paused Node excuses only its own machine, and the work that must wait for that machine.
 """
 
 from collections.abc import Callable, Collection, Iterator
@@ -122,18 +122,26 @@ class StallJudge:
         held = {alert.problem.subject for alert in holds if alert.announced}
         for group, goal in self._list_declared().items():
             hosts = [host for host in judge._group(group) if host.id not in held]
-            if any(cluster.nodes[one.node_name].paused for one in hosts if one.node_name in cluster.nodes):
-                continue
-            staying = [host for host in hosts if host.id not in outdated]
+            paused = {host.id: judge.is_sound(host) for host in hosts if cluster.is_paused(host)}
+            # A rollout replaces nothing while a machine that stays is broken.
+            rollout_waits = any(not is_sound and one not in outdated for one, is_sound in paused.items())
+            due = set() if rollout_waits else outdated - paused.keys()
+            staying = [host for host in hosts if host.id not in due]
             working_held = sum(judge.is_sound(host) for host in judge._group(group) if host.id in held)
-            missing = max(0, goal[0] - working_held - sum(map(judge.counts_as_declared, staying)))
-            surplus = max(0, len(staying) - judge.allowed_size(group, goal[0]))
+            declared = sum(host.id in paused or judge.counts_as_declared(host) for host in staying)
+            missing = max(0, goal[0] - working_held - declared)
+            surplus = max(0, len(staying) - max(judge.allowed_size(group, goal[0]), len(paused)))
+            if rollout_waits and any(host.id in outdated for host in hosts):
+                # The surge machines wait too.
+                surplus = 0
+            if not group and not all(paused.values()):
+                staying, (missing, surplus) = hosts, _measure_beside_paused_master(judge, goal[0])
             reclaimed = sum(host.has_notice for host in hosts)
-            has_outdated = any(host.id in outdated and not host.has_notice for host in hosts)
+            has_outdated = any(host.id in due and not host.has_notice for host in hosts)
             if reclaimed and max(missing, surplus) <= reclaimed and not has_outdated:
                 # Reclaims may overlap for hours. Each step of a replacement that is in time is progress.
                 self._reclaims[group] = {host.id for host in hosts if host.has_notice or judge.is_sound(host)}
-            aim = goal, held & {host.id for host in judge._group(group)}, self._reclaims.get(group)
+            aim = goal, held & {host.id for host in judge._group(group)}, self._reclaims.get(group), paused
             if distance := missing + surplus + len(hosts) - len(staying):
                 yield group, aim, distance
             elif stranded := self.count_stranded(group):
@@ -198,7 +206,9 @@ class StallJudge:
         """Whether an open notification is about the group, an outage, or what hides the group from wdrip."""
         told = [alert.problem for alert in self.alerts.open if alert.announced]
         subjects = {_subject(group)}
-        if self.hides_pools() and any(problem.reason == Reason.READ_FAILED for problem in told):
+        # An unhealthy master takes the place of the warning, and then only the stall names the list.
+        names_list = (one.reason == Reason.READ_FAILED or "cannot list" in one.message for one in told)
+        if self.hides_pools() and any(names_list):
             subjects |= {_subject(""), "cluster"}
         for problem in told:
             if problem.kind is not EventKind.UNHEALTHY or not problem.message:
@@ -211,6 +221,19 @@ class StallJudge:
 
 def _subject(group: str) -> str:
     return f"nodepool/{group}" if group else "masterset"
+
+
+def _measure_beside_paused_master(judge: Judge, size: int) -> tuple[int, int]:
+    """Count the other broken voters, and the surplus masters that can leave, while a paused one is broken.
+
+    No master joins meanwhile, and none leaves if the quorum needs it.
+    """
+    cluster, hosts = judge.cluster, judge._group("")
+    unsound = [host for host in hosts if not judge.is_sound(host)]
+    members = (cluster.member_of(host) for host in unsound if not cluster.is_paused(host))
+    broken = sum(member is not None and not member.learner for member in members)
+    smallest = max(size, 2 * len(unsound) + 1, sum(map(cluster.is_paused, hosts)))
+    return broken, max(0, len(hosts) - smallest)
 
 
 def _bound_distance(

@@ -296,6 +296,17 @@ def test_reclaims_in_other_zones_do_not_hide_a_pod_that_lacks_its_zone() -> None
 
 
 @pytest.mark.slow
+def test_a_failing_list_of_volumes_does_not_hide_a_pod_that_lacks_its_zone() -> None:
+    with BillingStage(1, 1, workloads=(DATABASE,), spot={}) as stage:
+        strand_a_pod(stage)
+        stage.run(12 * MINUTE)
+        stage.happen([ListFails(0, "persistentvolumes")])
+        stage.run(25 * MINUTE)
+        (text,) = notifications(stage)
+        assert "a pod may still need a machine" in text
+
+
+@pytest.mark.slow
 def test_a_machine_in_the_zone_of_a_disk_is_progress() -> None:
     with BillingStage(1, 1, workloads=(DATABASE,), spot={}) as stage:
         strand_a_pod(stage)

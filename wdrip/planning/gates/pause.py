@@ -8,7 +8,7 @@ from wdrip import names
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import ClusterObservation
-from wdrip.models.reconcile.decision import Act, QuorumLost, Settled, Target, Wait
+from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Settled, Target, Wait
 from wdrip.models.reconcile.memory import Memory, Obstacle
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.step_kind import StepKind
@@ -146,6 +146,11 @@ def wait_for_annotation(held: str) -> Wait:
     """Return a wait for a paused Node. held: the start of the message, which names what is delayed."""
     message = f"{held} by the annotation {names.ANNOTATION_PAUSED} on its Node"
     return Wait(message=message, reason_code=Reason.NODE_PAUSED)
+
+
+def is_node_pause(decision: Decision) -> bool:
+    """True if wdrip waits only because a user has paused a Node."""
+    return isinstance(decision, Wait) and decision.reason_code == Reason.NODE_PAUSED
 
 
 def pause_blockers(memory: Memory, observation: ClusterObservation) -> Iterator[Obstacle]:

@@ -41,8 +41,9 @@ def heal_workers(plane: ControlPlane, gate: Gate = lambda decision: decision) ->
 
 
 def heal_pool(plane: ControlPlane, pool: str) -> Decision:
-    """Like `heal_workers`, but only for the machines of one pool."""
-    return first_of(guard_step(plane, step) for step in _plan_steps(plane, only=pool) if not _is_hold(step))
+    """Like `heal_workers`, but only for the machines of one pool. `plan_pool` reports the paused ones."""
+    steps = _plan_steps(plane, only=pool, skipped=plane.memory.paused_machines)
+    return first_of(guard_step(plane, step) for step in steps if not _is_hold(step))
 
 
 def record_held(plane: ControlPlane) -> Memory:
@@ -69,7 +70,7 @@ def _is_hold(step: Act | Wait) -> bool:
     return isinstance(step, Wait) and step.reason_code == Reason.MACHINE_HELD
 
 
-def _plan_steps(plane: ControlPlane, only: str = "") -> Iterator[Act | Wait]:
+def _plan_steps(plane: ControlPlane, only: str = "", skipped: Collection[str] = ()) -> Iterator[Act | Wait]:
     if plane.observation.api is not Health.HEALTHY:
         return
     pools = sorted({pool.name for pool in plane.observation.node_pools or () if not pool.deleting})
@@ -79,7 +80,7 @@ def _plan_steps(plane: ControlPlane, only: str = "") -> Iterator[Act | Wait]:
     breakers = _CircuitBreakers(plane, tuple(pools))
     for pool in pools:
         if only in ("", pool):
-            yield from _PoolHealer(plane, pool, breakers).plan_steps()
+            yield from _PoolHealer(plane, pool, breakers).plan_steps(skipped)
 
 
 @dataclass(frozen=True)
@@ -144,9 +145,10 @@ class _PoolHealer:
     name: str
     breakers: _CircuitBreakers
 
-    def plan_steps(self) -> Iterator[Act | Wait]:
-        """Yield a step for each machine that needs one, oldest machine first."""
-        for machine in sorted(self._machines, key=lambda machine: (machine.created, machine.instance_id)):
+    def plan_steps(self, skipped: Collection[str]) -> Iterator[Act | Wait]:
+        """Yield a step for each machine that needs one and is not skipped, oldest machine first."""
+        machines = (machine for machine in self._machines if machine.instance_id not in skipped)
+        for machine in sorted(machines, key=lambda machine: (machine.created, machine.instance_id)):
             plan = (
                 self._delete_if_released if machine.instance_id in self.plane.memory.held else self._plan_step
             )

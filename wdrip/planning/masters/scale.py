@@ -250,6 +250,8 @@ def _uncordon(plane: ControlPlane, besides: Master | None = None) -> Act | Wait 
         cordoned = master is not besides and master.node is not None and master.node.unschedulable
         if master not in plane.healthy_masters or not cordoned or not plane.is_left_cordoned(master.id):
             continue
+        if plane.is_paused(master.id):
+            continue
         retry_at = plane.pause_until(master.id, StepKind.UNCORDON)
         last = plane.memory.last(master.id, StepKind.UNCORDON)
         if retry_at is None or last is None:

@@ -88,6 +88,8 @@ def replace_next(context: PoolContext) -> Decision:
     held = context.plane.memory.held
     being_healed = (machine for machine in context.machines.unhealthy if machine.instance_id not in held)
     if unhealthy := select_staying(context, being_healed):
+        if all(context.plane.is_paused(machine.instance_id) for machine in unhealthy):
+            return wait_for_annotation(f"healing of {describe_machines(unhealthy)} is held")
         message = f"the rollout of pool {name} waits until {describe_machines(unhealthy)} is Ready"
         return Wait(message=message, reason_code=Reason.NOT_READY)
     if context.pool.spec.autoscaling is not None and context.scaling is None:

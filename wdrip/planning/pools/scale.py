@@ -27,7 +27,7 @@ from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.topology import describe_machines
 from wdrip.planning.gates.crds import describe_crd_problem
 from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
-from wdrip.planning.gates.pause import wait_for_annotation
+from wdrip.planning.gates.pause import is_node_pause, wait_for_annotation
 from wdrip.planning.pools import grow, reclaims, rollout, shrink
 from wdrip.planning.pools.accepted import as_accepted
 from wdrip.planning.pools.backoff import join_backoff, write_backoff
@@ -134,6 +134,10 @@ def _plan_valid_spec(context: PoolContext) -> Decision:
             *list_held(plane, pool),
         )
         decision = next(filter(None, waits), decision)
+    elif is_node_pause(decision):
+        # A wait for a paused Node is no stall, so it must not hide another wait.
+        others = (wait_for_uncertain(plane, context.machines.all), rollout.report_rollout(context))
+        decision = next(filter(None, others), decision)
     return decision
 
 
@@ -233,7 +237,9 @@ def _plan_rollout(context: PoolContext) -> Decision | None:
     machines = context.machines
     if context.is_shrink_requested:
         return None
-    if (check := rollout.check_new_machines(context)) is not None:
+    check = rollout.check_new_machines(context)
+    # The check of a paused Node holds the next drain, but not the launch of missing machines.
+    if check and not (context.surplus < 0 and is_node_pause(guard_step(context.plane, check))):
         return check
     if context.surplus > _count_allowed_surge(context):
         return None
@@ -298,7 +304,7 @@ def _plan_uncordon(context: PoolContext) -> Decision:
     outdated = {machine.instance_id for machine in context.rollout.replaceable if context.rollout.is_active}
     for machine in context.machines.ready:
         may_be_surplus = context.surplus > 0 and not plane.why_held(machine)
-        if machine.instance_id in outdated or may_be_surplus:
+        if machine.instance_id in outdated or may_be_surplus or plane.is_paused(machine.instance_id):
             continue
         node = plane.nodes[machine.node_name]
         if node.cordoned_by_wdrip and not plane.is_left_cordoned(machine.instance_id):

@@ -375,7 +375,11 @@ def _remove_first(
     candidates = [machine for machine in candidates if not machine.subscribed_until]
     confirmed = [machine for machine in candidates if machine.is_confirmed]
     backoffs = [(removal_backoff(plane, machine, facts), machine) for machine in confirmed]
-    if chosen := [machine for backoff, machine in backoffs if backoff is None][:limit]:
+    due = [machine for backoff, machine in backoffs if backoff is None]
+    if any(backoff and not plane.is_paused(machine.instance_id) for backoff, machine in backoffs):
+        # A paused machine is no alternative, and the wait for it would hide the failed removal.
+        due = [machine for machine in due if not plane.is_paused(machine.instance_id)]
+    if chosen := due[:limit]:
         return _wait_if_unreadable(context, chosen) or _remove(context, chosen, reason)
     # Nothing can be removed now, so report the machine whose retry comes first.
     retries = [(*backoff, machine) for backoff, machine in backoffs if backoff]

@@ -9,6 +9,7 @@ from datetime import datetime
 from functools import cached_property
 
 from wdrip.models.api.conditions import NEEDS_USER, Reason
+from wdrip.models.base.refusal import describe_failure
 from wdrip.models.observation.cluster import ApiRead, MachineState, NodePoolState, Observed
 from wdrip.models.observation.workload import NodeCapacity, PoolObservation, ScalingDecision
 from wdrip.models.reconcile.decision import Decision, Settled, Wait, first_of
@@ -16,8 +17,9 @@ from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.system_events import find_near
 from wdrip.planning.gates.machine_guards import guard_step, wait_for_reads
-from wdrip.planning.gates.pause import spare_paused_nodes
+from wdrip.planning.gates.pause import is_node_pause
 from wdrip.planning.healing.workers import heal_pool
+from wdrip.planning.masters.scale import plan_masters
 from wdrip.planning.pools.autoscaler.startup import StuckNode, find_stuck_node, is_starting
 from wdrip.planning.pools.backoff import why_unavailable, why_zone_is_unavailable
 from wdrip.planning.pools.machines import PoolMachines, classify_machines
@@ -31,6 +33,17 @@ MASTER_SET = "masterset"
 NODE_POOL = "nodepool/"
 CLUSTER = "cluster"
 """The subjects of gaps, which are stored and sent to webhooks. A pool's name follows NODE_POOL."""
+
+_NEEDS_HEALTHY_MASTERS = (
+    Reason.WAITING,
+    Reason.MASTER_UNHEALTHY,
+    Reason.QUORUM_AT_RISK,
+    Reason.NO_QUORUM,
+    Reason.LAST_BACKEND,
+    Reason.API_UNREACHABLE,
+    Reason.ETCD_UNKNOWN,
+)
+"""The waits of the masters' scaling that an unhealthy master with a paused Node can cause."""
 
 
 @dataclass(frozen=True)
@@ -60,9 +73,9 @@ class Gap:
         return max(size - self.good, 0) + max(self.staying - size, 0) + self.leftover
 
 
-def is_node_pause(decision: Decision) -> bool:
-    """True if wdrip waits only because a user has paused a Node."""
-    return isinstance(decision, Wait) and decision.reason_code == Reason.NODE_PAUSED
+def _look_past_pause(decision: Decision, other: Decision) -> Decision:
+    """Return `other` if it is work that a wait for a paused Node would hide. That wait is never a stall."""
+    return other if is_node_pause(decision) and not isinstance(settle_notice(other), Settled) else decision
 
 
 def find_gaps(plane: ControlPlane, observed: Observed, plan: Plan) -> list[Gap]:
@@ -71,8 +84,10 @@ def find_gaps(plane: ControlPlane, observed: Observed, plan: Plan) -> list[Gap]:
     if not plan.complete:
         # Whatever was short at the last observation is not known to have recovered.
         remembered = sorted(plane.memory.shortfalls.keys() - {MASTER_SET})
-        subjects = remembered if gaps else sorted({*remembered, CLUSTER})
-        return gaps + [Gap(subject, plan.chosen, is_measured=False) for subject in subjects]
+        can_stall = any(not is_node_pause(gap.decision) for gap in gaps)
+        subjects = remembered if can_stall else sorted({*remembered, CLUSTER})
+        decision = _look_past_pause(plan.chosen, wait_for_reads(plane, ApiRead.NODES, ApiRead.NODE_POOLS))
+        return gaps + [Gap(subject, decision, is_measured=False) for subject in subjects]
     pools = plane.observation.node_pools or ()
     gaps += filter(None, (_Pool(plane, observed, plan, pool).measure() for pool in pools))
     # A stage that replaces machines only waits for the masters and the pools.
@@ -87,9 +102,9 @@ def find_gaps(plane: ControlPlane, observed: Observed, plan: Plan) -> list[Gap]:
 
 
 def _measure_masters(plane: ControlPlane, plan: Plan) -> Gap:
-    size = plane.desired_masters
+    size, decision = plane.desired_masters, _decide_masters(plane, plan)
     if size is None or not plane.nodes_readable or plane.observation.members is None:
-        return Gap(MASTER_SET, plan.masters, is_measured=False)
+        return Gap(MASTER_SET, decision, is_measured=False)
     change = plane.record.change if plane.record else None
     is_changing = change is not None and change.is_active
     outdated = {master.id for master in plane.masters if is_changing and master.id in plane.outdated.ids}
@@ -98,7 +113,7 @@ def _measure_masters(plane: ControlPlane, plan: Plan) -> Gap:
     is_replacing = has_maintenance and not outdated and len(good) >= size >= len(plane.masters) - 1
     return Gap(
         MASTER_SET,
-        plan.masters,
+        decision,
         size=size,
         spec=change.position if change is not None and is_changing else "",
         good=len(good),
@@ -106,6 +121,15 @@ def _measure_masters(plane: ControlPlane, plan: Plan) -> Gap:
         leftover=len(outdated),
         replaced=_find_last_replacement(plane, good) if is_replacing else None,
     )
+
+
+def _decide_masters(plane: ControlPlane, plan: Plan) -> Decision:
+    """Return the masters' decision. It is a wait for a paused Node only if that explains all that is left."""
+    if not is_node_pause(plan.masters):
+        return plan.masters
+    other = first_of((wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET), plan_masters(plane)))
+    needs_paused = isinstance(other, Wait) and other.reason_code in _NEEDS_HEALTHY_MASTERS
+    return plan.masters if needs_paused else _look_past_pause(plan.masters, other)
 
 
 def _find_last_replacement(plane: ControlPlane, working: Sequence[MachineState]) -> datetime | None:
@@ -143,17 +167,18 @@ class _Pool:
         tainted = self._list_tainted()
         usable = [machine for machine in machines.ready if machine.node_name not in tainted]
         active = [machine for machine in machines.active if machine.node_name not in tainted]
-        decision = self._decide(machines, size)
-        if isinstance(decision, Settled):
-            blind = wait_for_reads(plane, ApiRead.PODS)
-            if pool.spec.autoscaling and not pool.deleting and isinstance(blind, Wait):
-                # Without the pods, the autoscaler cannot tell how many machines the pool needs.
+        decision = self._decide()
+        if isinstance(decision, Settled) or is_node_pause(decision):
+            if blind := self._wait_if_blind():
                 return Gap(NODE_POOL + pool.name, blind, is_measured=False)
             # The autoscaler gives up a size that does not help, so the pool looks complete to its planner.
             why = self._why_pods_wait(machines) if scaling and scaling.unplaced else ""
-            if not why and len(usable) >= size:
-                return None
-            decision = Wait(message=why or f"{len(usable)} of {size} machines accept pods")
+            if why:
+                decision = Wait(message=why)
+            elif isinstance(decision, Settled):
+                if len(usable) >= size:
+                    return None
+                decision = Wait(message=f"{len(usable)} of {size} machines accept pods")
         outdated = {machine.instance_id for machine in find_rollout(plane, pool).due}
         stage = plane.record.change.position if plane.record and plane.record.change else ""
         needs_user = isinstance(decision, Wait) and decision.reason_code in NEEDS_USER
@@ -168,6 +193,17 @@ class _Pool:
             leftover=len(outdated),
             replaced=_find_last_replacement(plane, usable) if is_replacing else None,
         )
+
+    def _wait_if_blind(self) -> Wait | None:
+        """Return a wait if a failed read hides which machines the pool's pods need."""
+        pool, facts, pods = self.pool, self._facts, wait_for_reads(self.plane, ApiRead.PODS)
+        if pool.spec.autoscaling and not pool.deleting and isinstance(pods, Wait):
+            return pods
+        if not facts.disk_zones or not facts.spare_nodes_unknown:
+            return None
+        prefix = f"a pod may still need a machine in {', '.join(facts.disk_zones)}: "
+        message = describe_failure(prefix, facts.spare_nodes_unknown)
+        return Wait(message=message, reason_code=Reason.WORKLOAD_UNREADABLE)
 
     def _only_replaces(
         self, size: int, usable: Sequence[MachineState], active: Sequence[MachineState]
@@ -213,21 +249,13 @@ class _Pool:
         starting = {node.name for node in self._nodes if is_starting(node, taints, as_of, self.plane.at)}
         return starting | {node.name for node in self._stuck}
 
-    def _decide(self, machines: PoolMachines, size: int) -> Decision:
+    def _decide(self) -> Decision:
         """Return the decision for this pool alone. Healing comes first, because the pool waits for it."""
         plane, pool = self.plane, self.pool
         if isinstance(self.plan.chosen, Settled):
             return Settled()
         planned = plan_pool(plane, pool, self._facts, plane.config.iaas.all_zones, self._scaling)
-        decisions = [
-            spare_paused_nodes(plane.memory, decision)
-            for decision in (heal_pool(plane, pool.name), guard_step(plane, planned))
-        ]
-        has_broken = any(not plane.is_paused(machine.instance_id) for machine in machines.unhealthy)
-        if has_broken or len(machines.active) < size or self._facts.disk_waits:
-            # A wait for a paused Node is no stall, so it must not hide what else the pool lacks.
-            decisions.sort(key=is_node_pause)
-        return settle_notice(first_of(decisions))
+        return settle_notice(first_of((heal_pool(plane, pool.name), guard_step(plane, planned))))
 
     def _why_pods_wait(self, machines: PoolMachines) -> str:
         """Return why the pool provides no machine for the pending pods; empty if the pool is not at fault."""

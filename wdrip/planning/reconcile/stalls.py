@@ -16,7 +16,8 @@ from wdrip.models.reconcile.memory import ActionNeeded, Attempt, Memory, Outcome
 from wdrip.models.reconcile.shortfall import Shortfall
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.reconcile.gaps import CLUSTER, MASTER_SET, NODE_POOL, Gap, is_node_pause
+from wdrip.planning.gates.pause import is_node_pause
+from wdrip.planning.reconcile.gaps import CLUSTER, MASTER_SET, NODE_POOL, Gap
 
 STALLED_AFTER = timedelta(minutes=30)
 

@@ -269,7 +269,8 @@ async def test_first_worker_becomes_current_and_one_of_another_build_waits(tmp_p
 
     first, second = logged
     assert deployment.current == build_id({})
-    assert f"{deployment.current} is now the current" in first
+    # If Temporal applies the change but reports an error, the worker finds its version current at the retry.
+    assert f"{deployment.current} is the current" in first.replace(" is now ", " is ")
     assert "0.9.9-next takes no" in second
     assert deployment.current in second
 

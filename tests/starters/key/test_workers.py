@@ -112,7 +112,7 @@ def test_rotation_waits_until_a_running_worker_was_given_the_new_key(team: Team,
     old, other = team.fill().keys.id, team.another_machine()
     shutil.copy(team.key_file, other.key_file)
     with other.worker() as worker:
-        worker.line_with("is now the current version")
+        worker.line_with(" the current version")
         assert read_index(team.bucket).active == [old], "recorded for a bucket of 0.3.0"
         assert key.main(["rotate", "--timeout", "0"]) == 1
         error = error_line(capsys.readouterr().err)

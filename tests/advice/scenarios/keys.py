@@ -52,7 +52,7 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ),
     ("wdrip/clients/oss.py", "ossutil api"): (1, [_BUCKET]),
     ("wdrip/clients/oss.py", "ossutil bucket-versioning"): (1, [_BUCKET]),
-    ("wdrip/models/config/cluster.py", "wdrip token"): (
+    ("wdrip/models/config/software.py", "wdrip token"): (
         1,
         [_SETUP + "a_malformed_token_is_replaced_as_advised"],
     ),

@@ -8,7 +8,7 @@ import pytest
 from tests.wdrip.package.downloads import PROGRAM
 from wdrip.models.package import PackageVersions
 from wdrip.package import addons, kubernetes_source
-from wdrip.package.components import REQUIRED_IMAGES, Components, Source, binary_image
+from wdrip.package.components import CONTROL_PLANE, Components, Source, binary_image
 from wdrip.package.official import OfficialSite
 from wdrip.package.sources import Sources
 from wdrip.package.versions import companions
@@ -26,10 +26,11 @@ def use_small_sources(monkeypatch: pytest.MonkeyPatch, folder: Path, edition: st
 
     def collect(version: str, source: Source) -> Components:
         kubeadm = cache / f"kubeadm-{version}"
-        names = " ".join(f"wdrip.local/{name}:v{version}" for name in (*REQUIRED_IMAGES, "coredns"))
-        kubeadm.write_text(f"#!/bin/sh\necho {names}\n")
-        kubeadm.chmod(0o755)
-        images = {name: binary_image(program, f"/{name}") for name in (*REQUIRED_IMAGES, "coredns")}
+        kubeadm.write_text(companions(version).pause)
+        images = {
+            name: binary_image(program, f"/{name}")
+            for name in (*CONTROL_PLANE, "kube-proxy", "pause", "coredns")
+        }
         versions = PackageVersions(kubernetes=version, **vars(companions(version)))
         return Components(source, versions, {"kubeadm": kubeadm}, {}, images, [], {})
 

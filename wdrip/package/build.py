@@ -7,13 +7,14 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from wdrip.errors import InvalidInput, PermanentError
+from wdrip.errors import InvalidInput
 from wdrip.models.package import ARCHITECTURE, PackageEntry, PackageFile, PackageManifest
 from wdrip.names import PACKAGES_PREFIX
 from wdrip.package import official
 from wdrip.package.archive import Member, Members, write_package_archive
-from wdrip.package.components import REQUIRED_IMAGES, Components, Source, image_names, recipe
+from wdrip.package.components import Components, Source, recipe
 from wdrip.package.elf import minimum_glibc
+from wdrip.package.image_names import image_names
 from wdrip.package.sources import SOURCES, Sources
 from wdrip.package.store import Report, cached, recorded_sha256, sha256_of
 from wdrip.package.versions import companions
@@ -22,7 +23,10 @@ MANIFEST = "manifest.json"
 
 _HERE = Path(__file__).parent
 
-_NOT_IN_CACHE_KEY = {"__init__.py", "addons.py", "extract.py", "publish.py"}
+_NOT_IN_CACHE_KEY = {
+    *("__init__.py", "addons.py", "architecture.py", "extract.py", "flags.py", "host.py", "publish.py"),
+    *("sources.py", "transfer.py"),
+}
 
 _VERSION = re.compile(r"v?(\d+\.\d+\.\d+)")
 
@@ -96,7 +100,7 @@ def open_sources(cache: Path, report: Report) -> Sources:
 
 def _cache_directory(cache: Path, version: str, source: Source) -> Path:
     # The builder's source files are part of the cache key, since they determine the result.
-    builder = sorted(path for path in _HERE.iterdir() if path.suffix in {".py", ".sh", ".c"})
+    builder = sorted(path for path in _HERE.iterdir() if path.suffix in {".py", ".sh", ".bin"})
     builder = [path for path in builder if path.name not in _NOT_IN_CACHE_KEY]
     return cache / "packages" / f"{package_name(version)}-{source}-{recipe(*builder)}"
 
@@ -140,19 +144,9 @@ def _assemble(target: Path, parts: Components, report: Report) -> None:
 def _write_images(directory: Path, parts: Components) -> dict[str, Path]:
     """Write the docker-archives into `directory`, and return their paths by full image name."""
     written: dict[str, Path] = {}
-    for name in image_names(parts.binaries["kubeadm"], parts.versions.kubernetes):
-        short = name.rpartition("/")[2].partition(":")[0]
-        if short == "coredns" and (version := parts.versions.coredns) and not name.endswith(version):
-            # The cluster's configuration names this one.
-            name = f"{name.rpartition(':')[0]}:v{version}"  # noqa: PLW2901
-        if short in parts.images:
-            written[name] = directory / f"{short}.tar"
-            parts.images[short](written[name], name)
-    missing = set(REQUIRED_IMAGES) - {path.stem for path in written.values()}
-    if missing:
-        raise PermanentError(
-            f"no image for {', '.join(sorted(missing))}: kubeadm lists images that wdrip does not know"
-        )
+    for short, name in image_names(parts.binaries["kubeadm"], parts.versions.kubernetes).items():
+        written[name] = directory / f"{short}.tar"
+        parts.images[short](written[name], name)
     return written
 
 

@@ -1,20 +1,16 @@
 """The parts of a package, in the same form from each source."""
 
 import hashlib
-import shutil
-import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from wdrip.errors import PermanentError
 from wdrip.models.base.version import minor
 from wdrip.models.package import ARCHITECTURE, PackagedLicence, PackageVersions
-from wdrip.names import NEUTRAL_REPOSITORY
 from wdrip.package.archive import Member, Members
 from wdrip.package.container_image import ContainerImage, write_image, write_renamed
-from wdrip.package.debian import DebianArchive, install_tools
+from wdrip.package.debian import DebianArchive
 from wdrip.package.store import Report, cached
 
 KUBERNETES_BINARIES = ("kubeadm", "kubectl", "kubelet")
@@ -23,14 +19,13 @@ PLUGINS = ("bridge", "host-local", "loopback", "portmap")
 """CNI plugins that the pod network and containerd's own defaults use."""
 
 CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
-REQUIRED_IMAGES = (*CONTROL_PLANE, "kube-proxy", "pause")
 
 Source = Literal["official", "modules", "distribution"]
 """Where the components come from: the projects' official downloads, a build from published Go modules, or a
 build from Debian's source packages."""
 
-_PAUSE_SOURCE = Path(__file__).with_name("pause.c")
-_COMPILER_REMEDY = "the pause image needs gcc and a static C library, e.g. `dnf install gcc glibc-static`"
+PAUSE = Path(__file__).with_name("pause.bin")
+"""The binary of the pause image, assembled from pause.s."""
 
 ImageWriter = Callable[[Path, str], None]
 """Writes one image as a docker-archive to a path, under a complete name."""
@@ -65,21 +60,6 @@ def recipe(*parts: object) -> str:
     return digest.hexdigest()[:12]
 
 
-def image_names(kubeadm: Path, version: str) -> list[str]:
-    """List the full names of the images that this kubeadm needs. Raises PermanentError."""
-    command = [
-        *(str(kubeadm), "config", "images", "list"),
-        *("--kubernetes-version", f"v{version}", "--image-repository", NEUTRAL_REPOSITORY),
-    ]
-    try:
-        result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    except OSError as error:
-        raise PermanentError(f"kubeadm does not run here ({error}); build on linux/{ARCHITECTURE}") from error
-    if result.returncode != 0:
-        raise PermanentError(f"kubeadm cannot list its images: {result.stderr.strip()[-500:]}")
-    return result.stdout.split()
-
-
 def debian_files(
     cache: Path, name: str, packages: tuple[str, ...], archive: DebianArchive, report: Report
 ) -> Path:
@@ -98,23 +78,6 @@ def debian_versions(root: Path) -> dict[str, str]:
     """Upstream versions of the packages below a root of `debian_files`, by package."""
     lines = (root.parent / "versions").read_text().splitlines()
     return dict(line.split(" ", 1) for line in lines)
-
-
-def pause_binary(cache: Path, report: Report) -> Path:
-    """Compile the static binary of the pause image unless it is cached. Raises PermanentError."""
-
-    def compile_pause(target: Path) -> None:
-        if shutil.which("dpkg-query"):
-            install_tools(("gcc", "libc6-dev"), report)
-        if not shutil.which("gcc"):
-            raise PermanentError(f"gcc is missing; {_COMPILER_REMEDY}")
-        command = ["gcc", "-Os", "-static", "-s", "-o", str(target / "pause"), str(_PAUSE_SOURCE)]
-        result = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-        if result.returncode != 0:
-            output = result.stderr.strip()[-500:]
-            raise PermanentError(f"compiling {_PAUSE_SOURCE.name} failed; {_COMPILER_REMEDY}:\n{output}")
-
-    return cached(cache / "pause" / recipe(_PAUSE_SOURCE), compile_pause, report) / "pause"
 
 
 def binary_image(binary: Path, path: str) -> ImageWriter:

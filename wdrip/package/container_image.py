@@ -7,13 +7,14 @@ would have to unpack them twice.
 
 import hashlib
 import json
-import subprocess
+import tarfile
 import tempfile
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
+from typing import cast
 
 from wdrip.errors import PermanentError
-from wdrip.package.archive import Member, Members, tree_members, write_tar
+from wdrip.package.archive import Member, Members, write_tar
 
 _CREATED = "2020-01-01T00:00:00Z"
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -62,13 +63,19 @@ def write_image(target: Path, image: ContainerImage, architecture: str) -> None:
             write_tar(archive, members)
 
 
-def _unpack(source: Path, root: Path) -> None:
-    # Not Python's tarfile: in the 3.11.2 of Debian 12 it would follow whatever path a member names.
-    command = ["tar", "--extract", "--no-same-owner", "--no-same-permissions"]
-    command += ["--file", str(source), "--directory", str(root)]
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
-    if result.returncode != 0:
-        raise PermanentError(f"{source.name} is not a docker-archive: {result.stderr.splitlines()[0]}")
+def _read_members(source: Path) -> dict[str, Member]:
+    """Read a tar into memory. On disk, the host's umask and file system would affect modes and names."""
+    members = {}
+    with tarfile.open(source, "r:", encoding="utf-8") as archive:
+        for member in archive:
+            path = PurePosixPath(member.name)
+            if path.is_absolute() or ".." in path.parts:
+                raise ValueError(f"{path} is outside the archive")
+            if member.issym():
+                members[str(path)] = Member(link=member.linkname)
+            elif content := archive.extractfile(member):
+                members[str(path)] = Member(content.read())
+    return members
 
 
 def write_renamed(target: Path, source: Path, name: str) -> None:
@@ -76,21 +83,20 @@ def write_renamed(target: Path, source: Path, name: str) -> None:
 
     Raises PermanentError when `source` holds several images or is not a docker-archive.
     """
-    with tempfile.TemporaryDirectory(dir=target.parent) as scratch:
-        root = Path(scratch)
-        _unpack(source, root)
-        try:
-            manifest = json.loads((root / "manifest.json").read_text())
-        except (OSError, ValueError) as error:
-            raise PermanentError(f"{source.name} is not a docker-archive: {error}") from error
-        if not isinstance(manifest, list) or len(manifest) != 1:
-            raise PermanentError(f"{source.name} does not hold exactly one image")
-        members = tree_members(root)
-        # Other descriptions of the same image would still hold the first name: an older one, and OCI's, which
-        # containerd prefers. Docker writes all of them since 25.
-        for other in ("repositories", "index.json", "oci-layout"):
-            members.pop(other, None)
-        manifest[0]["RepoTags"] = [name]
-        members["manifest.json"] = Member(json.dumps(manifest, sort_keys=True).encode())
-        with target.open("wb") as output:
-            write_tar(output, members)
+    try:
+        members = _read_members(source)
+        manifest = json.loads(cast("bytes", members["manifest.json"].source or b""))
+    except KeyError as missing:
+        raise PermanentError(f"{source.name} is not a docker-archive: it lacks {missing}") from missing
+    except (tarfile.TarError, ValueError) as error:
+        raise PermanentError(f"{source.name} is not a docker-archive: {error}") from error
+    if not isinstance(manifest, list) or len(manifest) != 1:
+        raise PermanentError(f"{source.name} does not hold exactly one image")
+    # Other descriptions of the same image would still hold the first name: an older one, and OCI's, which
+    # containerd prefers. Docker writes all of them since 25.
+    for other in ("repositories", "index.json", "oci-layout"):
+        members.pop(other, None)
+    manifest[0]["RepoTags"] = [name]
+    members["manifest.json"] = Member(json.dumps(manifest, sort_keys=True).encode())
+    with target.open("wb") as output:
+        write_tar(output, members)

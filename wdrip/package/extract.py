@@ -6,15 +6,12 @@ import shutil
 import subprocess
 import tarfile
 import tempfile
-import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
-from io import BufferedReader
 from pathlib import Path
 from typing import IO, cast
 
 from wdrip.errors import InvalidInput, PermanentError
-from wdrip.package.addons import BuiltAddon
 from wdrip.package.build import BuiltPackage
 from wdrip.package.components import CONTROL_PLANE, recipe
 from wdrip.package.store import Report, cached
@@ -28,11 +25,6 @@ _ONLY_FOR_MASTERS = (
     *(f"images/{component}.tar" for component in CONTROL_PLANE),
 )
 _ADDON_IMAGES = ("images/coredns.tar", "images/kube-proxy.tar")
-
-_BINARY_MAGIC = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
-"""The first bytes of ELF, Mach-O and universal Mach-O files."""
-_AMD64_HEADER = re.compile(rb"\x7fELF\x02\x01.{12}\x3e\x00", re.DOTALL)
-"""64 bit, little endian, and the machine EM_X86_64."""
 
 
 def extract_binary(built: BuiltPackage, binary: str, target: Path) -> None:
@@ -93,52 +85,6 @@ def _extract_part(
 
     directory = f"{built.manifest.name}-{recipe(built.sha256, *cache_key)}-{part}"
     return cached(built.archive.parent.with_name(directory), write, report) / name
-
-
-def require_amd64(built: BuiltPackage | BuiltAddon, report: Report) -> None:
-    """Raise PermanentError if the package or one of its images has a binary for another platform.
-
-    A success is cached beside the package, because the check reads the whole archive.
-    """
-
-    def check(_folder: Path) -> None:
-        try:
-            with tarfile.open(built.archive) as archive:
-                foreign = list(_find_foreign_binaries(archive, depth=2))
-        except (tarfile.TarError, EOFError, zlib.error) as error:
-            raise PermanentError(f"cannot read {built.archive}: {error}", remedy="build it again") from error
-        if foreign:
-            more = f" and {len(foreign) - 3} more" if len(foreign) > 3 else ""
-            raise PermanentError(
-                f"{built.archive} has binaries that are not for linux/amd64: {', '.join(foreign[:3])}{more}",
-                remedy="build the package on Linux on amd64, with an empty cache",
-            )
-
-    directory = f"{built.manifest.name}-{built.sha256[:12]}-checked"
-    cached(built.archive.parent.with_name(directory), check, report)
-
-
-def _find_foreign_binaries(archive: tarfile.TarFile, depth: int) -> Iterator[str]:
-    """Name the binaries for other platforms, also in `depth` levels of archives: images, and their layers."""
-    for member in archive:
-        if not member.isfile():
-            continue
-        content = cast("BufferedReader", archive.extractfile(member))
-        header = content.peek(tarfile.BLOCKSIZE)
-        if header.startswith(_BINARY_MAGIC):
-            if not _AMD64_HEADER.match(header):
-                yield member.name
-        elif depth and _is_archive(member, header):
-            # As a stream: to seek backwards, gzip would read the package again from its start.
-            with tarfile.open(fileobj=content, mode="r|*") as inner:
-                for name in _find_foreign_binaries(inner, depth - 1):
-                    yield f"{name} in {member.name}" if member.name.startswith("images/") else name
-
-
-def _is_archive(member: tarfile.TarInfo, header: bytes) -> bool:
-    """True for an image or a layer. A layer may have any name, and may be compressed."""
-    compressed = header.startswith(b"\x1f\x8b") and not member.name.startswith("licences/")
-    return compressed or header.startswith(b"ustar", 257)
 
 
 def with_arguments(built: BuiltPackage, report: Report) -> BuiltPackage:

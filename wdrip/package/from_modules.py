@@ -11,6 +11,7 @@ from wdrip.package import golang
 from wdrip.package.components import (
     CONTROL_PLANE,
     KUBERNETES_BINARIES,
+    PAUSE,
     PLUGINS,
     RUNTIME_BINARIES,
     Components,
@@ -20,7 +21,6 @@ from wdrip.package.components import (
     debian_files,
     debian_versions,
     layer_image,
-    pause_binary,
     recipe,
 )
 from wdrip.package.debian import DebianArchive, install_tools, installed_version
@@ -237,7 +237,6 @@ def components(
     """Build the projects and combine them with the prebuilt binaries. Raises PermanentError."""
     archive = DebianArchive(cache / "apt", report)
     tools = debian_files(cache, "proxy-tools", TOOLS, archive, report)
-    pause = pause_binary(cache, report)
     built = dict(prebuilt.binaries)
     licences: list[PackagedLicence] = []
     texts: dict[str, Path] = {}
@@ -255,7 +254,7 @@ def components(
         packet_filter_layer(tools, built["kube-proxy"], "kube-proxy"), "/usr/local/bin/kube-proxy"
     )
     images["coredns"] = binary_image(built["coredns"], "/coredns")
-    images["pause"] = binary_image(pause, "/pause")
+    images["pause"] = binary_image(PAUSE, "/pause")
     in_images = {*CONTROL_PLANE, "kube-proxy", "coredns"}
     return Components(
         origin=origin,
@@ -283,7 +282,7 @@ def build_project(cache: Path, project: Project, go: Go, report: Report) -> Path
 
 
 def _debian_licences(tools: Path) -> list[Found]:
-    """Return the licences of the packages in kube-proxy's image and of the libraries in runc and pause."""
+    """Return the licences of the packages in kube-proxy's image and of the libraries in runc."""
     linked = [
         Found(f"debian:{name}", installed_version(name), (Path(f"/usr/share/doc/{name}/copyright"),))
         for name in ("libseccomp-dev", "libc6-dev")

@@ -7,13 +7,13 @@ from wdrip.package import official
 from wdrip.package.components import (
     CONTROL_PLANE,
     KUBERNETES_BINARIES,
+    PAUSE,
     PLUGINS,
     RUNTIME_BINARIES,
     Components,
     ImageWriter,
     binary_image,
     etcd_binaries,
-    pause_binary,
     recipe,
     renamed_image,
 )
@@ -25,7 +25,7 @@ _ARCHIVED_IMAGES = (*CONTROL_PLANE, "kube-proxy")
 
 
 def collect(cache: Path, version: str, site: official.OfficialSite, report: Report) -> Components:
-    """Download all components. Only `pause` is compiled.
+    """Download all components. Nothing is compiled or run, so this works on any host.
 
     Raises InvalidInput for a version that was never released, TemporaryError if the network fails, and
     PermanentError for other failures.
@@ -58,7 +58,7 @@ def collect(cache: Path, version: str, site: official.OfficialSite, report: Repo
     parts = cached(cache / "kubernetes" / f"{version}-official-{key}", unpack, report)
     images: dict[str, ImageWriter] = {name: renamed_image(parts / f"{name}.tar") for name in _ARCHIVED_IMAGES}
     images["coredns"] = binary_image(parts / "coredns", "/coredns")
-    images["pause"] = binary_image(pause_binary(cache, report), "/pause")
+    images["pause"] = binary_image(PAUSE, "/pause")
     names = (*KUBERNETES_BINARIES, *RUNTIME_BINARIES, *etcd_binaries(table.etcd), "runc")
     binaries = {name: parts / name for name in names}
     if table.crictl is not None:
@@ -76,7 +76,7 @@ def collect(cache: Path, version: str, site: official.OfficialSite, report: Repo
 
 
 def _project_licences(version: str, table: Companions) -> list[Found]:
-    """Return all projects use Apache-2.0. They publish the licences of their dependencies themselves."""
+    """All projects use Apache-2.0. They publish the licences of their dependencies themselves."""
     projects = {
         "k8s.io/kubernetes": version,
         "go.etcd.io/etcd": table.etcd,

@@ -5,7 +5,9 @@ import re
 import tarfile
 import threading
 import time
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from http.client import HTTPResponse
 from pathlib import Path
 from queue import Empty, SimpleQueue
 
@@ -18,6 +20,7 @@ from wdrip.package.transfer import (
     TransferError,
     open_url,
     read_text,
+    split_credentials,
     wait_to_retry,
 )
 from wdrip.package.versions import companions
@@ -101,12 +104,18 @@ class OfficialSite:
     """
 
     def __init__(self, cache: Path, report: Report, opener: Opener = open_url, mirror: str = "") -> None:
+        public, _ = split_credentials(mirror)
         if mirror and not mirror.startswith(("https://", "http://")):
-            raise InvalidInput(MIRROR, f"{mirror!r} is not a URL", "write it like https://mirror.example")
+            raise InvalidInput(MIRROR, f"{public!r} is not a URL", "write it like https://mirror.example")
         self._downloads = cache / "downloads"
         self._report = report
-        self._opener = opener
-        self._mirror = mirror.rstrip("/")
+        self._open_url = opener
+        self._mirror = public.rstrip("/")
+        self._mirror_with_credentials = mirror.rstrip("/")
+
+    def _opener(self, url: str, timeout: float, *start: int) -> AbstractContextManager[HTTPResponse]:
+        """Add the mirror's credentials only here, so that no message has them."""
+        return self._open_url(self._mirror_with_credentials + url.removeprefix(self._mirror), timeout, *start)
 
     def _mirror_url(self, url: str) -> str:
         return f"{self._mirror}/{url.removeprefix('https://')}" if self._mirror else url

@@ -7,8 +7,9 @@ from wdrip.errors import PermanentError
 from wdrip.models.package import REBUILD_INDEX, AddonEntry, PackageEntry, PackageIndex
 from wdrip.names import PACKAGE_INDEX_KEY
 from wdrip.package.addons import BuiltAddon
+from wdrip.package.architecture import require_amd64
 from wdrip.package.build import BuiltPackage
-from wdrip.package.extract import extract_images_archive, extract_worker_archive, require_amd64
+from wdrip.package.extract import extract_images_archive, extract_worker_archive
 from wdrip.package.store import Report, recorded_sha256
 
 

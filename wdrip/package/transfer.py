@@ -1,9 +1,11 @@
 """Reads files over HTTP on networks that are slow or drop connections."""
 
+import base64
 import hashlib
 import re
 import time
 import urllib.error
+import urllib.parse
 import urllib.request
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
@@ -40,9 +42,19 @@ class TransferError(Exception):
         self.status = status
 
 
+def split_credentials(url: str) -> tuple[str, str]:
+    """Return the URL without `USER:PASSWORD@`, and those credentials; empty if it has none."""
+    found = re.fullmatch(r"(\w+://|)([^/]*)@(.*)", url)
+    return (found[1] + found[3], urllib.parse.unquote(found[2])) if found else (url, "")
+
+
 def open_url(url: str, timeout: float, start: int = 0) -> AbstractContextManager[HTTPResponse]:
+    url, credentials = split_credentials(url)
     # Only the projects' https addresses come here, or the user's mirror of them.
     request = urllib.request.Request(url, headers={"Range": f"bytes={start}-"} if start else {})  # noqa: S310
+    if credentials:
+        encoded = base64.b64encode(credentials.encode()).decode()
+        request.add_unredirected_header("Authorization", f"Basic {encoded}")
     response: HTTPResponse = urllib.request.urlopen(request, timeout=timeout)  # noqa: S310
     return response
 

@@ -1,6 +1,5 @@
 import hashlib
 import json
-import shutil
 import tarfile
 from pathlib import Path
 
@@ -10,6 +9,7 @@ from tests.wdrip.package.downloads import Downloads
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.package import PackageManifest
 from wdrip.package import BuiltPackage, build_package
+from wdrip.package.image_names import image_names
 from wdrip.package.official import OfficialSite
 from wdrip.package.sources import Sources
 
@@ -133,25 +133,14 @@ def test_invalid_kubernetes_version_is_rejected(workshop: Workshop, version: str
     assert workshop.downloads.asked == []
 
 
-def test_kubeadm_that_names_unknown_images_is_rejected(
-    workshop: Workshop, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("wdrip.package.build.image_names", lambda *_: ["wdrip.local/other:v1"])
-    with pytest.raises(PermanentError, match="no image for kube-apiserver"):
-        workshop.build()
+def test_patch_release_with_another_pause_gets_that_tag(tmp_path: Path) -> None:
+    kubeadm = tmp_path / "kubeadm"
+    kubeadm.write_bytes(b"go-restful/v3\tv3.12.2\0TARGET3.10.3schema")
+    assert image_names(kubeadm, "1.37.9")["pause"] == "wdrip.local/pause:3.10.3"
 
 
-def test_downloads_are_packaged_on_a_host_without_dpkg(
-    workshop: Workshop, tmp_path: Path, monkeypatch
-) -> None:
-    programs = tmp_path / "programs"
-    programs.mkdir()
-    gcc = shutil.which("gcc")
-    for name in ("as", "ld", "tar", "cat"):
-        (programs / name).symlink_to(shutil.which(name))
-    monkeypatch.setenv("PATH", str(programs))
-    with pytest.raises(PermanentError, match=r"gcc is missing; .*dnf install gcc glibc-static"):
-        workshop.build()
-
-    (programs / "gcc").symlink_to(gcc)
-    assert "images/pause.tar" in contents(workshop.build().archive)
+@pytest.mark.parametrize("strings", [b"3.11", b"3.10.3schema3.10.4"])
+def test_unclear_pause_tag_is_not_guessed(tmp_path: Path, strings: bytes) -> None:
+    (tmp_path / "kubeadm").write_bytes(strings)
+    with pytest.raises(PermanentError, match="cannot tell"):
+        image_names(tmp_path / "kubeadm", "1.37.9")

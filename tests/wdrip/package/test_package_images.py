@@ -74,7 +74,7 @@ def test_no_other_description_keeps_the_published_name(tmp_path: Path) -> None:
 def test_invalid_archive_is_rejected(tmp_path: Path) -> None:
     source = tmp_path / "page.tar"
     source.write_text("<html>not found</html>")
-    with pytest.raises(PermanentError, match=r"page\.tar .*docker-archive: tar: "):
+    with pytest.raises(PermanentError, match=r"page\.tar .*docker-archive: "):
         write_renamed(tmp_path / "target.tar", source, "wdrip.local/a:1")
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from localcloud.images import default_cache
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, BuiltPackage, build_package
+from wdrip.package.image_names import find_pause_tag
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(3600)]
 
@@ -76,14 +77,10 @@ def test_kube_proxys_image_brings_packet_filter_tools_that_work(unpacked: Path, 
     assert "Kubernetes v" in output(*inside, "/usr/local/bin/kube-proxy", "--version")
 
 
-def test_pause_exits_on_a_signal(unpacked: Path, tmp_path: Path) -> None:
-    output("tar", "-xf", unpacked / "images/pause.tar", "-C", tmp_path)
-    (layer,) = tmp_path.glob("*.tar")
-    output("tar", "-xf", layer, "-C", tmp_path)
-    with subprocess.Popen([tmp_path / "pause"]) as process:
-        status = Path(f"/proc/{process.pid}/status")
-        # Bits of SIGINT, SIGTERM and SIGCHLD: it has asked for all three.
-        while "SigCgt:\t0000000000014002" not in status.read_text():
-            assert process.poll() is None
-        process.terminate()
-        assert process.wait(10) == 0
+def test_images_have_the_names_that_kubeadm_lists(built: BuiltPackage, unpacked: Path) -> None:
+    options = ["--image-repository=wdrip.local", f"--kubernetes-version={built.manifest.versions.kubernetes}"]
+    listed = output(unpacked / "bin/kubeadm", "config", "images", "list", *options).split()
+    assert built.manifest.images == sorted(name for name in listed if "/etcd:" not in name)
+    if built.manifest.versions.kubernetes != OLDEST_VERSION:
+        # As in a patch release whose pause differs from that of its minor version.
+        assert f"wdrip.local/pause:{find_pause_tag(unpacked / 'bin/kubeadm', '3.10.9')}" in listed

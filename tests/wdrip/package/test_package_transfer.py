@@ -1,5 +1,6 @@
 """Downloads from a mirror on loopback that misbehaves."""
 
+import base64
 import hashlib
 import random
 import threading
@@ -34,6 +35,7 @@ class Reply:
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         start = int(self.headers.get("Range", "0").removeprefix("bytes=").rstrip("-"))
+        self.server.logins.add(self.headers["Authorization"])
         replies = self.server.listings
         if self.path.endswith(RUNC.name):
             replies = self.server.replies
@@ -72,9 +74,10 @@ class Mirror(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         self.cache, self.listings, self.replies = cache, [Reply(LISTING)], []
         self.starts, self.said = [], []
+        self.credentials, self.logins = "", set()
 
     def site(self):
-        url = f"http://127.0.0.1:{self.server_port}"
+        url = f"http://{self.credentials}127.0.0.1:{self.server_port}"
         return official.OfficialSite(self.cache, self.said.append, mirror=url)
 
     def fetch(self, *replies):
@@ -106,6 +109,15 @@ def mirror(tmp_path, monkeypatch):
 def test_download_resumes_as_often_as_the_connection_drops(mirror, framing):
     mirror.fetch(Reply(drop_after=50_000, framing=framing))
     assert mirror.starts == list(range(0, 500_000, 50_000))
+
+
+def test_password_of_a_mirror_is_sent_and_never_shown(mirror):
+    mirror.credentials = "me:s3cret%2F@"
+    with pytest.raises(TemporaryError) as raised:
+        mirror.fetch(Reply(error=503))
+    mirror.fetch(Reply())
+    assert mirror.logins == {"Basic " + base64.b64encode(b"me:s3cret/").decode()}
+    assert "s3cret" not in f"{raised.value} {mirror.said}"
 
 
 def test_next_run_resumes(mirror):

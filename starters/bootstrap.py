@@ -135,7 +135,8 @@ def _prepare(config: "WdripConfig", file: "ClusterFile") -> None:
     from starters.view.doctor import format_report
     from wdrip.store.keys.master_key import ensure_key
 
-    report = run_checks(config, file.config, omitted={"package"})
+    # If a package is missing, its build tries the sources and reports those that it skips.
+    report = run_checks(config, file.config, omitted={"package", "sources"})
     print(format_report(report, "table"), flush=True)
     if failed := report.failed_checks:
         raise PermanentError(f"nothing was created; fix {', '.join(failed)} as shown above, and run it again")

@@ -19,6 +19,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from tests.contract import current, objects
 from tests.contract.releases import BACKUP_DATE, CLUSTER, DOCUMENTS, KEY_FILE, UID
+from tests.source_server import serving_sources
 
 BUILD = "stand-in"
 CREATING = "new"
@@ -160,7 +161,11 @@ async def serving(release, folder):
     answers = read_answers(release)
     creating = {"progress": {"phase": "Creating", "uid": CREATING}, "offer": {"uid": CREATING}}
     BackupStandIn.verified = answers["VerifyBackup"]
-    with current.start_cloud(folder / "cloud") as cloud, current.start_hook() as hook:
+    with (
+        current.start_cloud(folder / "cloud") as cloud,
+        current.start_hook() as hook,
+        serving_sources() as sources,
+    ):
         async with current.start_temporal() as temporal:
             client = temporal.client
             address = client.service_client.config.target_host
@@ -189,7 +194,7 @@ async def serving(release, folder):
                     return found.count == 2
 
                 await until(are_listed)
-                yield {"WDRIP_CONFIG": str(folder / "config"), "COLUMNS": "1000"}
+                yield {"WDRIP_CONFIG": str(folder / "config"), "COLUMNS": "1000", **sources.environment}
 
 
 def describe_value(label, value):

@@ -6,6 +6,7 @@ import subprocess
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 import yaml
@@ -20,6 +21,7 @@ from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster
 from tests.e2e.serving import WEB, lose_and_recover, reach_by_name
 from tests.e2e.stack import BIN, Stack
 from tests.e2e.writer import Writer
+from tests.source_server import serving_sources
 from tests.world.examples import NODE_POOL
 from wdrip import names
 from wdrip.clients.oss import Bucket
@@ -77,7 +79,9 @@ def test_another_bootstrap_only_writes_the_kubeconfig(stack: Stack, created: tup
 
 
 def test_the_doctor_finds_no_fault(stack: Stack, created: tuple[Path, str]) -> None:
-    printed = stack.wdrip("doctor", "--config", str(created[0].parent / f"{NAME}.yaml")).out
+    with serving_sources() as sources, patch.dict(stack.environment, sources.environment):
+        printed = stack.wdrip("doctor", "--config", str(created[0].parent / f"{NAME}.yaml")).out
+    assert sources.asked
     assert re.search(r"^dry-run +Passed", printed, re.MULTILINE), printed
     # On a busy host, the price can miss its short deadline.
     assert re.search(r"^price .*(CNY an hour|did not answer within)", printed, re.MULTILINE), printed

@@ -17,7 +17,7 @@ from activities.create.checklist import (
     check_zone,
 )
 from activities.support.clients import ConfiguredClients
-from starters.client.doctor import billing, cloud
+from starters.client.doctor import billing, cloud, sources
 from starters.client.session import find_record, open_bucket
 from starters.client.temporal import no_worker_error, translate_rpc_errors
 from starters.runtime.logging import log_verbose
@@ -110,6 +110,7 @@ def run_checks(
     if can_read and (spot_clusters := billing.find_spot_clusters(provider, clients)):
         report.run("spot-quota", partial(billing.check_spot_quota, provider, clients, spot_clusters))
     report.run("commands", partial(cloud.check_commands, provider, clients, cluster), needs="credentials")
+    report.run("sources", partial(sources.check_sources, config.environment, provider, cluster))
     report.run("temporal", lambda: asyncio.run(check_server(config)))
     report.run("worker", lambda: asyncio.run(check_worker(config)), needs="temporal")
     return report

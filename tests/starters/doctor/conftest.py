@@ -22,6 +22,7 @@ from tests.localcloud.ecs.cloud import small_config
 from tests.localcloud.ecs.runtime import InMemoryRuntime
 from tests.localcloud.ros.fabric import InMemoryFabric
 from tests.localcloud.running import STRANGER, running_cloud
+from tests.source_server import serving_sources
 from tests.starters.conftest import Backend
 from tests.world.examples import example_yaml
 from tests.world.stocked import PACKAGE
@@ -143,7 +144,10 @@ def account(_services, tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setattr(names, "TASK_QUEUE", "wdrip-first-day")
     monkeypatch.setattr("starters.client.price.DEADLINE_SECONDS", 120)
+    monkeypatch.setattr("starters.client.doctor.sources.DEADLINE_SECONDS", 120)
     cloud.admin.set_account()
     cloud.admin.clear_faults()
-    with loopback_only():
+    with loopback_only(), serving_sources() as sources:
+        for variable, value in sources.environment.items():
+            monkeypatch.setenv(variable, value)
         yield Account(cloud, backend.address, tmp_path, capsys)

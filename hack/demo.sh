@@ -25,7 +25,7 @@ export TEMPORAL_ADDRESS
 
 export CLUSTER_NAME=kubernetes-id-001 \
   REGION=cn-hangzhou ZONE_ID=cn-hangzhou-k \
-  IMAGE_ID=acs:alibaba_cloud_linux_3_2104_lts_x64 \
+  IMAGE_ID=acs:alibaba_cloud_linux_3_2104_x64_container_optimized \
   DISK_TYPE=cloud_essd \
   INSTANCE_TYPE=ecs.c6.xlarge
 TOKEN=$(wdrip token new)

@@ -127,6 +127,11 @@ _IMAGES = (
         family="acs:alibaba_cloud_linux_3_2104_lts_x64",
         os_name="Alibaba Cloud Linux  3.2104 LTS 64位",
     ),
+    Image(
+        id="aliyun_3_x64_20G_container_optimized_alibase_20260828.vhd",
+        family="acs:alibaba_cloud_linux_3_2104_x64_container_optimized",
+        os_name="Alibaba Cloud Linux  3.2104 LTS 64位 容器优化版",
+    ),
     Image(id="vm_networkd_cgroup2", family="vm_networkd", os_name="Debian  12 64位", virtual=VirtualSystem()),
     Image(
         id="vm_networkmanager_cgroup1",

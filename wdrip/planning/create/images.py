@@ -9,7 +9,7 @@ from wdrip.models.change.findings import Finding
 from wdrip.models.config.cluster import ClusterConfig
 from wdrip.planning.create.proxy_modes import NFTABLES_KERNEL, NFTABLES_KUBERNETES
 
-RECOMMENDED = "acs:alibaba_cloud_linux_3_2104_lts_x64"
+RECOMMENDED = "acs:alibaba_cloud_linux_3_2104_x64_container_optimized"
 
 _MODERN_KUBERNETES, _MODERN_KERNEL = (1, 32), (4, 19)
 """From this version on, kubeadm's SystemVerification demands this kernel."""

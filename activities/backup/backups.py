@@ -379,7 +379,7 @@ def _take_snapshot(
 ) -> tuple[BackupClaim, MachineState, LocalSnapshot]:
     """Choose a master, record it in the claim (the backup's stored progress), and take a snapshot there.
 
-    The cloud has a daily quota of commands on machines. So the first try uses the last known etcd members,
+    Cloud Assistant may have a daily quota of commands. So the first try uses the last known etcd members,
     and etcd is queried only if that fails. A quorum of overloaded masters is not queried even then.
     """
     earlier_choice = claim.instance_id  # Empty unless this is a retry.

@@ -125,7 +125,7 @@ class Copies(ActivityGroup):
         Snapshots(ecs, second, record).complete_upload(entry.date, upload_id, etags, entry.stored.size)
 
     def _choose_master(self, record: ClusterRecord, first: Bucket) -> MachineState:
-        """Choose the master that copies. Try remembered etcd members first: a query uses command quota."""
+        """Choose the master that copies. Try remembered etcd members first: a query costs a command."""
         snapshots = Snapshots(self._clients.ecs(record.provider), first, record)
         likely = snapshots.guess_source(read_memory(self._clients, record.key).memory)
         return likely or snapshots.choose_source()[0]

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket, ObjectInfo
 
 MAX_WORKERS = 10
-"""How many worker nodes are read unless the user names them. Cloud Assistant has a daily quota."""
+"""How many worker nodes are read unless the user names them. Cloud Assistant may have a daily quota."""
 
 _COMMAND_SECONDS = 70
 """Enough for every command of the longest script to time out."""

@@ -30,7 +30,7 @@ class AccountLimits:
     """The vCPU quota for pay-as-you-go machines. `used_vcpus` counts the same machines."""
     used_vcpus: int | None
     max_daily_commands: int | None
-    """Cloud Assistant's quota."""
+    """Cloud Assistant's quota as ECS reports it. It may not be enforced."""
     verified: bool | None
     """False without real-name authentication, which an account needs to buy machines in mainland China."""
     max_spot_vcpus: int | None = None

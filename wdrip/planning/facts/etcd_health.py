@@ -1,7 +1,7 @@
 """Inferring etcd's health from the API servers, while all masters are healthy.
 
-Only a command on a master shows everything about etcd's members, and Cloud Assistant has a daily quota of
-commands. While nothing is wrong, one command an hour is enough: each API server uses only its local member,
+Only a command on a master shows everything about etcd's members, and Cloud Assistant may have a daily
+quota. While nothing is wrong, one command an hour is enough: each API server uses only its local member,
 and its readiness probe reads through that member and the quorum every few seconds.
 """
 
@@ -49,7 +49,7 @@ def has_joining_master(memory: Memory, machines: Sequence[MachineState]) -> bool
 def _is_unrelated(memory: Memory, symptom: str) -> bool:
     """True if the symptom says nothing about etcd, e.g. because it is a worker node's.
 
-    Such a symptom may last for days, and querying etcd in every pass would use up Cloud Assistant's quota.
+    Such a symptom may last for days, and querying etcd in every pass could use up a quota of commands.
     """
     kind, _, subject = symptom.partition("/")
     known = memory.machines.get(subject)

@@ -32,8 +32,8 @@ TIMEOUT = timedelta(minutes=2)
 
 OVERLOADED_EVERY = timedelta(minutes=2)
 SELDOM = timedelta(minutes=5)
-"""The interval for symptoms that are older than NEW_SYMPTOM, because Cloud Assistant has a daily quota. It is
-also the interval at which etcd is queried on an overloaded master."""
+"""The interval for symptoms that are older than NEW_SYMPTOM, because Cloud Assistant may have a daily quota.
+It is also the interval at which etcd is queried on an overloaded master."""
 
 NEW_SYMPTOM = timedelta(minutes=10)
 """A symptom's first remediations are over after this time."""

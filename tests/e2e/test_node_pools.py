@@ -255,6 +255,13 @@ def test_schema_rejects_an_invalid_pool(shared: LiveCluster, spec: str, words: s
     assert words in shared.refusal("apply", "-f", "-", stdin=_pool("refused", spec))
 
 
+def test_schema_accepts_the_disk_sizes_of_a_configuration(shared: LiveCluster) -> None:
+    for size in ("100", "100Gi", "1Ti"):
+        spec = f"infra: {{desiredCapacity: 0, disk: {{size: {size}, type: cloud_essd}}}}"
+        shared.kubectl("apply", "-f", "-", stdin=_pool("sizes", spec))
+    shared.kubectl("delete", "nodepool", "sizes")
+
+
 def test_invalid_pool_is_reported_in_its_status_and_gets_no_machine(shared: LiveCluster) -> None:
     wrong = {
         "bounds": ("infra: {desiredCapacity: 1}, autoscaling: {min: 3, max: 1}", "spec.autoscaling"),

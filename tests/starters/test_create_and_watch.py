@@ -236,7 +236,7 @@ def test_error_found_only_by_the_worker_is_one_line(
         ("clusterid", "Bad_Name", "clusterid"),
         ("iaas.zoneid", "cn-beijing-h", "iaas.zoneid"),
         ("iaas.disk.type", "floppy", "iaas.disk.type"),
-        ("iaas.disk.size", "1T", "iaas.disk.size"),
+        ("iaas.disk.size", "3T", "iaas.disk.size"),
     ],
 )
 def test_bad_cluster_file_is_one_line_with_the_field(

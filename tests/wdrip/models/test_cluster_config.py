@@ -151,7 +151,7 @@ def test_dump_is_read_back_as_the_same_configuration() -> None:
         ),
         ("etcd.version", "3", "etcd.version: is not a version; write one such as v3.4.3"),
         ("runtime.name", "rkt", "runtime.name: has a value that is not supported; choose 'docker' or"),
-        ("iaas.disk.size", "40T", "iaas.disk.size: is not a size in GiB; write one such as 40G"),
+        ("iaas.disk.size", "40M", "iaas.disk.size: is not a size in GiB; write one such as 40G"),
         ("iaas.disk.size", "10G", "iaas.disk.size: 10G is not a size that ECS offers; choose 20G to 2048G"),
         (
             "iaas.disk.type",

@@ -20,7 +20,7 @@ from wdrip.models.base import patterns
 from wdrip.models.base.parsing import Document, field_error, read_document
 from wdrip.models.base.patterns import anchor
 from wdrip.models.base.text import Text
-from wdrip.models.config.cluster import Disk
+from wdrip.models.config.disk import Disk
 
 MAX_MACHINES = 1000
 """Per pool."""
@@ -106,7 +106,6 @@ class SpotOptions(Document):
 class DataDisk(Disk):
     """An item of `spec.infra.dataDisks`. It has either `mountPath` or `containerStorage`."""
 
-    size: Annotated[str, StringConstraints(pattern=anchor(patterns.DATA_DISK_SIZE))]
     mount_path: Annotated[str, StringConstraints(pattern=anchor(patterns.MOUNT_PATH))] | None = Field(
         default=None, alias="mountPath", exclude_if=lambda path: path is None
     )

@@ -13,7 +13,7 @@ from wdrip.models.api import node_pool
 from wdrip.models.api.stored_objects import StoredObject
 from wdrip.models.base import patterns
 from wdrip.models.base.patterns import anchor
-from wdrip.models.config.cluster import DISK_TYPES, PERFORMANCE_LEVELS
+from wdrip.models.config.disk import DISK_TYPES, PERFORMANCE_LEVELS
 
 GROUP = "alibabacloud.com"
 VERSION = "v1"
@@ -31,7 +31,7 @@ POOL_FINALIZER = f"{GROUP}/machines"
 """Blocks the deletion of a NodePool until its machines are gone. Added before the first one is launched."""
 
 REVISION_ANNOTATION = f"{GROUP}/schema-revision"
-REVISION = 4
+REVISION = 5
 """Raise it with every change to a schema: wdrip upgrades the CRDs of a cluster that has a lower revision. A
 reworded description needs no new revision, but then reaches only new clusters."""
 
@@ -255,7 +255,7 @@ def _infrastructure() -> _Schema:
             },
             "disk": _disk(
                 "System disk. Defaults to the cluster's disk settings.",
-                size=_string("Size in GiB, e.g. 40G; 20G to 2048G.", anchor(patterns.DISK_SIZE)),
+                size=_size("Size, from 20G to 2048G.", patterns.DISK_SIZE, patterns.DISK_GIGABYTES),
             ),
             "dataDisks": {
                 "type": "array",
@@ -263,7 +263,9 @@ def _infrastructure() -> _Schema:
                 "maxItems": node_pool.MAX_DATA_DISKS,
                 "items": _disk(
                     "A data disk. Set either mountPath or containerStorage.",
-                    size=_string("Size in GiB, e.g. 200G.", anchor(patterns.DATA_DISK_SIZE)),
+                    size=_size(
+                        "Size, e.g. 200G or 1Ti.", patterns.DATA_DISK_SIZE, patterns.DATA_DISK_GIGABYTES
+                    ),
                     mountPath=_string(
                         "Where to mount the disk, e.g. /mnt/data.", anchor(patterns.MOUNT_PATH)
                     ),
@@ -301,6 +303,17 @@ def _spot() -> _Schema:
                 "description": "If true, pay-as-you-go instances are bought while spot is sold out.",
             },
         },
+    }
+
+
+def _size(description: str, pattern: str, gigabytes: range) -> _Schema:
+    """Return the schema of a disk's size. The pattern applies to text, and the bounds to a number."""
+    return {
+        "x-kubernetes-int-or-string": True,
+        "description": f"{description} A number is in GiB, and G and T mean Gi and Ti.",
+        "minimum": gigabytes[0],
+        "maximum": gigabytes[-1],
+        "pattern": anchor(pattern),
     }
 
 

@@ -23,10 +23,24 @@ DISK_GIGABYTES = range(20, 2049)
 """System disk sizes that every category allows, except at its lowest performance levels (RunInstances)."""
 KMS_KEY = r"[A-Za-z0-9][A-Za-z0-9-]{0,63}"
 MOUNT_PATH = r"/[A-Za-z0-9_./-]{0,200}"
-DATA_DISK_SIZE = r"[1-9][0-9]{0,4}(G|GB|GiB)?"
 
-DISK_SIZE = r"(2[0-9]|[3-9][0-9]|[1-9][0-9]{2}|1[0-9]{3}|20[0-3][0-9]|204[0-8])(G|GB|GiB)?"
-"""A size within DISK_GIGABYTES, e.g. `40G`."""
+GIB = r" ?(?:[Gg][Ii]?[Bb]?)?"
+TIB = r" ?[Tt][Ii]?[Bb]?"
+"""The units of a disk's size. All are binary, as in ECS."""
+QUARTERS = r"\.(?:25|5|75)0*"
+"""The fractions that a size in TiB may have."""
+
+DISK_SIZE = (
+    rf"0*((2[0-9]|[3-9][0-9]|[1-9][0-9]{{2}}|1[0-9]{{3}}|20[0-3][0-9]|204[0-8]){GIB}"
+    rf"|([12](\.0+)?|[01]{QUARTERS}){TIB})"
+)
+"""A size within DISK_GIGABYTES, e.g. `40G` or `1.5Ti`."""
+
+DATA_DISK_GIGABYTES = range(1, 100_000)
+DATA_DISK_SIZE = rf"0*([1-9][0-9]{{0,4}}{GIB}|([1-9][0-9]?(\.0+)?|[0-9]{{1,2}}{QUARTERS}){TIB})"
+
+STORED_DISK_SIZE = r"[1-9]\d{0,8}(G|GB|GiB)?"
+"""The spellings that every version of wdrip reads."""
 
 REGISTRY = r"[a-z0-9]([a-z0-9.-]*[a-z0-9])?(:\d{1,5})?(/[a-z0-9]+([._-]+[a-z0-9]+)*)*"
 """Host and path of an image registry, without a scheme."""

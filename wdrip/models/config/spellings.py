@@ -1,7 +1,6 @@
 """Values that a user's file may spell in several ways, or that get a warning when the file is read."""
 
 import re
-import unicodedata
 from ipaddress import ip_address
 
 from wdrip.models.base import patterns
@@ -15,15 +14,6 @@ _CERTIFICATE = re.compile(rf"{_BEGIN}([A-Za-z0-9+/=\s]+){_END}")
 _NUMERIC_HOST = re.compile(r"(?:[a-z+]+://)?([0-9]+(?:\.[0-9]+)+)(?:[:/?]|$)")
 _PORT = re.compile(r"(?:[a-z+]+://)?[\w.-]+:([0-9]{5,9})(?:[/?]|$)")
 _NOTE = re.compile(r"[（【，。；、]|\([^()]*\)$|[,;]$|[A-Za-z0-9][\u4e00-\u9fff]+$")
-
-
-def _normalize_disk_size(text: str) -> str:
-    """Rewrite a size such as `40`, `40Gi` or `40 GB` as `40G`. Other text is left for the model to reject."""
-    text = unicodedata.normalize("NFKC", text)
-    match = re.fullmatch(r"0*([0-9]{1,9}) ?(?:gi?b?)?", text, re.IGNORECASE)
-    if match is None and re.fullmatch(r"\d{10,}\D*", text):
-        raise field_error("is not a size that ECS offers", "write one such as 40G")
-    return f"{match[1]}G" if match else text
 
 
 def wrap_certificates(text: str) -> str:
@@ -86,7 +76,6 @@ def _find_region_mistake(text: str) -> Cause | None:
     return None
 
 
-DISK_SIZE = Spelling(_normalize_disk_size)
 CERTIFICATES = Spelling(wrap_certificates)
 HOST = Suspicious(find_host_mistake)
 """For a host, which may have a scheme, a port and a path."""

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.cluster.record import ClusterRecord, Phase
+from wdrip.models.config.disk import is_stored_spelling
 from wdrip.models.keys import KeyIndex, KeyState
 
 
@@ -128,6 +129,13 @@ def _has_disk_settings(spec: Mapping[str, object]) -> bool:
     )
 
 
+def _has_new_size_spelling(spec: Mapping[str, object]) -> bool:
+    """True if the pool has a disk size that 0.5.0 cannot parse. It would neither scale nor heal the pool."""
+    infra = spec.get("infra")
+    disks = [infra.get("disk"), *(infra.get("dataDisks") or ())] if isinstance(infra, dict) else []
+    return any(isinstance(disk, dict) and not is_stored_spelling(disk.get("size")) for disk in disks)
+
+
 FEATURES: Mapping[str, Feature] = {
     "encrypt-secrets": Feature("kubernetes.encryptSecrets", _encrypts_secrets),
     "key-rotation": Feature("a rotated encryption key", _has_rotated_key),
@@ -156,6 +164,9 @@ FEATURES: Mapping[str, Feature] = {
     "pool-disks": Feature(
         "a NodePool with dataDisks, or with a disk's performance level or encryption",
         _any_pool(_has_disk_settings),
+    ),
+    "pool-disk-size-units": Feature(
+        "a NodePool with a disk size in another form than 100G", _any_pool(_has_new_size_spelling)
     ),
     "node-setup": Feature("nodeSetup, or a NodePool with the field setup", _has_setup),
     "wildcard-san": Feature(

@@ -1,17 +1,25 @@
 """Parses the options that name a time in the past: --at and --since."""
 
 import re
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from starters.runtime.logging import log
 from wdrip import names
 from wdrip.errors import InvalidInput
-from wdrip.models.base.times import DURATION_EXAMPLES, TIME_EXAMPLES, AmbiguousTime, parse_age, parse_time
+from wdrip.models.base.times import (
+    DURATION_EXAMPLES,
+    RANGE_PROBLEM,
+    TIME_EXAMPLES,
+    AmbiguousTime,
+    is_likely_range,
+    parse_age,
+    parse_time,
+)
 
 _ZONE_NAME = re.compile(
     r"(?P<time>.*:\d\d(?:\.\d+)?)\s*\[?(?P<zone>(?!UTC|GMT)[A-Z]{3,5}|[A-Za-z]+/[\w/-]+)\]?(?P<year> \d{4})?"
 )
-_POSSIBLE_RANGE = re.compile(r".*[^:\d](?P<start>\d\d?:\d\d(?::\d\d)?) ?[-\u2013](?P<end>\d\d?:[\d:]+)")
+_POSSIBLE_RANGE = re.compile(r".*[^:\d](?P<start>\d\d?:?\d\d(?::\d\d)?) ?[-\u2013](?P<end>\d\d?:?\d\d[\d:]*)")
 
 
 def parse_at(text: str, now: datetime, backup: str | None = None) -> datetime:
@@ -66,8 +74,11 @@ def _parse_time(option: str, text: str) -> datetime:
         if (local := datetime.now().astimezone()).utcoffset():
             log(f"{option} has no time zone, and is read as UTC; for local time, add {local:%z}")
         return time.replace(tzinfo=UTC)
+    # A script that prints the local time with its offset must keep working at every hour.
+    if is_likely_range(text, time) and time.utcoffset() != time.astimezone().utcoffset():
+        raise AmbiguousTime(RANGE_PROBLEM)
     found = _POSSIBLE_RANGE.fullmatch(text)
-    if found and found["start"].zfill(5) < found["end"].zfill(5):
+    if found and timedelta(hours=time.hour, minutes=time.minute) < -(time.utcoffset() or timedelta(0)):
         log(f"{option}: -{found['end']} is read as a time zone, and not as the end of a range")
     return time
 

@@ -133,6 +133,12 @@ def test_flags_take_times_as_people_and_programs_write_them(text):
         ("2026-05-04_18-05", "no colon"),
         ("2026-05-04 09:10-09:20", "range"),
         ("2026-05-04 23:50-00:10", "range"),
+        ("2026-05-04 09:00-10:00", "range"),
+        ("2026年5月4日 9：00\u20139：30", "range"),
+        ("2026-05-04 09:00:00-10:00:00", "range"),
+        ("2026-05-04 23:30-01:00", "range"),
+        ("2026-05-04+08:30:00:08", "more than one"),
+        ("2026W05+08", "more than one"),
         ("2026-05-04+18:05", "no time zone has"),
         ("2026-05-04 09:00-10:00 UTC", "two different time zones"),
         ("Tue 2026-05-04 09:00 UTC", "weekday"),
@@ -159,7 +165,11 @@ def test_local_times_that_wdrip_prints_are_read_back(set_zone, zone, hour):
 
 @pytest.mark.parametrize(
     ("clock", "note"),
-    [("09:00", "add +0800"), ("09:00 CST", "host's time zone"), ("9:00-10:00", "end of a range")],
+    [
+        ("09:00", "add +0800"),
+        ("09:00 CST", "host's time zone"),
+        *((clock, "end of a range") for clock in ("09:00:00-10:00", "0900-1000")),
+    ],
 )
 def test_assumed_zone_is_logged(set_zone, capsys, clock, note):
     set_zone("CST-8")
@@ -169,7 +179,26 @@ def test_assumed_zone_is_logged(set_zone, capsys, clock, note):
     assert note in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(("clock", "read"), [("10-03", "13:00"), ("09:10-09:20", "18:30")])
+@pytest.mark.parametrize(
+    ("zone", "clock"),
+    [
+        *(("UTC0", clock) for clock in ("T09:00-10:00", " 09:00 -10:00", " 09:00:00-10:00", " 14:00-05:00")),
+        ("HST10", " 09:00-10:00"),
+    ],
+)
+def test_western_zone_is_not_taken_for_a_range(set_zone, zone, clock):
+    set_zone(zone)
+    assert parse_at(f"2026-05-04{clock}", NOW) == datetime(2026, 5, 4, 19, tzinfo=UTC)
+
+
+def test_malformed_time_in_a_file_keeps_its_value():
+    text = f"{CLUSTER}certificatesAfter: 2026-05-04 0830123+8"
+    assert cluster(text).certificates_after == datetime(2026, 5, 4, 0, 30, 12, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    ("clock", "read"), [("10-03", "13:00"), ("09:10-09:20", "18:30"), ("09:00-10:00", "19:00")]
+)
 def test_file_with_an_ambiguous_time_is_read_as_before_with_a_warning(clock, read):
     text = f"{CLUSTER}certificatesAfter: 2026-05-04 {clock}"
     assert cluster(text).certificates_after == datetime.fromisoformat(f"2026-05-04T{read}Z")

@@ -8,6 +8,7 @@ from typing import Any
 
 DURATION_EXAMPLES = "90s, 1h30m or 7d"
 TIME_EXAMPLES = "2026-01-31, 2026-01-31+08:00 or 2026-01-31T08:00+08:00"
+RANGE_PROBLEM = "looks like a range of times"
 
 _UNIT_SECONDS = {"d": 86_400, "h": 3600, "m": 60, "s": 1}
 _DURATION = re.compile("".join(rf"(?:(\d{{1,9}}(?:\.\d{{1,3}})?){unit})?" for unit in _UNIT_SECONDS))
@@ -56,6 +57,9 @@ _CLOCK_AND_ZONE = re.compile(
 _WITH_LOCAL_TIME = re.compile(r"([^()]+) \(([^()]+) LOCAL TIME\)")
 _WESTERN_OFFSETS = frozenset(timedelta(hours=-hours) for hours in (*range(1, 13), 2.5, 3.5, 4.5, 9.5))
 _RFC_3339 = re.compile(r"T\d\d:\d\d:\d\d(?:\.\d+)?-(?:0\d|1[01]):\d\d")
+_TWO_CLOCKS = re.compile(r"(?<![T:\d])\d\d?:\d\d(:\d\d)?-\d\d?:\d\d(?(1):\d\d)$")
+"""Two times of day in the same form. Programs write a `T` before the first, or seconds only in the first."""
+_LONGEST_RANGE_OVER_MIDNIGHT = timedelta(hours=4)
 
 
 class AmbiguousTime(ValueError):
@@ -107,7 +111,7 @@ def parse_time(text: str) -> datetime:
 
     The result has a time zone only if the text has one. Raises ValueError, or its subclass AmbiguousTime.
     """
-    text = " ".join(unicodedata.normalize("NFKC", text).translate(_LOOKALIKES).upper().split())
+    text = _normalize(text)
     if unix := _UNIX_TIME.fullmatch(text):
         return datetime.fromtimestamp(float(f"{unix[1]}.{unix[2] or unix[3] or 0}"), UTC)
     if both := _WITH_LOCAL_TIME.fullmatch(text):
@@ -125,7 +129,22 @@ def parse_time(text: str) -> datetime:
         raise ValueError("is not a valid date and time") from None
     if weekday and weekday != _WEEKDAYS[time.weekday()]:
         raise AmbiguousTime("has a weekday that does not match its date")
+    if _had_other_value(text, time):
+        raise AmbiguousTime("can be read in more than one way")
     return time
+
+
+def _normalize(text: str) -> str:
+    return " ".join(unicodedata.normalize("NFKC", text).translate(_LOOKALIKES).upper().split())
+
+
+def _had_other_value(text: str, time: datetime) -> bool:
+    """True if wdrip 0.5.0 read the text as another time."""
+    try:
+        former = parse_time_leniently(text)
+    except ValueError:
+        return False
+    return former.replace(tzinfo=former.tzinfo or UTC) != time.replace(tzinfo=time.tzinfo or UTC)
 
 
 def _split_date(text: str) -> tuple[datetime, str]:
@@ -161,7 +180,7 @@ def _read_zone(found: re.Match[str]) -> timezone | None:
     parts = zip(re.findall(r"\d\d?", text), (3600, 60, 1), strict=False)
     offset = timedelta(seconds=sum(int(text[0] + count) * unit for count, unit in parts))
     if found["hour"] and is_range_end(offset) and not _RFC_3339.fullmatch(found[0]):
-        raise AmbiguousTime("looks like a range of times")
+        raise AmbiguousTime(RANGE_PROBLEM)
     if not found["hour"] and offset > timedelta(0) and (offset.seconds % 900 or offset.seconds > 14 * 3600):
         # A URL has `+` for the space between the date and the time of day.
         raise AmbiguousTime("has an offset that no time zone has")
@@ -173,6 +192,14 @@ def _read_zone(found: re.Match[str]) -> timezone | None:
 def is_range_end(offset: timedelta | None) -> bool:
     """True for a negative UTC offset that no time zone has, such as the end of `14:02-14:05`."""
     return offset is not None and offset < timedelta(0) and offset not in _WESTERN_OFFSETS
+
+
+def is_likely_range(text: str, time: datetime) -> bool:
+    """True if `text`, which was parsed as `time`, ends in a range such as `09:00-10:00`."""
+    if not (offset := time.utcoffset()) or not _TWO_CLOCKS.search(_normalize(text)):
+        return False
+    length = -offset - timedelta(hours=time.hour, minutes=time.minute)
+    return length > timedelta(0) or length + timedelta(days=1) <= _LONGEST_RANGE_OVER_MIDNIGHT
 
 
 def parse_time_leniently(text: str) -> datetime:

@@ -40,7 +40,7 @@ from wdrip.models.base.files.tree import (
     NodeError,
     parse_document,
 )
-from wdrip.models.base.times import parse_time, parse_time_leniently
+from wdrip.models.base.times import RANGE_PROBLEM, is_likely_range, parse_time, parse_time_leniently
 
 Location = tuple[int | str, ...]
 
@@ -321,15 +321,19 @@ def _read_time(text: str) -> tuple[datetime | str, characters.Cause | None]:
         # `parse_time` rejects these Unix times, but earlier versions accepted them. Let pydantic parse them.
         return text, None
     remedy = "write one such as 2026-12-21T08:00:00Z"
+
+    def warn(problem: str, time: datetime) -> characters.Cause:
+        return f"{problem}, and is read as {time.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}", remedy
+
     try:
         if (time := parse_time(text)).tzinfo is not None:
-            return time, None
+            return time, warn(RANGE_PROBLEM, time) if is_likely_range(text, time) else None
         problem = "lacks the time zone"
     except ValueError as error:
         problem = str(error)
     with suppress(ValueError):
         if (time := parse_time_leniently(text)).tzinfo is not None:
-            return time, (f"{problem}, and is read as {time.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}", remedy)
+            return time, warn(problem, time)
     context = {"problem": problem, "remedy": remedy}
     raise PydanticCustomError("time", "{problem}; {remedy}", context)
 

@@ -88,7 +88,7 @@ def prepare_disks(
         # The script cannot see that a new encrypted disk is blank, because it does not read as zeros.
         assume_blank = disk.encrypted and not were_used
         listed.append((disk.disk_id, disk.use, assume_blank))
-    run(clients, task, operations.prepare_disks(listed))
+    run(clients, task, operations.prepare_disks(listed, {disk.disk_id: disk.serial_number for disk in disks}))
 
 
 def _await_data_disks(ecs: EcsClient, machine: MachineRecord) -> list[MachineDisk]:
@@ -133,6 +133,7 @@ def install_package(clients: Clients, task: NodeTask, *, wait_for_images: bool =
         control_plane=not is_worker,
         reserve_resources=record.config.kubernetes.reserve_resources,
         own_cgroups=any(map(record.config.kubernetes.kubelet.get, ("kubeReservedCgroup", "kubeletCgroups"))),
+        own_resolv_conf=record.config.kubernetes.kubelet.get("resolvConf") is not None,
     )
     operation = with_package_remedy(operation, bucket.name, archive)
     if not wait_for_images:

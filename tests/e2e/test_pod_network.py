@@ -1,5 +1,6 @@
-"""On a real machine, the installed service reconnects the pods that containerd has started."""
+"""On a real machine, pods get their network whatever the image lacks, and are reconnected after faults."""
 
+import json
 import os
 
 import pytest
@@ -8,6 +9,7 @@ from localcloud.images import default_cache
 from localcloud.images.store import rootfs
 from tests.e2e.bare import TOKEN, BareMachine, bring_up, hand_over_secrets
 from tests.wdrip.nodes.pod_network.lab import CONFIGURATION, wait_for
+from wdrip.nodes.operations import check_pod
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
 from wdrip.security.bundle import SecretsBundle
 
@@ -49,3 +51,30 @@ def test_pods_are_reconnected_without_an_api_server(version, tmp_path):
         assert run("sysctl --values net.ipv4.ip_forward") == "1\n"
         assert "cni0 was missing" in log()
         assert "FAILED" not in log()
+
+
+@pytest.mark.parametrize("version", [OLDEST_VERSION, NEWEST_VERSION])
+def test_pods_reach_services_on_a_machine_without_iptables_and_systemd_resolved(version, tmp_path):
+    machine = BareMachine(tmp_path / "machine", "192.168.0.77", "i-bp12a2wcmbrd4383cai1")
+
+    def run(script):
+        done = machine.run("bash", "-ec", script)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    with machine.booted(rootfs(), f"switch{os.getpid()}"):
+        run("dpkg --purge iptables libip6tc2 libnftnl11 conntrack socat ethtool; ! command -v iptables")
+        hand_over_secrets(machine, SecretsBundle.new(TOKEN))
+        bring_up(machine, build_package(default_cache(), version, print))
+        # What a machine downloads from a cluster whose first master has systemd-resolved.
+        run("echo resolvConf: /run/systemd/resolve/resolv.conf >>/var/lib/kubelet/config.yaml")
+        run("systemctl restart kubelet")
+        machine.succeed(check_pod("cluster.domain"))
+
+        image = run("ctr --namespace k8s.io images list --quiet | grep ^wdrip.local/pause:").strip()
+        container = {"name": "port", "image": image, "ports": [{"containerPort": 80, "hostPort": 8099}]}
+        pod = {"apiVersion": "v1", "spec": {"nodeName": machine.node.name, "containers": [container]}}
+        machine.kubectl("run", "port", f"--image={image}", f"--overrides={json.dumps(pod)}")
+        # Of the kubelet, the CNI plugin portmap, and wdrip.
+        rules = ("KUBE-KUBELET-CANARY", "--dport 8099 -j DNAT", "wdrip-pod-network -j MASQUERADE")
+        wait_for(lambda: [rule for rule in rules if rule not in run("iptables-save")], [])

@@ -126,6 +126,7 @@ class MachineDisk:
     kms_key_id: str
     category: str = ""
     performance_level: str = ""
+    serial_number: str = ""
 
 
 class EcsClient(AssistantClient):
@@ -365,6 +366,7 @@ class EcsClient(AssistantClient):
                 kms_key_id=disk.kmskey_id or "",
                 category=disk.category or "",
                 performance_level=disk.performance_level or "",
+                serial_number=(disk.serial_number or "").strip(),
             )
             for disk in sdk_list(body.disks, "disk")
             if disk.type == "system" or (disk.description or "").startswith(USE_PREFIX)

@@ -2,7 +2,7 @@
 
 import ipaddress
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from types import MappingProxyType
 
@@ -38,16 +38,18 @@ def prepare_identity(machine_name: str) -> NodeOperation:
     return render("prepare-identity", {"MACHINE_NAME": machine_name}, parts=("requirements",))
 
 
-def prepare_disks(disks: Iterable[tuple[str, str, bool]]) -> NodeOperation:
+def prepare_disks(
+    disks: Iterable[tuple[str, str, bool]], serials: Mapping[str, str] = MappingProxyType({})
+) -> NodeOperation:
     """Format the blank data disks, and mount all of them, now and at every boot.
 
     disks: the id of each, its use (a mount path, `containers` or `etcd`), and whether it is new and
     encrypted, and thus blank even if it does not read as zeros. On a new system disk, the state of
     containerd, the kubelet and etcd is deleted. Fails with DATA_IN_THE_WAY or NOT_IN_TIME.
+    serials: the serial numbers that ECS reports, by disk id. The default is the id without its prefix.
     """
-    # A disk's serial number is its id without the prefix.
     lines = "\n".join(
-        f"{disk_id.removeprefix('d-')} {use} {'yes' if encrypted else 'no'}"
+        f"{disk_id} {use} {'yes' if encrypted else 'no'} {serials.get(disk_id) or disk_id.removeprefix('d-')}"
         for disk_id, use, encrypted in sorted(disks)
     )
     program = render("mount-disks", {"DISKS": lines}, parts=("disks",)).script
@@ -70,6 +72,7 @@ def install_package(
     control_plane: bool = True,
     reserve_resources: bool = False,
     own_cgroups: bool = False,
+    own_resolv_conf: bool = False,
 ) -> NodeOperation:
     """Download, verify and install the package, start containerd, and import the container images.
 
@@ -80,6 +83,7 @@ def install_package(
     control_plane: False skips the control plane's images, which are most of the package.
     reserve_resources: the value of `kubernetes.reserveResources`.
     own_cgroups: the kubelet's settings name a cgroup, so it and containerd stay out of wdrip.slice.
+    own_resolv_conf: the kubelet's settings have `resolvConf`, so the machine does not choose it.
     Fails with PACKAGE_CORRUPTED or DOWNLOAD_FAILED.
     """
     return render(
@@ -91,10 +95,20 @@ def install_package(
             "CONTROL_PLANE": "yes" if control_plane else "",
             "OWN_CGROUPS": "yes" if own_cgroups else "",
             "PREPARE_HOST": render_standalone("prepare-host"),
+            "RUN_IPTABLES": render_standalone("run-iptables"),
+            "SET_RESOLV_CONF": "#!/bin/bash" if own_resolv_conf else render_standalone("set-resolv-conf"),
             "RESERVE_RESOURCES": render_reservation(master=control_plane) if reserve_resources else "",
             **{parameter: read_unit(file) for parameter, file in _UNITS.items()},
         },
-        parts=("fetch", "capabilities", "protection", "requirements", "snapshotter"),
+        parts=(
+            "fetch",
+            "capabilities",
+            "protection",
+            "requirements",
+            "snapshotter",
+            "image-layers",
+            "iptables",
+        ),
         url=url,
     )
 

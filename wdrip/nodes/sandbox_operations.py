@@ -66,7 +66,7 @@ def install_sandbox(
         "BINARIES": " ".join(f"bin/{name}" for name in binaries),
         "IMAGES": " ".join(images),
     }
-    return render("install-sandbox", parameters, parts=("isolation", "fetch"), url=url)
+    return render("install-sandbox", parameters, parts=("isolation", "fetch", "image-layers"), url=url)
 
 
 def sandbox_arguments(config: ClusterConfig, ip: str, transition: Transition | None = None) -> list[str]:

@@ -103,8 +103,10 @@ def test_a_machine_mounts_the_disks_of_its_launch_or_none(local, master, monkeyp
     monkeypatch.setattr(bootstrap, "pause", lambda _: None)
     task = NodeTask(record=record, machine=require_machine(master.ecs, record, master.id))
     (disk,) = (disk for disk in local.store.list("disk") if disk.get("Type") == "data")
-    bootstrap.prepare_disks(local.clients, task)
-    assert f"WDRIP_DISKS='{disk['SerialNumber']} etcd yes'" in scripts.pop()
+    for reported, serial in (("another", "another"), ("", disk["DiskId"].removeprefix("d-"))):
+        local.store.put("disk", disk["DiskId"], {**disk, "SerialNumber": reported})
+        bootstrap.prepare_disks(local.clients, task)
+        assert f"WDRIP_DISKS='{disk['DiskId']} etcd yes {serial}'" in scripts.pop()
     local.store.put("disk", disk["DiskId"], {**disk, "Description": "edited"})
     with pytest.raises(PermanentError, match="1 data disks, but has 0"):
         bootstrap.prepare_disks(local.clients, task)

@@ -122,7 +122,7 @@ def test_healing_finds_the_data_disks_and_never_takes_them_for_blank(cloud, run,
     cloud.machines.add("i-w", tags(record) | tag, names.ROLE_WORKER, "p")
     cloud.machines.own_disks = lambda _: [MachineDisk("d-1", "/mnt/data", 20, True, "")]
 
-    def refuse(listed):
+    def refuse(listed, _serials):
         disks.extend(listed)
         raise PermanentError("it has data")
 

@@ -7,6 +7,8 @@ import pytest
 
 from localcloud.images import default_cache
 from tests.wdrip.nodes.sandbox import Sandbox
+from wdrip.nodes import operations
+from wdrip.nodes.launcher import render_standalone
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
 from wdrip.package.components import etcd_binaries
 from wdrip.package.extract import extract_binary
@@ -21,6 +23,16 @@ def sandbox(tmp_path: Path) -> Iterator[Sandbox]:
         yield sandbox
     finally:
         sandbox.close()
+
+
+@pytest.fixture
+def without_boot_preparations(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They would reach the host's control groups."""
+    monkeypatch.setattr(
+        operations,
+        "render_standalone",
+        lambda name: "#!/bin/bash\n" if name == "prepare-host" else render_standalone(name),
+    )
 
 
 @pytest.fixture(scope="module", params=[OLDEST_VERSION, pytest.param(NEWEST_VERSION, marks=pytest.mark.long)])

@@ -49,6 +49,8 @@ def argument(parameter: inspect.Parameter) -> object:
         return {str: signed_url(), Mapping[int, str]: urls}[parameter.annotation]
     if parameter.annotation is ReplayFile:
         return ReplayFile(10**5, 2**33, _random.randbytes(32).hex(), signed_url())
+    if parameter.name == "reserve_resources":
+        return True
     if parameter.default is not parameter.empty:
         return parameter.default
     facts = SnapshotFacts(

@@ -113,11 +113,10 @@ def test_each_image_is_imported_whole_wherever_the_package_has_it(machine: Sandb
 def test_a_machine_names_all_that_its_image_lacks_before_it_downloads(machine: Sandbox) -> None:
     machine.program("uname", "#!/bin/bash\necho 3.10.0-1160.el7.x86_64\n")
     operation = install_package("file:///none", "0" * 64, "v1.37.3", "registry.example/acs")
-    # The host may have iptables.
-    hide = 'command() { [[ $2 != iptables ]] && builtin command "$@"; }\n'
+    hide = 'command() { [[ $2 != ip && $2 != iptables ]] && builtin command "$@"; }\n'
     result = machine.launch(replace(operation, script=hide + operation.script))
     assert result.code == 1
-    assert "image lacks iptables, kernel 4.19 for Kubernetes v1.37.3 (it has 3.10)" in result.output
+    assert "image lacks ip, kernel 4.19 for Kubernetes v1.37.3 (it has 3.10)" in result.output
     assert "fetching" not in result.output
 
 

@@ -205,7 +205,6 @@ def test_failing_url_is_a_failed_download(sandbox: Sandbox, certificate: str) ->
 def test_a_corrupted_package_is_distinguished_and_fetched_again(sandbox: Sandbox) -> None:
     package = sandbox.folder / "package.tar.gz"
     package.write_bytes(b"not what the index says")
-    sandbox.program("iptables", "#!/bin/bash\n")
     wanted = hashlib.sha256(b"what the index says").hexdigest()
     operation = operations.install_package(file_url(package), wanted, "v1.20.2", "registry.example/acs")
     result = sandbox.launch(operation)

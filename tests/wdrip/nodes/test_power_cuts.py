@@ -17,6 +17,7 @@ import pytest
 
 from tests.wdrip.nodes.addon_package import IMAGE, package
 from tests.wdrip.nodes.installed_package import TODAY, install
+from tests.wdrip.nodes.proxy_image import LAYOUTS, hide_hosts_iptables, install_from
 from tests.wdrip.nodes.sandbox import Sandbox
 from tests.wdrip.nodes.volatile_disk import VolatileDisk
 from wdrip.models.config.node_setup import Setup
@@ -107,9 +108,7 @@ class Machine(Sandbox):
 
 
 @pytest.fixture
-def machine(tmp_path, monkeypatch):
-    # The boot preparations would reach the host's control groups.
-    monkeypatch.setattr(operations, "render_standalone", lambda _: "#!/bin/bash\n")
+def machine(tmp_path, monkeypatch, without_boot_preparations):
     monkeypatch.setattr("tests.wdrip.nodes.installed_package.CTR", _CTR)
     with closing(Machine(tmp_path)) as machine:
         for name, text in {"kubeadm": _KUBEADM, "ctr": _CTR, "kubectl": "#!/bin/bash\n"}.items():
@@ -227,6 +226,14 @@ def test_a_power_cut_after_a_success_loses_nothing(machine, step):
     assert machine.contents() == after
     if operation.caches_success:
         assert (succeed(machine, operation), machine.starts(operation)) == (output, 0)
+
+
+def test_the_packages_iptables_outlives_a_power_cut(machine):
+    machine.sync()
+    install_from(machine, LAYOUTS["debian"])
+    machine.cut_power(keeps_names=False)
+    hide_hosts_iptables(machine)
+    assert machine.run("iptables").output == "nft iptables\n"
 
 
 def interrupt(machine, operation):

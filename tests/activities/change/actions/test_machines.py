@@ -144,3 +144,12 @@ def test_a_joining_machine_learns_whether_the_kubelet_has_a_cgroup_of_its_own(cl
     config = config.model_copy(update={"kubernetes": kubernetes})
     install(cluster, cluster.record.model_copy(update={"config": config}), machine, "worker")
     assert f"WDRIP_OWN_CGROUPS={value}\n" in cluster.script("install-package")
+
+
+@pytest.mark.parametrize("kubelet", [{}, {"resolvConf": ""}, {"resolvConf": "/etc/pods.conf"}])
+def test_a_joining_machine_chooses_resolv_conf_unless_the_user_has(cluster, machine, kubelet):
+    config = cluster.record.config
+    kubernetes = config.kubernetes.model_copy(update={"kubelet": kubelet})
+    config = config.model_copy(update={"kubernetes": kubernetes})
+    install(cluster, cluster.record.model_copy(update={"config": config}), machine, "worker")
+    assert ("resolvConf" in cluster.script("install-package")) == (not kubelet)

@@ -1,10 +1,10 @@
 #!/bin/bash
-# Checks that the machine's image has the required tools. Without iptables, pods would silently have no egress.
+# Checks that the machine's image has the required tools.
 
 # require_image [KUBERNETES_VERSION]: names everything that is missing at once.
 require_image() {
     local tool lacks='' major minor kubernetes
-    for tool in tar gzip openssl ip iptables curl; do
+    for tool in tar gzip openssl ip curl; do
         command -v "$tool" >/dev/null || lacks+="${lacks:+, }$tool"
     done
     IFS=.- read -r major minor _ <<<"$(uname -r)"

@@ -3,6 +3,8 @@
 store=/var/lib/wdrip/package
 archive=$store/$WDRIP_SHA256.tar.gz
 files=$store/$WDRIP_SHA256
+# A second name for that image, whose file is deleted as soon as it is imported.
+proxy=$files/kube-proxy.tar
 
 # install_files DIRECTORY TARGET: replaces the files without overwriting binaries that are running.
 install_files() {
@@ -28,6 +30,7 @@ unpack_package() {
             ${left_out[@]+"${left_out[@]}"}
         echo
     } | while read -r name; do
+        [[ $before != images/kube-proxy.tar ]] || ln "$files/$before" "$proxy"
         [[ $before != images/*.tar ]] || echo "$files/$before"
         before=$name
     done
@@ -119,6 +122,7 @@ choose_snapshotter() {
 # Prints "changed" for each file that is new or different.
 write_units() {
     write_file /usr/local/lib/wdrip/prepare-host 755 <<<"$WDRIP_PREPARE_HOST"
+    write_file /usr/local/lib/wdrip/set-resolv-conf 755 <<<"$WDRIP_SET_RESOLV_CONF"
     write_file /etc/systemd/system/containerd.service 644 <<<"$WDRIP_CONTAINERD_UNIT"
     write_file /etc/systemd/system/kubelet.service 644 <<<"$WDRIP_KUBELET_UNIT"
     write_file /etc/systemd/system/etcd.service 644 <<<"$WDRIP_ETCD_UNIT"
@@ -190,5 +194,7 @@ unpack_package | install_unpacked
 finish_import &
 pin_images
 wait $!
+command -v iptables >/dev/null || install_iptables "$proxy"
+rm -f "$proxy"
 etcd=${WDRIP_CONTROL_PLANE:+, etcd $(etcd --version | sed -n 's/^etcd Version: //p')}
 say "installed: $(kubelet --version), containerd $(containerd --version | cut -d' ' -f3)$etcd"

@@ -13,8 +13,8 @@ mount_state() {
     umount "$staging"
 }
 
-while read -r -u 3 serial use _; do
-    await_device "$serial" "$use"
+while read -r -u 3 id use _ serial; do
+    await_device "$serial" "$use" "$id"
     device=$(find_device "$serial")
     if [[ $use == /* ]]; then mount_at "$device" "$use"; else mount_state "$device" "$use"; fi
 done 3<<<"$WDRIP_DISKS"

@@ -17,10 +17,10 @@ is_blank() {
     fi
 }
 
-# format_if_blank DEVICE USE ENCRYPTED SERIAL
+# format_if_blank DEVICE USE ENCRYPTED ID
 format_if_blank() {
     # An interrupted mkfs leaves what looks like a damaged file system. This file records that the disk was blank.
-    local formatting=/var/lib/wdrip/formatting-$4
+    local formatting=/var/lib/wdrip/formatting-${4#d-}
     if [[ -e $formatting ]] && blkid -p "$1" >/dev/null; then
         # mkfs writes the superblock last, after it has synced the rest.
         say "$1 ($2) is already formatted"
@@ -48,10 +48,10 @@ for tool in blkid dumpe2fs mkfs.ext4 mountpoint; do
 done
 
 if [[ ! -e $program ]]; then
-    while read -r -u 3 serial use encrypted; do
-        await_device "$serial" "$use"
+    while read -r -u 3 id use encrypted serial; do
+        await_device "$serial" "$use" "$id"
         device=$(find_device "$serial")
-        format_if_blank "$device" "$use" "$encrypted" "$serial"
+        format_if_blank "$device" "$use" "$encrypted" "$id"
         [[ $use == /* ]] || reset_state "$device" "$use"
     done 3<<<"$WDRIP_DISKS"
 fi

@@ -5,11 +5,10 @@ archive=$files.tar.gz
 
 # take_from_image NAME: extracts the binary from its image into the folder of the other binaries.
 take_from_image() {
-    local layer binary=usr/local/bin/$1
+    local layer layers binary=usr/local/bin/$1
     [[ $1 != coredns ]] || binary=coredns
-    mkdir "$files/image"
-    tar --extract --file "$files/images/$1.tar" --directory "$files/image" --no-same-owner
-    for layer in $(tr -d ' \n' <"$files/image/manifest.json" | sed 's/.*"Layers":\[\([^]]*\)\].*/\1/' | tr '",' '  '); do
+    open_image "$files/images/$1.tar" "$files/image"
+    for layer in $layers; do
         # Only one layer has it.
         tar --extract --file "$files/image/$layer" --directory "$files/image" --no-same-owner "$binary" 2>/dev/null || true
     done

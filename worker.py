@@ -15,7 +15,7 @@ import socket
 from asyncio.sslproto import SSLProtocol
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from datetime import timedelta
 from inspect import iscoroutinefunction
 from typing import Any
@@ -380,7 +380,11 @@ def allow_many_clusters() -> None:
     generation, and with 1,000 clusters a full collection stops everything for 1.3 s twice a minute.
     """
     _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    # macOS reports no hard limit, but may reject a soft limit above its OPEN_MAX of 10,240.
+    for limit in (hard_limit, 10_240):
+        with suppress(ValueError, OSError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard_limit))
+            break
     SSLProtocol.max_size = 2**15
     gc.set_threshold(50_000, 10, 10)
 

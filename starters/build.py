@@ -64,7 +64,9 @@ def command(
     built from the distribution's source (1.20.2). No other version is substituted. Progress is on stderr.
     """
     from wdrip.package import NEWEST_VERSION, build_package
-    from wdrip.package.extract import extract_binary, with_arguments
+    from wdrip.package.extract import extract_binary
+    from wdrip.package.flags import with_arguments
+    from wdrip.package.host import runs_packaged_binaries
 
     # Treat SIGTERM like Ctrl-C, so that running compilers are stopped too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -77,6 +79,8 @@ def command(
     package = build_package(_cache_dir(), version or NEWEST_VERSION, _print_progress, source)
     if extract:
         extract_binary(package, *extract)
+        if not runs_packaged_binaries():
+            log(f"warning: {extract[1]} is for Linux on amd64, which this host is not")
     if bucket:
         _upload(with_arguments(package, _print_progress), bucket)
     print(package.archive)
@@ -99,7 +103,7 @@ def upload_packages(version: str | None, addons: Sequence[OptionalAddon], bucket
     """Build and upload the add-ons' packages, and the Kubernetes package if `version` is given."""
     from wdrip.package import build_package
     from wdrip.package.addons import build_addon
-    from wdrip.package.extract import with_arguments
+    from wdrip.package.flags import with_arguments
 
     if version:
         package = build_package(_cache_dir(), version, _print_progress)

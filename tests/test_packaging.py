@@ -64,6 +64,7 @@ def test_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Pat
     top = {file.split("/")[0] for file in files if ".dist-info/" not in file}
     assert top == {"activities", "localcloud", "starters", "wdrip", "workflows", "worker.py"}
     assert "wdrip/nodes/scripts/lib/snapshot.sh" in files
+    assert {f"wdrip/package/{name}" for name in ("pause.bin", "pause.s", "flags.yaml")} <= set(files)
     old_paths = "from wdrip.models import cluster_config, kept_objects; print(kept_objects.__file__)"
     program = f"import sys; sys.path.insert(0, {str(wheel)!r}); {old_paths}"
     assert str(wheel) in subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, text=True)

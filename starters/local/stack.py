@@ -3,6 +3,7 @@
 import asyncio
 import json
 import math
+import platform
 import shlex
 import shutil
 import subprocess
@@ -248,7 +249,9 @@ def find_temporal_binary() -> str:
 
 
 def require_installed() -> None:
-    """Raise PermanentError when this installation lacks what the local stack needs."""
+    """Raise PermanentError when this host or installation lacks what the local stack needs."""
+    if (system := platform.system()) != "Linux":
+        raise PermanentError(f"the local cloud does not run on {system}; use a host with Debian 12 on amd64")
     find_temporal_binary()
     missing = [name for name in _MODULES if find_spec(name) is None]
     if missing:

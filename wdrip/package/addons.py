@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
 
+from wdrip.errors import PermanentError
 from wdrip.models.config.optional_addon import METRICS_SERVER, NETWORK_POLICY, OptionalAddon
 from wdrip.models.package import ARCHITECTURE, AddonEntry, AddonManifest, PackagedLicence
 from wdrip.names import PACKAGES_PREFIX
@@ -22,6 +23,7 @@ from wdrip.package.components import (
 from wdrip.package.debian import DebianArchive
 from wdrip.package.from_modules import build_project
 from wdrip.package.golang import Go, Project
+from wdrip.package.host import explain_unsuitable_host
 from wdrip.package.licences import debian_licences, describe, read_licences
 from wdrip.package.packet_filter_layer import TOOLS, packet_filter_layer
 from wdrip.package.store import Report, cached, recorded_sha256
@@ -113,6 +115,9 @@ def build_addon(
 
 
 def _assemble(target: Path, cache: Path, addon: OptionalAddon, go: Go, report: Report) -> None:
+    if obstacle := explain_unsuitable_host(needs_debian=addon == NETWORK_POLICY):
+        remedy = "upload the add-on once from such a host"
+        raise PermanentError(f"cannot build {addon.name}: {obstacle}", remedy=remedy)
     parts = _RECIPES[addon](cache, addon.version, go, report)
     with tempfile.TemporaryDirectory(dir=target) as scratch:
         image = Path(scratch) / f"{addon.name}.tar"

@@ -1,13 +1,10 @@
-"""Extracts parts of a package: a binary for the user, the control plane's flags, smaller archives."""
+"""Extracts parts of a package: a binary for the user, the control plane's binaries, smaller archives."""
 
 import json
-import re
 import shutil
-import subprocess
 import tarfile
 import tempfile
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import IO, cast
 
@@ -15,10 +12,6 @@ from wdrip.errors import InvalidInput, PermanentError
 from wdrip.package.build import BuiltPackage
 from wdrip.package.components import CONTROL_PLANE, recipe
 from wdrip.package.store import Report, cached
-
-_HELP_SECONDS = 60
-_ARGUMENT = re.compile(r"(?m)^\s+(?:-\w, )?--([a-z][a-z0-9-]*)")
-_ARGUMENTS = "arguments.json"
 
 _ONLY_FOR_MASTERS = (
     *("bin/etcd", "bin/etcdctl", "bin/etcdutl"),
@@ -87,29 +80,6 @@ def _extract_part(
     return cached(built.archive.parent.with_name(directory), write, report) / name
 
 
-def with_arguments(built: BuiltPackage, report: Report) -> BuiltPackage:
-    """Return the package with `arguments` in its manifest: the flags of each control plane component.
-
-    Deprecated flags are not included, because `--help` hides them. The result is cached beside the package.
-    Raises PermanentError if a component is missing or does not run on this host.
-    """
-
-    def read_arguments(folder: Path) -> None:
-        report("reading the flags of the control plane components; this takes a few seconds")
-        (folder / _ARGUMENTS).write_text(json.dumps(_arguments(built.archive, folder)))
-
-    directory = built.archive.parent.with_name(f"{built.manifest.name}-{built.sha256[:12]}-arguments")
-    found = json.loads((cached(directory, read_arguments, report) / _ARGUMENTS).read_text())
-    return replace(built, manifest=built.manifest.model_copy(update={"arguments": found}))
-
-
-def _arguments(package: Path, scratch: Path) -> dict[str, list[str]]:
-    """Return the sorted flag names, without hyphens, by component."""
-    with tempfile.TemporaryDirectory(dir=scratch) as folder:
-        extract_control_plane(package, Path(folder))
-        return {binary: _read_flags(Path(folder) / binary) for binary in CONTROL_PLANE}
-
-
 def extract_control_plane(package: Path, folder: Path) -> None:
     """Extract the control plane binaries from their images. Raises PermanentError if one is missing."""
     missing = {f"images/{binary}.tar": binary for binary in CONTROL_PLANE}
@@ -122,20 +92,6 @@ def extract_control_plane(package: Path, folder: Path) -> None:
                 image.unlink()
     if missing:
         raise PermanentError(f"{package.name} lacks images of the control plane")
-
-
-def _read_flags(binary: Path) -> list[str]:
-    """Return the flags that the binary's `--help` lists."""
-    try:
-        result = subprocess.run(
-            [str(binary), "--help"], capture_output=True, text=True, timeout=_HELP_SECONDS, check=False
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
-        raise PermanentError(f"{binary.name} cannot list its flags: {error}") from error
-    found = sorted(set(_ARGUMENT.findall(result.stdout)))
-    if not found:
-        raise PermanentError(f"{binary.name} cannot list its flags: {result.stderr.strip()[-500:]}")
-    return found
 
 
 def _write_from_image(image: Path, binary: str, target: Path) -> None:

@@ -13,6 +13,7 @@ from wdrip.errors import InvalidInput, TemporaryError
 from wdrip.models.package import ARCHITECTURE
 from wdrip.package import from_distribution, from_modules, from_official, kubernetes_source
 from wdrip.package.components import Components, Source
+from wdrip.package.host import explain_unsuitable_host
 from wdrip.package.official import MIRROR, PATIENT_DEADLINE, REACH_DEADLINE, OfficialSite
 from wdrip.package.store import Report
 from wdrip.package.versions import minor_of
@@ -34,8 +35,8 @@ class Sources:
     def choose(self, version: str, requested: Source | None) -> Source:
         """Choose and report the source for a version.
 
-        Raises InvalidInput if the requested source lacks the version, or all do if none is requested. Raises
-        TemporaryError if the requested source is unreachable.
+        Raises InvalidInput if the requested source lacks the version or cannot build on this host, or all do
+        if none is requested. Raises TemporaryError if the requested source is unreachable.
         """
         if requested is not None:
             self._require(version, requested)
@@ -53,7 +54,7 @@ class Sources:
         raise InvalidInput(
             "--kubernetes",
             f"Kubernetes {version} is not available ({reasons})",
-            "choose a version that one of these sources has",
+            f"choose a version that one of these sources has, or name a mirror with {MIRROR}",
         )
 
     def collect(self, version: str, source: Source) -> Components:
@@ -76,10 +77,14 @@ class Sources:
         obstacle = _explain_missing_version(version, source)
         if obstacle is not None:
             raise InvalidInput("--from", f"{source}: {obstacle}", "choose one of these, or another --from")
+        if obstacle := explain_unsuitable_host(needs_debian=True):
+            raise InvalidInput(
+                "--from", f"{source}: {obstacle}", "use --from official, which needs only Python"
+            )
 
     def _find_obstacle(self, version: str, source: Source) -> str | None:
         if source != "official":
-            return _explain_missing_version(version, source)
+            return _explain_missing_version(version, source) or explain_unsuitable_host(needs_debian=True)
         try:
             obstacle = self.site.unreachable(version, ARCHITECTURE, REACH_DEADLINE)
         except InvalidInput as error:

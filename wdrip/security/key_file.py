@@ -213,7 +213,7 @@ def _publish(temporary: Path, path: Path) -> None:
         # A link fails if the name exists; a rename would replace another writer's key.
         os.link(temporary, path)
     except OSError as error:
-        if error.errno not in (errno.EPERM, errno.EOPNOTSUPP):
+        if error.errno not in (errno.EPERM, errno.EOPNOTSUPP, errno.ENOTSUP):
             raise
         # FAT and exFAT, as on a USB stick, have no links. An empty file claims the name.
         path.touch(mode=0o600, exist_ok=False)

@@ -170,10 +170,13 @@ def test_path_in_an_unknown_home_directory_is_invalid_input(team: Team, capsys, 
     assert "the home directory in ~nobody-here/saved.key is unknown" in capsys.readouterr().err
 
 
-def test_export_works_on_a_file_system_without_links(team: Team, monkeypatch):
+@pytest.mark.parametrize("code", ["EPERM", "ENOTSUP"])
+def test_export_works_on_a_file_system_without_links(team: Team, monkeypatch, code):
     def refuse(*_):
-        raise OSError(errno.EPERM, "Operation not permitted")
+        raise OSError(getattr(errno, code), "no links")
 
+    # As on macOS, where it differs from EOPNOTSUPP.
+    monkeypatch.setattr(errno, "ENOTSUP", 45)
     team.fill()
     monkeypatch.setattr(os, "link", refuse)
     saved = export_key(team)

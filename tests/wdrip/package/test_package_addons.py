@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from wdrip.errors import PermanentError
 from wdrip.models.config.optional_addon import OPTIONAL_ADDONS
 from wdrip.models.package import AddonManifest
 from wdrip.package import addons
@@ -59,3 +60,10 @@ def test_add_on_is_built_once(tmp_path: Path) -> None:
     said: list[str] = []
     assert built(tmp_path, said) == built(tmp_path, said)
     assert sum("compiling" in line for line in said) == len(OPTIONAL_ADDONS)
+
+
+def test_unsuitable_host_is_reported_before_anything_is_fetched(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("platform.machine", lambda: "aarch64")
+    for addon in OPTIONAL_ADDONS:
+        with pytest.raises(PermanentError, match=f"{addon.name}: .* on amd64, but .* aarch64"):
+            build_addon(tmp_path, addon, pytest.fail, _Go)

@@ -11,7 +11,8 @@ from wdrip.models.package import PackageFile, PackageManifest, PackageVersions
 from wdrip.package import BuiltPackage
 from wdrip.package.archive import Member, write_package_archive
 from wdrip.package.components import CONTROL_PLANE
-from wdrip.package.extract import extract_binary, with_arguments
+from wdrip.package.extract import extract_binary
+from wdrip.package.flags import with_arguments
 
 VERSIONS = PackageVersions(kubernetes="1.20.2", etcd="3.4.23", containerd="1.6.20", runc="1.1.5", cni="1.1.1")
 

@@ -104,3 +104,15 @@ def test_archive_without_exactly_one_image_is_rejected(
         write_tar(output, members)
     with pytest.raises(PermanentError, match=problem):
         write_renamed(tmp_path / "target.tar", source, "wdrip.local/a:1")
+
+
+def test_links_and_names_that_differ_only_in_case_are_kept(tmp_path: Path) -> None:
+    files = {
+        "a/layer.tar": Member(b"1"),
+        "A/layer.tar": Member(b"2"),
+        "b/layer.tar": Member(link="../a/layer.tar"),
+    }
+    with (tmp_path / "source").open("wb") as output:
+        write_tar(output, files | {"manifest.json": Member(b'[{"RepoTags": ["wdrip.local/a:1"]}]')})
+    write_renamed(tmp_path / "target", tmp_path / "source", "wdrip.local/a:1")
+    assert (tmp_path / "target").read_bytes() == (tmp_path / "source").read_bytes()

@@ -8,6 +8,7 @@ import pytest
 
 from localcloud.images import default_cache
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, BuiltPackage, build_package
+from wdrip.package.flags import listed_flags, with_arguments
 from wdrip.package.image_names import find_pause_tag
 
 pytestmark = [pytest.mark.machines, pytest.mark.timeout(3600)]
@@ -75,6 +76,10 @@ def test_kube_proxys_image_brings_packet_filter_tools_that_work(unpacked: Path, 
     listed = output(*inside, "/bin/sh", "-c", f"nft '{script}' && nft --json list set ip t s")
     assert '{"concat": ["tcp", 53]}' in listed
     assert "Kubernetes v" in output(*inside, "/usr/local/bin/kube-proxy", "--version")
+
+
+def test_listed_flags_are_those_of_the_binaries(built: BuiltPackage) -> None:
+    assert listed_flags(built.manifest.versions.kubernetes) == with_arguments(built, print).manifest.arguments
 
 
 def test_images_have_the_names_that_kubeadm_lists(built: BuiltPackage, unpacked: Path) -> None:

@@ -139,3 +139,22 @@ def test_requested_source_ignores_cached_packages_of_other_sources(packages: Pac
     packages.take("1.37.3")
     with pytest.raises(TakenError):
         packages.take("1.37.3", "modules")
+
+
+@pytest.mark.parametrize(("version", "source"), [("1.37.3", "modules"), ("1.20.2", "distribution")])
+@pytest.mark.parametrize(
+    ("function", "answer", "cause"),
+    [
+        ("platform.system", "Darwin", "is Darwin"),
+        ("platform.machine", "aarch64", "is Linux on aarch64"),
+        ("shutil.which", None, "has no apt-get"),
+    ],
+)
+def test_unsuitable_host_builds_nothing_from_source(
+    offline, monkeypatch, version, source, function, answer, cause
+):
+    monkeypatch.setattr(function, lambda *_: answer)
+    with pytest.raises(InvalidInput, match=f"^--from: .*Debian 12 on amd64.*{cause}.*--from official"):
+        offline.take(version, source)
+    with pytest.raises(InvalidInput, match=f"refused.*{cause}.*WDRIP_DOWNLOAD_MIRROR"):
+        offline.take(version)

@@ -1,10 +1,6 @@
 # The wdrip worker; the image holds the `wdrip` command too.
 ARG WDRIP_IMAGE_REGISTRY=docker.io
 FROM ${WDRIP_IMAGE_REGISTRY}/library/python:3.11-slim AS build
-# oss2's checksum (crcmod) is a C extension.
-RUN apt-get update \
- && apt-get install --yes --no-install-recommends gcc libc6-dev \
- && rm -rf /var/lib/apt/lists/*
 # Only in this stage, so that a password in the URL is not in the final image.
 ARG PIP_INDEX_URL
 WORKDIR /src
@@ -22,16 +18,14 @@ COPY deploy deploy
 RUN /opt/wdrip/bin/pip install --no-cache-dir --no-deps --no-build-isolation .
 
 FROM ${WDRIP_IMAGE_REGISTRY}/library/python:3.11-slim
-# The cloud's certificates are checked against Debian's list. What machines receive is encrypted in Python.
-RUN apt-get update \
- && apt-get install --yes --no-install-recommends ca-certificates \
- && rm -rf /var/lib/apt/lists/* \
- && useradd --system --uid 10001 --create-home --home-dir /home/wdrip wdrip \
+RUN useradd --system --uid 10001 --create-home --home-dir /home/wdrip wdrip \
  && chmod 0755 /home/wdrip
 COPY --from=build /opt/wdrip /opt/wdrip
 ENV PATH=/opt/wdrip/bin:$PATH PYTHONUNBUFFERED=1
 # Any uid may run the image, and finds what is mounted at ~/.wdrip.
 ENV HOME=/home/wdrip USER=wdrip
+# Only uid 10001 can write to that home.
+ENV WDRIP_CACHE=/tmp/wdrip-cache
 # A key that was generated in a container would be lost with it: `wdrip key create` does that on the host.
 ENV WDRIP_GENERATE_KEY=0
 USER 10001

@@ -41,7 +41,7 @@ class WorkerImage:
         archive = cached(default_cache() / "python-3.11-bookworm", _bootstrap, print) / "root.tar"
         container = self._run("from", "scratch")
         self._run("add", container, archive, "/")
-        # apt and pip use the same mirrors and certificate authorities as on this host.
+        # pip uses the same mirrors and certificate authorities as on this host.
         self._run("copy", container, Path(ssl.get_default_verify_paths().cafile).resolve(), _HOST_CA)
         if Path("/etc/pip.conf").exists():
             self._run("copy", container, Path("/etc/pip.conf").resolve(), "/etc/pip.conf")
@@ -97,9 +97,7 @@ def _as_options(variables: dict[str, str]) -> list[str]:
 
 
 def _bootstrap(target: Path) -> None:
-    setting = f'Acquire::https::CaInfo "{_HOST_CA}";'
     options = ["--mode=root", "--variant=minbase", f"--include={_PACKAGES}", "--skip=output/dev"]
-    options.append(f"""--customize-hook=echo '{setting}' >"$1/etc/apt/apt.conf.d/host-ca" """)
     # In its own mount namespace, so that nothing stays mounted if it is killed.
     command = ["unshare", "--mount", "mmdebstrap", *options, "bookworm", target / "root.tar"]
     run(*command, *archive_entries("bookworm"), stdin=subprocess.DEVNULL, timeout=_BUILD_SECONDS)

@@ -116,6 +116,7 @@ def test_dockerfile_installs_by_hash_and_runs_unprivileged() -> None:
     text = (_ROOT / "Dockerfile").read_text(encoding="utf-8")
     installs = re.findall(r"pip install[^&]*", text.replace("\\\n", " "))
     assert installs
+    assert "apt-get" not in text, "no setting redirects apt to a mirror"
     assert all("--require-hashes" in install or "--no-deps" in install for install in installs)
     assert re.search(r"^USER 10001$", text, re.MULTILINE)
     for name in re.findall(r"^COPY (?!--from)(.+) \S+$", text, re.MULTILINE):

@@ -11,6 +11,7 @@ import pytest
 
 from starters.local.access import write_access
 from tests.deploy.container import WorkerImage
+from tests.deploy.other_hosts import BUILD, serving_downloads
 from tests.deploy.services import SECONDS, SERVICES, run, running_deployment
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.leftovers import assert_nothing_left, machines
@@ -119,7 +120,9 @@ def test_image_runs_the_worker(image: WorkerImage, tmp_path: Path) -> None:
             run(*inside, *(word.replace("127.0.0.1:9090", metrics) for word in health_check))
             assert build_id({}) in run(*inside, "wdrip", "rollout", "status", "-o", "json")
             assert "wdrip-worker@.service" in run(*inside, "wdrip", "deploy", "export", "/tmp/deploy")
-            run(*inside, "python", "-c", "import crcmod._crcfunext")
+            with serving_downloads(tmp_path / "site") as mirror:
+                run(*inside, "env", *map("=".join, mirror.items()), "wdrip", *BUILD, "--upload")
+            assert "1.37.3" in run(*inside, "wdrip", "get", "-r", "packages")
 
 
 def _await_step(stack: Stack, step: str) -> None:

@@ -45,7 +45,8 @@ While wdrip waits for one of these reasons, even if it works on something else m
 
 * `wdrip status` shows the message, reports `Unhealthy` and exits with 1.
 * An `Unhealthy` [notification](troubleshooting/notifications.md) is sent after five minutes.
-  `ApprovalNeeded`, `MachineHeld`, `MasterOverloaded` and `Stalled` are announced at once.
+  `ApprovalNeeded`, `MachineHeld`, `MasterOverloaded`, `PodNetworkBlocked` and `Stalled` are announced
+  at once.
 * The [metric](metrics.md) `wdrip_cluster_action_needed` is 1 (for an approval,
   `wdrip_cluster_approval_needed`).
 * The cluster's page in the Web UI has a warning.

@@ -34,6 +34,7 @@ from wdrip.planning.facts.blockers import (
 )
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.load_checks import is_measuring
+from wdrip.planning.facts.network_check import is_probing
 from wdrip.planning.facts.retries import SETUP_STEPS
 from wdrip.planning.gates.backoff import count_repeat, drop_finished_repeats, is_backoff_over
 from wdrip.planning.pools.reclaims import MAX_RECLAIMS, list_unhandled, uses_spot
@@ -104,7 +105,8 @@ def reconcile(access: Access, task: PassTask) -> Pass:
         memory_version=version,
         reported=reported,
         write_failed=bool(select_write_blockers(context.memory.obstacles)),
-        measures_load=is_measuring(context.memory, observation.at),
+        measures_load=is_measuring(context.memory, observation.at)
+        or is_probing(context.memory.network_check),
         notes=tuple(context.notes),
         uses_spot=uses_spot(observation),
         reclaims=dict(itertools.islice(list_unhandled(context.memory).items(), MAX_RECLAIMS)),

@@ -41,6 +41,7 @@ from wdrip.planning.facts.blockers import (
     write_blockers,
 )
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.network_check import report_blocked_network
 from wdrip.planning.facts.topology import missing_labels
 from wdrip.planning.gates.machine_guards import guard_step
 from wdrip.planning.gates.overload import report_overloads
@@ -164,6 +165,7 @@ def digest(task: StatusTask, chosen: Decision) -> str:
         observation.backends,
         [blocker for blocker in task.memory.obstacles if not select_write_blockers([blocker])],
         [wait.message for wait in report_overloads(task.plane)],
+        [wait.message for wait in report_blocked_network(task.memory.network_check)],
         task.memory.unelected,
         task.memory.pause,
         change_conditions(task.record.change),

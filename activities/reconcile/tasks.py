@@ -131,7 +131,7 @@ class Pass(_Task):
     write_failed: bool = Field(False, exclude_if=lambda failed: not failed)
     """True if a status write failed. The next pass then comes soon, even if all else is settled."""
     measures_load: bool = Field(False, exclude_if=lambda measures: not measures)
-    """True if a master's CPU load is being measured. The next pass then comes soon too."""
+    """True if a master's CPU load or the pod network is being measured. The next pass then comes soon too."""
     notes: tuple[Text, ...] = ()
     """What failed and will be retried by the next pass."""
     uses_spot: bool = Field(False, exclude_if=lambda uses: not uses)

@@ -474,7 +474,7 @@ class ScriptedMachines(MemoryMachines):
             self.machines[instance_id] = replace(machine, tags={**machine.tags, **tags})
 
     def command_result(self, invocation_id: str, instance_id: str) -> CommandResult | None:
-        if self.silent:
+        if self.silent or instance_id not in self.machines:
             return None
         if instance_id in self.hung:
             return CommandResult(instance_id, "Pending", None, "", 0, "", "")

@@ -1,13 +1,18 @@
-"""On a real machine, pods get their network whatever the image lacks, and are reconnected after faults."""
+"""On real machines, pods get their network on any image and after faults, and a blocked port is reported."""
 
 import json
 import os
+from datetime import UTC, datetime
 
 import pytest
+import yaml
 
 from localcloud.images import default_cache
 from localcloud.images.store import rootfs
 from tests.e2e.bare import TOKEN, BareMachine, bring_up, hand_over_secrets
+from tests.e2e.leftovers import assert_nothing_left
+from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
+from tests.receivers import running_hook
 from tests.wdrip.nodes.pod_network.lab import CONFIGURATION, wait_for
 from wdrip.nodes.operations import check_pod
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
@@ -78,3 +83,48 @@ def test_pods_reach_services_on_a_machine_without_iptables_and_systemd_resolved(
         # Of the kubelet, the CNI plugin portmap, and wdrip.
         rules = ("KUBE-KUBELET-CANARY", "--dport 8099 -j DNAT", "wdrip-pod-network -j MASQUERADE")
         wait_for(lambda: [rule for rule in rules if rule not in run("iptables-save")], [])
+
+
+@pytest.fixture
+def webhook(stack):
+    config = stack.home / ".wdrip" / "config"
+    before = config.read_text(encoding="utf-8")
+    with running_hook() as hook:
+        section = {"receivers": [{"name": "webhook", "type": "webhook", "url": hook.url}]}
+        config.write_text(before + yaml.safe_dump({"notifications": section}), encoding="utf-8")
+        yield hook
+        config.write_text(before, encoding="utf-8")
+
+
+@pytest.fixture
+def cluster(stack, webhook, example_config, name, tmp_path):
+    stack.wdrip("create", "--wait", "--config", str(example_config.write(name)), seconds=JOINED_SECONDS)
+    stack.wdrip("get", "-r", "kubeconfig", "-n", name, "-w", str(tmp_path / "config.txt"))
+    yield LiveCluster(stack, tmp_path / "config.txt", name)
+    stack.wdrip("delete", "-n", name, "--delete-backups", "--yes", "--wait")
+    assert_nothing_left(stack, name)
+
+
+@pytest.mark.timeout(1500)
+def test_a_blocked_port_is_reported_until_it_is_opened(stack, cluster, webhook):
+    def notified():
+        return [event["resolved"] for event in webhook.events() if event["reason"] == "PodNetworkBlocked"]
+
+    (master,), began = cluster.masters(), datetime.now(UTC)
+    rule = "INPUT -p udp --dport 4789 -j DROP"
+    cluster.succeed(master.instance_id, f"iptables -w -I {rule}")
+    cluster.scale_pool(1)
+    cluster.await_pool(POOL, 1, JOINED_SECONDS)
+    stack.until(lambda: notified() == [False], 300, "the notification")
+    assert any(b"allow UDP port 4789" in request.body for request in webhook.requests)
+    assert cluster.condition("PodNetworkConnected")["status"] == "False"
+
+    stack.kill("worker")
+    stack.wdrip("up")
+    assert "allow UDP port 4789" in stack.wdrip("status", cluster.name, fails=1).out
+
+    cluster.succeed(master.instance_id, f"iptables -w -D {rule}")
+    stack.until(lambda: notified() == [False, True], 400, "the end of the report")
+    cluster.await_status(0)
+    assert not cluster.condition("PodNetworkConnected")
+    assert not {"RestartServices", "Reboot", "ReplaceSystemDisk", "DeleteMachine"} & set(cluster.steps(began))

@@ -25,6 +25,7 @@ from wdrip.models.cluster.progress import ChangeProgress, Progress
 from wdrip.models.cluster.record import Phase
 from wdrip.models.events.alerts import PATIENCE, Alerts
 from wdrip.models.reconcile.decision import Act, Settled, Wait
+from wdrip.models.reconcile.network_check import NetworkCheck
 from wdrip.planning.events.messages import compose, describe_event
 from wdrip.planning.pools.scale import _list_decisions
 from workflows.cluster.state import RECONCILE
@@ -170,6 +171,29 @@ def test_each_held_machine_is_announced_at_once_in_full_and_only_once(cluster, w
     assert [wait.message in second for wait in waits.values()] == [True, False, False]
     del waits["b"]
     assert announce(2 * PATIENCE).startswith("[wdrip] k8s: i-1 is no longer held\n")
+
+
+def test_a_blocked_pod_network_is_announced_at_once_and_delays_no_step(cluster, monkeypatch):
+    def run_pass(**state) -> Pass:
+        check = NetworkCheck(
+            requested=NOW, instance_id="i-1", between=("i-" + "1" * 20, "192.168.100.100"), **state
+        )
+        monkeypatch.setattr("wdrip.planning.facts.symptoms.update_network_check", lambda *_: check)
+        return cluster.run_pass()
+
+    assert run_pass(invocation="t-1").measures_load
+    writes = len(cluster.world.statuses)
+    result = run_pass(failures=2)
+    assert (result.decision, cluster.status().health) == (Settled(), ClusterHealth.UNHEALTHY)
+    assert len(cluster.world.statuses) == writes + 1
+    (event,) = Alerts().observe(result.problems, result.unknown, NOW)
+    assert event.reason == Reason.POD_NETWORK_BLOCKED
+    for text in (describe_event("k8s", event, "zh", "").what, *cluster.status().reasons):
+        assert "UDP port 4789" in text
+        assert text.endswith("firewalls")
+    assert not run_pass(passed=True).problems
+    cluster.world.cluster.apply_pool("a", 1)
+    assert isinstance(run_pass(failures=2).decision, Act)
 
 
 async def test_the_web_ui_shows_a_held_machine_and_commands_finish(stage: Stage, waits):

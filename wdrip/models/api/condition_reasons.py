@@ -85,6 +85,7 @@ MASTER_SET_CONDITIONS: Mapping[ConditionType, tuple[Reason, ...]] = {
     ConditionType.CERTIFICATES_VALID: (Reason.VALID, Reason.EXPIRING),
     ConditionType.MEMORY_SUFFICES: (Reason.OUT_OF_MEMORY,),
     ConditionType.CPU_SUFFICES: (Reason.MASTER_OVERLOADED,),
+    ConditionType.POD_NETWORK_CONNECTED: (Reason.POD_NETWORK_BLOCKED,),
     ConditionType.CONTROLLERS_RUNNING: (
         Reason.LEASES_RENEWED,
         Reason.CONTROLLERS_STALLED,

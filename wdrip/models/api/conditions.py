@@ -37,6 +37,8 @@ class ConditionType(StrEnum):
     """False: a master recently ran out of memory. Otherwise absent."""
     CPU_SUFFICES = "CPUSuffices"
     """False: a master is overloaded. Otherwise absent."""
+    POD_NETWORK_CONNECTED = "PodNetworkConnected"
+    """False: pods do not reach each other across Nodes. Otherwise absent."""
     CONTROLLERS_RUNNING = "ControllersRunning"
     """True: kube-controller-manager and kube-scheduler are active. False: one is not. Unknown: wdrip cannot
     tell. Absent if their leases could not be read."""
@@ -323,6 +325,8 @@ class Reason(StrEnum):
     """Too few masters respond to tell whether the quorum is lost. wdrip waits."""
     APPROVAL_NEEDED = "ApprovalNeeded"
     """A recovery waits for `wdrip approve`."""
+    POD_NETWORK_BLOCKED = "PodNetworkBlocked"
+    """A worker node reaches a master, but not through the pod network. Allow UDP port 4789 between them."""
     NO_MASTER_SET = "NoMasterSet"
     """The MasterSet does not exist. Apply it again."""
     STRAY_MACHINES = "StrayMachines"
@@ -370,6 +374,7 @@ NEEDS_USER: Mapping[str, Meanwhile] = {
     Reason.FAULT: Meanwhile.RETRIES,
     Reason.STALLED: Meanwhile.RETRIES,
     Reason.NODE_PAUSED: Meanwhile.STOPS,
+    Reason.POD_NETWORK_BLOCKED: Meanwhile.CONTINUES,
     Reason.MACHINE_HELD: Meanwhile.CONTINUES,
     Reason.LOCAL_VOLUME_LOST: Meanwhile.CONTINUES,
 }

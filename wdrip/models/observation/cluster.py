@@ -21,6 +21,7 @@ from wdrip.models.observation.workload import EvictedWorkloads, NodeData, PoolOb
 from wdrip.models.reconcile.load import LoadCheck
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd
+from wdrip.models.reconcile.network_check import NetworkCheck
 from wdrip.models.reconcile.system_events import SystemEvents
 
 UNKNOWN_STATUS = "Unknown"
@@ -280,6 +281,8 @@ class ClusterObservation(WorkflowState):
     queried, and the state of those that do not respond is unknown."""
     load_checks: dict[str, LoadCheck] = Field(default_factory=dict, exclude_if=lambda checks: not checks)
     """By instance id, for the masters whose CPU load is being measured."""
+    network_check: NetworkCheck | None = Field(None, exclude_if=lambda check: check is None)
+    """The remembered check of the pod network, with what this observation has read or started."""
     api_failure: Text = ""
     """Why the health of the API server is unknown, if it is."""
     disagreement: Text = ""

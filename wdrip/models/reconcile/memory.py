@@ -15,6 +15,7 @@ from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.reconcile.cause import Cause
 from wdrip.models.reconcile.load import MasterLoad
 from wdrip.models.reconcile.members import EtcdMember
+from wdrip.models.reconcile.network_check import NetworkCheck
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.reconcile.pool_facts import AcceptedSpec, SpotVolumes
 from wdrip.models.reconcile.shortfall import Shortfall
@@ -347,6 +348,8 @@ class Memory(WorkflowState):
     """The masters and the pools that are short of their declared state, by `Attempt.group`."""
     loads: dict[str, MasterLoad] = Field(default_factory=dict, exclude_if=lambda loads: not loads)
     """By instance id, for the masters whose CPU load was measured recently."""
+    network_check: NetworkCheck | None = Field(None, exclude_if=lambda check: check is None)
+    """None until a worker node has probed the pod network."""
     credentials: str = Field("", exclude_if=lambda digest: not digest)
     """A digest of the access key's id and the source of credentials, to notice when they are replaced."""
     credentials_changed: AwareDatetime | None = Field(None, exclude_if=lambda changed: changed is None)

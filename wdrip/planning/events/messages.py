@@ -18,7 +18,13 @@ _MAX_DETAIL_BYTES = 900
 _MAX_NAME_BYTES = 100
 _LAST_LINE_BYTES = 150
 _UNAFFECTED_BY_PAUSE = (EventKind.BACKUPS_FAILING, EventKind.TEST, EventKind.OPERATION_DONE)
-_WITH_REMEDY = (Reason.MACHINE_HELD, Reason.LOCAL_VOLUME_LOST, Reason.STALLED, Reason.MASTER_OVERLOADED)
+_WITH_REMEDY = (
+    Reason.MACHINE_HELD,
+    Reason.LOCAL_VOLUME_LOST,
+    Reason.STALLED,
+    Reason.MASTER_OVERLOADED,
+    Reason.POD_NETWORK_BLOCKED,
+)
 
 Translated = Mapping[Language, str]
 
@@ -332,6 +338,19 @@ _OVERLOADED = Wording(
 _NO_LONGER_OVERLOADED = Wording(
     _both("master {subject} is no longer overloaded", "Master {subject} 已不再过载"), _WATCHING, _STATUS
 )
+_NETWORK_BLOCKED = Wording(
+    _both("pods do not reach each other across Nodes", "不同节点上的 Pod 无法互通"),
+    _both(
+        "wdrip replaces no machine for this, and checks again every few minutes. Open the port.",
+        "wdrip 不会因此替换机器，并且每隔几分钟重新检查一次。请在集群的所有机器之间放行上述 UDP 端口。",
+    ),
+    _STATUS,
+)
+_NETWORK_NOT_BLOCKED = Wording(
+    _both("no worker node finds the pod network blocked any more", "已没有 Worker 节点报告 Pod 网络不通"),
+    _WATCHING,
+    _STATUS,
+)
 _EXPIRING = Wording(
     _both("the subscription of {subject} expires soon", "{subject} 的包年包月即将到期"),
     _both(
@@ -350,6 +369,7 @@ _OF_REASON: dict[str, tuple[Wording, Wording]] = {
     Reason.LOCAL_VOLUME_LOST: (_VOLUME_LOST, _VOLUME_UNUSED),
     Reason.STALLED: (_STALLED, _NO_LONGER_STALLED),
     Reason.MASTER_OVERLOADED: (_OVERLOADED, _NO_LONGER_OVERLOADED),
+    Reason.POD_NETWORK_BLOCKED: (_NETWORK_BLOCKED, _NETWORK_NOT_BLOCKED),
     Reason.SUBSCRIPTION_EXPIRING: (_EXPIRING, _NO_LONGER_EXPIRING),
 }
 """The wordings for the beginning and the end of a problem."""

@@ -31,7 +31,7 @@ _RENEWED_BY = RENEW_BEFORE_EXPIRY - timedelta(days=10)
 
 _BREAKERS = (Reason.CIRCUIT_BREAKER, Reason.THROTTLED)
 _ABOUT_ONE_MACHINE = (Reason.MACHINE_HELD, Reason.LOCAL_VOLUME_LOST)
-_NOTIFIED_APART = (*_ABOUT_ONE_MACHINE, Reason.MASTER_OVERLOADED)
+_NOTIFIED_APART = (*_ABOUT_ONE_MACHINE, Reason.MASTER_OVERLOADED, Reason.POD_NETWORK_BLOCKED)
 _URGENT_BACKUPS = (Reason.BACKUP_BAD, Reason.BACKUPS_PUBLIC)
 _MASTER_SYMPTOMS = {
     symptoms.STOPPED: "is stopped",
@@ -139,7 +139,7 @@ def _find_lost_quorum(decision: Decision) -> Problem | None:
 
 
 def _find_blocked(actions: Sequence[ActionNeeded]) -> Problem | None:
-    """Return the first needed user action as a problem, ignoring held and overloaded machines."""
+    """Return the first needed user action as a problem, except those with their own notification."""
     first = next((action for action in actions if action.reason not in _NOTIFIED_APART), None)
     if first is None:
         return None
@@ -163,7 +163,7 @@ def list_stalls(memory: Memory) -> tuple[Problem, ...]:
 
 
 def _find_held(actions: Sequence[ActionNeeded]) -> list[Problem]:
-    """Return a problem for each held or overloaded machine, so that each has its own notification."""
+    """Return a problem for each action that has its own notification, such as a held machine."""
     return [
         Problem(
             kind=EventKind.UNHEALTHY,

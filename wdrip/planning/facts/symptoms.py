@@ -24,6 +24,7 @@ from wdrip.models.reconcile.memory import (
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.consistency import last_comparison, update_comparisons
 from wdrip.planning.facts import leases
+from wdrip.planning.facts.network_check import update_network_check
 from wdrip.planning.facts.overload import update_loads
 from wdrip.planning.facts.pool_memory import update_pools
 from wdrip.planning.facts.topology import (
@@ -114,6 +115,7 @@ def refresh_memory(
             "comparisons": update_comparisons(memory, observation),
             "certificates": _update_certificates(memory, observation, machines),
             "loads": update_loads(memory, observation),
+            "network_check": update_network_check(memory.network_check, observation),
             "addons": _update_addons(memory, observation),
             "pools": update_pools(memory, observation, pools),
         }
@@ -299,6 +301,7 @@ def retain_workers(memory: Memory) -> Memory:
         pools=pools or None,
         held=memory.held,
         failed_rejoins=memory.failed_rejoins,
+        network_check=memory.network_check,
         mounted_claims=memory.mounted_claims,
     )
 

@@ -16,6 +16,7 @@ from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 from wdrip.planning.facts import blockers
 from wdrip.planning.facts.advice import advise_on_data_difference
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.network_check import report_blocked_network
 from wdrip.planning.gates.overload import report_overloads
 from wdrip.planning.masters.certificates import describe_expiry, expires_soon
 from wdrip.planning.pools.status import with_transition_times
@@ -141,6 +142,8 @@ def _master_conditions(plane: ControlPlane) -> Iterator[Condition]:
 
 
 def _component_conditions(plane: ControlPlane) -> Iterator[Condition]:
+    for wait in report_blocked_network(plane.memory.network_check):
+        yield _condition(Type.POD_NETWORK_CONNECTED, False, Reason.POD_NETWORK_BLOCKED, wait.message)
     if message := blockers.describe_controllers(plane.observation, plane.memory):
         yield _condition(Type.CONTROLLERS_RUNNING, False, Reason.CONTROLLERS_STALLED, message)
     elif names := plane.memory.unelected:

@@ -23,6 +23,7 @@ from wdrip.planning.change.rollback import plan_roll_forward
 from wdrip.planning.change.sequencer import plan_stage, precedes_healing
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.maintenance_windows import Maintenance
+from wdrip.planning.facts.network_check import report_blocked_network
 from wdrip.planning.gates.backoff import Pacer
 from wdrip.planning.gates.crds import plan_crds
 from wdrip.planning.gates.machine_guards import guard_step, plan_tags, require_reads, wait_for_reads
@@ -94,7 +95,8 @@ def decide(
         observation = observation.model_copy(update={"master_set": None, "node_pools": None, "crds": None})
     plane = ControlPlane(observation, memory, config, record)
     plan = _choose(plane, observed, stored, released, scaling)
-    plan = replace(plan, waits=(*plan.waits, *report_overloads(plane)))
+    reports = (*report_overloads(plane), *report_blocked_network(memory.network_check))
+    plan = replace(plan, waits=(*plan.waits, *reports))
     if memory.pause is None:
         return plan
     # A step that waits for the end of the pause must not hide a lost quorum.

@@ -13,6 +13,7 @@ from activities.machine.lookup import list_by_tags, look_up
 from activities.observation.cache import WorkloadCache
 from activities.observation.load import check_loads
 from activities.observation.mounts import Mounts, with_mounts
+from activities.observation.network_check import with_network_check
 from activities.observation.node_data import with_held_data, with_node_data
 from activities.observation.pool_volumes import with_pool_volumes
 from activities.observation.pools import observe_pools
@@ -141,6 +142,8 @@ def _observe(clients: Clients, record: ClusterRecord, memory: Memory, mounts: Mo
         stack_failed=find_incomplete_update(stack) if stack else "",
     )
     observation = with_held_data(clients, record, with_retired(observation, looked_up.retired))
+    if record.config.network.is_ours:
+        observation = with_network_check(ecs, memory.network_check, observation)
     pools, workload = (
         observe_pools(ecs, record, memory, observation, view) if view and nodes is not None else ({}, None)
     )

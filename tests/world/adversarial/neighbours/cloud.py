@@ -74,6 +74,8 @@ class Scripts:
                 )
             case "measure-load":
                 return 0, measure(host)
+            case "probe-pod-network":
+                return 0, "wdrip-peer 192.168.0.1 reached\n"
             case "find-unelected":
                 return 0, ""
             case "restart-controllers":

@@ -14,7 +14,7 @@ from packaging.requirements import Requirement
 from packaging.version import Version
 
 from starters.local import stack
-from wdrip import __version__
+from wdrip import __version__, build_id
 from wdrip.errors import PermanentError
 
 ROOT = Path(__file__).parents[1]
@@ -63,8 +63,8 @@ def test_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Pat
     assert any(file.endswith("licenses/LICENSE") for file in files)
     top = {file.split("/")[0] for file in files if ".dist-info/" not in file}
     assert top == {"activities", "localcloud", "starters", "wdrip", "workflows", "worker.py"}
-    assert "wdrip/nodes/scripts/lib/snapshot.sh" in files
-    assert {f"wdrip/package/{name}" for name in ("pause.bin", "pause.s", "flags.yaml")} <= set(files)
+    sources = {path for folder in top for path in (source / folder).rglob("[!.]*") if path.is_file()}
+    assert {path.relative_to(source).as_posix() for path in sources} - set(files) == set()
     old_paths = "from wdrip.models import cluster_config, kept_objects; print(kept_objects.__file__)"
     program = f"import sys; sys.path.insert(0, {str(wheel)!r}); {old_paths}"
     assert str(wheel) in subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, text=True)
@@ -73,6 +73,11 @@ def test_the_wheel_has_the_command_the_local_cloud_and_the_licence(tmp_path: Pat
     subprocess.run(export, cwd=tmp_path / "installed", check=True)
     for path in ROOT.glob("deploy/*/*"):
         assert (tmp_path / path.relative_to(ROOT)).read_bytes() == path.read_bytes()
+
+
+def test_the_build_id_covers_every_kind_of_file_in_the_wheel() -> None:
+    patterns = PYPROJECT["tool"]["setuptools"]["package-data"]["*"]
+    assert {".py", *(pattern[1:] for pattern in patterns if pattern[0] == "*")} == build_id._SUFFIXES
 
 
 def test_up_says_how_to_install_what_it_lacks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ BUILD_ID = "WDRIP_BUILD_ID"
 _CODE = ("wdrip", "workflows", "activities", "worker.py")
 """The code that a worker runs. These are in one directory wherever wdrip is installed."""
 
-_SUFFIXES = frozenset({".py", ".sh", ".service", ".conf", ".yaml", ".json", ".cfg", ".s", ".bin"})
+_SUFFIXES = frozenset({".py", ".sh", ".service", ".slice", ".conf", ".yaml", ".json", ".cfg", ".s", ".bin"})
 """Only files that are also part of an installed package are hashed."""
 
 _ACCEPTED = re.compile(r"[A-Za-z0-9][A-Za-z0-9._+-]{0,62}")

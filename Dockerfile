@@ -1,6 +1,7 @@
 # The wdrip worker; the image holds the `wdrip` command too.
 ARG WDRIP_IMAGE_REGISTRY=docker.io
-FROM ${WDRIP_IMAGE_REGISTRY}/library/python:3.11-slim AS build
+# The full image has the compiler that oss2's checksum (crcmod) needs, so the build needs no mirror for apt.
+FROM ${WDRIP_IMAGE_REGISTRY}/library/python:3.11 AS build
 # Only in this stage, so that a password in the URL is not in the final image.
 ARG PIP_INDEX_URL
 WORKDIR /src

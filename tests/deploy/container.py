@@ -1,6 +1,6 @@
 """Builds the Dockerfile with buildah, and runs its worker. It needs no registry and no container engine.
 
-Debian 12 with its Python 3.11 stands in for the base image.
+Debian 12 with its Python 3.11 stands in for the base images.
 """
 
 import json
@@ -10,17 +10,19 @@ import ssl
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 from localcloud.images.debian import archive_entries
 from localcloud.images.store import default_cache
-from tests.deploy.image import base_image
+from tests.deploy.image import base_images
 from tests.deploy.services import ROOT, SECONDS, SERVICES, run
 from wdrip.package.store import cached
 
 _BUILD_SECONDS = 1800
-# The official image has Python's headers too, but no compiler.
 _PACKAGES = "python3-venv,libpython3-dev,python-is-python3,ca-certificates"
+# Of the official images, only the full one has a compiler.
+_STAND_INS = {"3.11": f"{_PACKAGES},gcc,libc6-dev", "3.11-slim": _PACKAGES}
 # buildah's default limits can exceed those of a host that is itself a container.
 _OPTIONS = ("--pull-never", "--isolation=chroot", "--ulimit=nofile=4096:4096", "--ulimit=nproc=4096:4096")
 _HOST_CA = "/etc/host-ca.crt"
@@ -36,9 +38,14 @@ class WorkerImage:
 
     def build(self) -> None:
         run(ROOT / "hack/apt-install.sh", "buildah", "mmdebstrap", timeout=_BUILD_SECONDS)
-        base = base_image()
-        assert base == "docker.io/library/python:3.11-slim", "the stand-in must have the base image's Python"
-        archive = cached(default_cache() / "python-3.11-bookworm", _bootstrap, print) / "root.tar"
+        for base in base_images():
+            self._add_stand_in(base)
+        self._run("build", *_OPTIONS, f"--tag={_IMAGE}", ROOT)
+
+    def _add_stand_in(self, base: str) -> None:
+        tag = base.removeprefix("docker.io/library/python:")
+        bootstrap = partial(_bootstrap, _STAND_INS[tag])
+        archive = cached(default_cache() / f"bookworm-python-{tag}", bootstrap, print) / "root.tar"
         container = self._run("from", "scratch")
         self._run("add", container, archive, "/")
         # pip uses the same mirrors and certificate authorities as on this host.
@@ -50,7 +57,6 @@ class WorkerImage:
             variables["PIP_INDEX_URL"] = index
         self._run("config", *_as_options(variables), container)
         self._run("commit", "--rm", container, base)
-        self._run("build", *_OPTIONS, f"--tag={_IMAGE}", ROOT)
 
     @contextmanager
     def running(self, home: Path, uid: int, variables: dict[str, str]) -> Iterator[tuple[str, ...]]:
@@ -96,8 +102,8 @@ def _as_options(variables: dict[str, str]) -> list[str]:
     return [f"--env={name}={value}" for name, value in variables.items()]
 
 
-def _bootstrap(target: Path) -> None:
-    options = ["--mode=root", "--variant=minbase", f"--include={_PACKAGES}", "--skip=output/dev"]
+def _bootstrap(packages: str, target: Path) -> None:
+    options = ["--mode=root", "--variant=minbase", f"--include={packages}", "--skip=output/dev"]
     # In its own mount namespace, so that nothing stays mounted if it is killed.
     command = ["unshare", "--mount", "mmdebstrap", *options, "bookworm", target / "root.tar"]
     run(*command, *archive_entries("bookworm"), stdin=subprocess.DEVNULL, timeout=_BUILD_SECONDS)

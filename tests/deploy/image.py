@@ -26,9 +26,9 @@ def worker_environment(home: Path) -> dict[str, str]:
     }
 
 
-def base_image(**arguments: str) -> str:
-    """Return the image that every stage of the Dockerfile starts from, given these build arguments."""
+def base_images(**arguments: str) -> list[str]:
+    """Return the image that each stage of the Dockerfile starts from, given these build arguments."""
     text = (_ROOT / "Dockerfile").read_text(encoding="utf-8")
     defaults = dict(re.findall(r"^ARG (\w+)=(.*)", text.partition("\nFROM ")[0], re.MULTILINE))
-    (base,) = set(re.findall(r"^FROM (\S+)", text, re.MULTILINE))
-    return Template(base).substitute(defaults | arguments)
+    bases = re.findall(r"^FROM (\S+)", text, re.MULTILINE)
+    return [Template(base).substitute(defaults | arguments) for base in bases]

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 import worker
-from tests.deploy.image import base_image, worker_environment
+from tests.deploy.image import base_images, worker_environment
 from wdrip import __version__, names
 from wdrip.models.config.provider import WdripConfig
 
@@ -41,8 +41,9 @@ def test_every_pulled_image_has_the_registry_prefix(services: dict[str, Any]) ->
             assert service["build"]["args"]["WDRIP_IMAGE_REGISTRY"] == _REGISTRY
         else:
             assert service["image"].startswith(f"{_REGISTRY}/")
-    assert base_image() == "docker.io/library/python:3.11-slim"
-    assert base_image(WDRIP_IMAGE_REGISTRY="mirror.example") == "mirror.example/library/python:3.11-slim"
+    assert {image.split("/")[0] for image in base_images()} == {"docker.io"}
+    mirrored = [image.replace("docker.io", "mirror.example") for image in base_images()]
+    assert base_images(WDRIP_IMAGE_REGISTRY="mirror.example") == mirrored
 
 
 def test_new_version_runs_beside_the_old_one_only_on_request(services: dict[str, Any]) -> None:

@@ -120,6 +120,7 @@ def test_image_runs_the_worker(image: WorkerImage, tmp_path: Path) -> None:
             run(*inside, *(word.replace("127.0.0.1:9090", metrics) for word in health_check))
             assert build_id({}) in run(*inside, "wdrip", "rollout", "status", "-o", "json")
             assert "wdrip-worker@.service" in run(*inside, "wdrip", "deploy", "export", "/tmp/deploy")
+            run(*inside, "python", "-c", "import crcmod._crcfunext")
             with serving_downloads(tmp_path / "site") as mirror:
                 run(*inside, "env", *map("=".join, mirror.items()), "wdrip", *BUILD, "--upload")
             assert "1.37.3" in run(*inside, "wdrip", "get", "-r", "packages")

@@ -26,6 +26,9 @@ def file(text, path="/etc/agent"):
         ("touch Zq9x\nsync", "touch Zq9x sync", "below `|`"),
         ("'touch Zq9x\nsync'", "touch Zq9x sync", "below `|`"),
         (">\n#!/bin/sh\ntouch Zq9x", "#!/bin/sh touch Zq9x\n", "`|` in place of `>`"),
+        (">\ntouch Zq9x\nsync", "touch Zq9x sync\n", "`|` in place of `>`"),
+        (">-\nls Zq9x \\\n-l", "ls Zq9x \\ -l", "`|` in place of `>`"),
+        (">-\nls Zq9x # a\n&& sync", "ls Zq9x # a && sync", "`|` in place of `>`"),
         ("! test -e Zq9x", "test -e Zq9x", "`!`, which YAML removes; put the value in quotes"),
         ('echo "Zq9x # b" > c', 'echo "Zq9x', "is cut off at ` #`"),
         ("echo ‘Zq9x’", "echo ‘Zq9x’", "curly quote"),
@@ -45,6 +48,8 @@ def test_misread_command_gets_a_warning_and_keeps_its_value(written, read, cause
     [
         (file("content:\n  Zq9x=1\n  b=2"), "below `|`"),
         (file("content: #!/bin/sh\n  exec Zq9x"), "loses its `#!` line"),
+        (file("content:\n  #!/bin/sh\n  exec Zq9x"), "loses its `#!` line"),
+        (file("content: >\n  Zq9x=1\n  b=2"), "`|` in place of `>`"),
         (file("content: Zq9x #fff"), "is cut off at ` #`"),
         (file("content: “Zq9x”"), "curly quote"),
         (file("content: |\n  {{ds.meta_data.Zq9x}}"), "cloud-init"),
@@ -63,6 +68,9 @@ def test_ordinary_scripts_and_files_have_no_warning():
     for text in (
         command("echo ${HOME} 'a' #it's a comment"),
         command("'! test -e a'"),
+        command(">\ncurl a\n-o b &&\ncat b\n| wc"),
+        command(">\nif true; then\n  sync\nfi\n\nsync"),
+        command(">-\necho 'a #b'\nc"),
         command(">-\nyum install\nagent"),
         command('"echo a\\nyum install\nagent"'),
         command("|\n! test -e a # “b”\necho 完成，继续 '｜'\ncat <<E\n“a”\nE"),
@@ -76,7 +84,14 @@ def test_ordinary_scripts_and_files_have_no_warning():
 
 @pytest.mark.parametrize(
     "written",
-    ["[ -e Zq9x ] && sync", "[[ -e ${Zq9x} ]]", "{ echo Zq9x; } > a", '"/opt/Zq9x" start', "> /var/Zq9x"],
+    [
+        "[ -e Zq9x ] && sync",
+        "[[ -e ${Zq9x} ]]",
+        "{ echo Zq9x; } > a",
+        '"/opt/Zq9x" start',
+        "> /var/Zq9x",
+        ": > /var/Zq9x",
+    ],
 )
 def test_command_that_begins_with_yaml_syntax_is_said_to_need_quotes(written):
     message = refusal(cluster, command(written))

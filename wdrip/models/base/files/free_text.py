@@ -6,9 +6,12 @@ from wdrip.models.base.files.characters import Cause, find_typing_error, hide_se
 from wdrip.models.base.files.tree import Node
 
 _QUOTE = "put the value in quotes, or below `|`"
+_JOINED = "has lines that YAML joins into one"
 _ANCHOR_AND_TAG = re.compile(r"\A(?:[&!]\S*\s+)+")
 _ADJACENT_LINES = re.compile(r"\S[ \t]*+\n[ \t]*+\S")
-_SHEBANG_ABOVE = re.compile(r"[:-] +#!.*\n\s*\Z")
+_SHEBANG_ABOVE = re.compile(r"[:-]\s+#!.*\n\s*\Z")
+_CONTINUATION = re.compile(r"(?<=[&|;]) *+\n|\n(?= *+[-&|;<>])")
+"""A line break in a script that a space can replace: next to an operator, or before an option."""
 _COMMENT = re.compile(r"[ \t]+#(?P<tight>[!-~])?")
 _CLOUD_INIT_VARIABLE = re.compile(r"\{\{-? *(?:(?:ds|v1)[.\[]|(?:local_hostname|instance_id)\b)")
 _SHELL_LITERAL = re.compile(
@@ -22,7 +25,9 @@ _SHELL_LITERAL = re.compile(
 def find_free_text_mistake(node: Node, source: str, *, is_script: bool) -> Cause | None:
     """Return the most likely mistake in a scalar. `source` is the text of the whole YAML file."""
     written = _ANCHOR_AND_TAG.sub("", source[node.start : node.end])
-    if cause := _find_joined_lines(node, written) or _find_lost_text(node, source, is_script=is_script):
+    if written.startswith(">") and _is_folded_by_mistake(node, written, is_script=is_script):
+        return _JOINED, "write `|` in place of `>`"
+    if cause := _find_joined_lines(written) or _find_lost_text(node, source, is_script=is_script):
         return cause
     if _CLOUD_INIT_VARIABLE.search(node.text):
         problem = "has a cloud-init template variable (`{{ … }}`), which wdrip does not expand"
@@ -34,17 +39,33 @@ def find_free_text_mistake(node: Node, source: str, *, is_script: bool) -> Cause
     return next((hide_secret(typo) for part in parts if (typo := find_typing_error(part))), None)
 
 
-def _find_joined_lines(node: Node, written: str) -> Cause | None:
+def _is_folded_by_mistake(node: Node, written: str, *, is_script: bool) -> bool:
+    """True if a block below `>` loses line breaks that it needs. `>-` says that joining is intended."""
+    header, _, body = written.partition("\n")
+    lines = _count_lines(node.text)
+    if _count_lines(body) <= lines:
+        return False
+    if node.text.startswith(("#", "-----BEGIN")):
+        return True
+    if is_script:
+        # A final backslash or a comment needs its line break, except in the last line.
+        literals = (found[0] for found in _SHELL_LITERAL.finditer(body, 0, body.rstrip().rfind("\n") + 1))
+        if any(literal.startswith(("\\\n", "#")) for literal in literals):
+            return True
+        body = _CONTINUATION.sub(" ", body)
+    return "-" not in header[:3] and _count_lines(body) > lines
+
+
+def _count_lines(text: str) -> int:
+    return sum(bool(line.strip()) for line in text.split("\n"))
+
+
+def _find_joined_lines(written: str) -> Cause | None:
     """Find line breaks that YAML replaces with spaces, unless the way they are written asks for that."""
-    problem = "has lines that YAML joins into one"
-    if written.startswith(">"):
-        needs_lines = node.text.startswith(("#", "-----BEGIN"))
-        is_joined = _ADJACENT_LINES.search(written.partition("\n")[2])
-        return (problem, "write `|` in place of `>`") if needs_lines and is_joined else None
     has_escaped_breaks = written.startswith('"') and re.search(r"\\[n\n]", written)
-    if written.startswith("|") or has_escaped_breaks or not _ADJACENT_LINES.search(written):
+    if written.startswith(("|", ">")) or has_escaped_breaks or not _ADJACENT_LINES.search(written):
         return None
-    return problem, "put them below `|`, or below `>-` if this is intended"
+    return _JOINED, "put them below `|`, or below `>-` if this is intended"
 
 
 def _find_lost_text(node: Node, source: str, *, is_script: bool) -> Cause | None:

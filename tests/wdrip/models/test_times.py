@@ -137,6 +137,8 @@ def test_flags_take_times_as_people_and_programs_write_them(text):
         ("2026年5月4日 9：00\u20139：30", "range"),
         ("2026-05-04 09:00:00-10:00:00", "range"),
         ("2026-05-04 23:30-01:00", "range"),
+        ("2026-05-04 14:02-05", "range"),
+        ("2026-05-04 9:30-10", "range"),
         ("2026-05-04+08:30:00:08", "more than one"),
         ("2026W05+08", "more than one"),
         ("2026-05-04+18:05", "no time zone has"),
@@ -183,6 +185,8 @@ def test_assumed_zone_is_logged(set_zone, capsys, clock, note):
     ("zone", "clock"),
     [
         *(("UTC0", clock) for clock in ("T09:00-10:00", " 09:00 -10:00", " 09:00:00-10:00", " 14:00-05:00")),
+        *(("UTC0", clock) for clock in ("T14:00-05", " 14:00 -05", " 14:00:00-05")),
+        ("EST5", " 14:00-05"),
         ("HST10", " 09:00-10:00"),
     ],
 )

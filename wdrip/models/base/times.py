@@ -59,6 +59,8 @@ _WESTERN_OFFSETS = frozenset(timedelta(hours=-hours) for hours in (*range(1, 13)
 _RFC_3339 = re.compile(r"T\d\d:\d\d:\d\d(?:\.\d+)?-(?:0\d|1[01]):\d\d")
 _TWO_CLOCKS = re.compile(r"(?<![T:\d])\d\d?:\d\d(:\d\d)?-\d\d?:\d\d(?(1):\d\d)$")
 """Two times of day in the same form. Programs write a `T` before the first, or seconds only in the first."""
+_SHORT_RANGE = re.compile(r"(?<![T:\d])\d\d?:\d\d-(\d\d?)$")
+"""A range whose end is only a minute or an hour, as in `14:02-05` and `9:30-10`."""
 _LONGEST_RANGE_OVER_MIDNIGHT = timedelta(hours=4)
 
 
@@ -196,6 +198,8 @@ def is_range_end(offset: timedelta | None) -> bool:
 
 def is_likely_range(text: str, time: datetime) -> bool:
     """True if `text`, which was parsed as `time`, ends in a range such as `09:00-10:00`."""
+    if short := _SHORT_RANGE.search(_normalize(text)):
+        return int(short[1]) > min(time.hour, time.minute)
     if not (offset := time.utcoffset()) or not _TWO_CLOCKS.search(_normalize(text)):
         return False
     length = -offset - timedelta(hours=time.hour, minutes=time.minute)

@@ -63,3 +63,13 @@ def test_a_peer_that_goes_down_during_the_probe_proves_nothing(lab):
 def test_a_peer_without_a_route_proves_nothing(lab):
     lab.peer.run("ip address add 192.168.0.3/24 dev eth0")
     assert probe(lab, "192.168.0.3") is None
+
+
+def test_a_peer_whose_address_an_old_node_also_has_proves_nothing(lab):
+    route = f"10.99.0.0/25 via {lab.peer.ip} dev wdrip0 onlink"
+    lab.peer.run("ip route add blackhole 10.99.0.0/25")
+    lab.node.run(f"ip route add {route}")
+    try:
+        assert probe(lab) is None
+    finally:
+        lab.node.run(f"ip route delete {route}")

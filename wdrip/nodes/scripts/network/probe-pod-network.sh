@@ -22,7 +22,9 @@ knock() {
 # judge ADDRESS: `blocked` only if the node's own address answers before and after every try, so that it was never down.
 judge() {
     local base try
-    base=$(ip -4 route show dev wdrip0 | awk -F '[ /]' -v peer="$1" '$3 == "via" && $4 == peer { print $1; exit }')
+    base=$(ip -4 route show dev wdrip0 | awk -F '[ /]' -v peer="$1" '$3 == "via" && $4 == peer { print $1 }')
+    # An old Node may have the same address, and nothing answers in its range.
+    [[ $base != *$'\n'* ]] || base=''
     for ((try = 0; ; try++)); do
         [[ -n $base && $(knock "$1") == answers ]] || break
         ((try < TRIES)) || { echo blocked; return; }

@@ -1,5 +1,6 @@
 """The cluster's API through the typed client, against a TLS server that demands its certificates."""
 
+import asyncio
 import gzip
 import json
 import socket
@@ -10,10 +11,12 @@ from collections.abc import Iterator
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from types import SimpleNamespace
 from typing import IO, Any
 from urllib.parse import parse_qs
 
 import pytest
+from cryptography import x509
 
 from wdrip.clients.errors import (
     EtcdCheckError,
@@ -26,6 +29,7 @@ from wdrip.clients.kubernetes import api as kubernetes
 from wdrip.clients.kubernetes import transport
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.nodes import node_state
+from wdrip.clients.kubernetes.stream import ClusterStream, StreamError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.api.resources import default_node_pool, master_set_crd
 from wdrip.security import pki
@@ -123,7 +127,15 @@ def server(tls: ssl.SSLContext) -> Iterator[ApiServer]:
 
 @pytest.fixture(scope="module")
 def bundle() -> SecretsBundle:
-    return SecretsBundle.new("abcdef.0123456789abcdef")
+    """Without key identifiers, as wdrip 0.5.0 made it."""
+    add = x509.CertificateBuilder.add_extension
+
+    def add_others(builder, value, critical):
+        return builder if isinstance(value, x509.SubjectKeyIdentifier) else add(builder, value, critical)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(x509.CertificateBuilder, "add_extension", add_others)
+        return SecretsBundle.new("abcdef.0123456789abcdef")
 
 
 @pytest.fixture
@@ -239,10 +251,8 @@ def test_no_key_stays_on_disk(
     folder.mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(folder))
     with ClusterApi.open(server.url, bundle):
-        files = [path for path in folder.rglob("*") if path.is_file()]
-        assert {path.name for path in files} == {"ca.crt", "client.crt", "client.key"}
-        assert all(path.stat().st_mode & 0o077 == 0 for path in files)
-    assert list(folder.iterdir()) == []
+        assert list(folder.iterdir()) == []
+    assert Path(transport.write_secret(str(folder), "client.key", "key")).stat().st_mode & 0o077 == 0
 
 
 EVICTION = "POST /api/v1/namespaces/kube-system/pods/p/eviction"
@@ -576,3 +586,32 @@ def test_denied_deletion_names_the_webhook_whatever_status_it_chose(server, api,
     with pytest.raises((PermanentError, TemporaryError), match=r"nodes are protected; .*kubectl") as raised:
         api.delete_node("a")
     assert extract_refusal(raised.value).name == "guard.example.com"
+
+
+def test_server_is_verified_without_key_identifiers_under_python_3_13(server, bundle, monkeypatch) -> None:
+    create = ssl.create_default_context
+
+    def create_strict(**arguments):
+        context = create(**arguments)
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        return context
+
+    def read(url, secrets):
+        with ClusterApi.open(url, secrets) as api:
+            return api._read("/version", "read")
+
+    async def stream(url, secrets):
+        async with ClusterStream.open(url, secrets) as api:
+            return await api.get("/version")
+
+    monkeypatch.setattr(ssl, "create_default_context", create_strict)
+    monkeypatch.setattr("urllib3.util.ssl_.sys", SimpleNamespace(version_info=(3, 13)))
+    server.answers["GET /version"] = (200, {"major": "1"})
+    assert read(server.url, bundle) == asyncio.run(stream(server.url, bundle)) == {"major": "1"}
+    other_name = (server.url.replace("127.0.0.1", "localhost"), bundle)
+    other_ca = (server.url, SecretsBundle.new("abcdef.0123456789abcdef"))
+    for wrong in (other_name, other_ca):
+        with pytest.raises((PermanentError, TemporaryError), match="no trusted TLS"):
+            read(*wrong)
+        with pytest.raises(StreamError):
+            asyncio.run(stream(*wrong))

@@ -144,6 +144,8 @@ class ClusterStream:
                 # With trust_env, each request would read the environment and ~/.netrc in a busy thread pool.
                 client_session_kwargs={"read_bufsize": 2**16, "trust_env": False},
             )
+            # For a CA without a key identifier, as in `ApiTransport.open`.
+            configuration.disable_strict_ssl_verification = True
             api = ApiClient(configuration)
         async with api:
             yield cls(api)

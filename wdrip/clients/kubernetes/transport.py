@@ -2,6 +2,7 @@
 
 import json
 import os
+import ssl
 import tempfile
 import time
 from collections.abc import Iterator
@@ -55,21 +56,27 @@ class ApiTransport:
     def open(cls, server: str, bundle: SecretsBundle) -> Iterator[Self]:
         """Open a session with the API server at the URL `server`, as a cluster administrator.
 
-        The Kubernetes client reads certificates from files only: they are in a directory of mode 0700 that is
-        removed when the session ends.
+        Python reads a client certificate from files only: they are in a directory of mode 0700 that is
+        removed at once.
         """
         from kubernetes.client import ApiClient, Configuration
 
         pair = pki.issue_session(bundle.cluster_ca, SESSION, ADMINISTRATORS)
+        tls = ssl.create_default_context(cadata=bundle.cluster_ca.certificate)
+        tls.hostname_checks_common_name = False
+        # Python 3.13's default requires key identifiers, which the CAs of wdrip up to 0.5.0 lack.
+        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         with tempfile.TemporaryDirectory(prefix="wdrip-") as folder:
-            configuration = Configuration(host=server)
-            configuration.ssl_ca_cert = write_secret(folder, "ca.crt", bundle.cluster_ca.certificate)
-            configuration.cert_file = write_secret(folder, "client.crt", pair.certificate)
-            configuration.key_file = write_secret(folder, "client.key", pair.key)
-            # Temporal retries; the client's own retries would hide failures.
-            configuration.retries = False
-            with ApiClient(configuration) as api:
-                yield cls(api)
+            tls.load_cert_chain(
+                write_secret(folder, "client.crt", pair.certificate),
+                write_secret(folder, "client.key", pair.key),
+            )
+        configuration = Configuration(host=server)
+        # Temporal retries; the client's own retries would hide failures.
+        configuration.retries = False
+        with ApiClient(configuration) as api:
+            api.rest_client.pool_manager.connection_pool_kw["ssl_context"] = tls
+            yield cls(api)
 
     def _read(self, path: str, action: str, accept: str = _JSON) -> Json | None:
         try:

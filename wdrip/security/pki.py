@@ -4,6 +4,7 @@ RSA keys of 2048 bits throughout, as in kubeadm: every Kubernetes minor release 
 """
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
@@ -73,6 +74,8 @@ def new_ca(common_name: str) -> KeyPair:
         _builder(subject, subject, key, datetime.now(UTC) - _BACKDATED, CA_LIFETIME)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .add_extension(_key_usage(signs_certificates=True), critical=True)
+        # Strict clients require it, such as Python 3.13 in a pod.
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .sign(key, hashes.SHA256())
     )
     return KeyPair(_pem(certificate), private_pem(key))
@@ -136,6 +139,11 @@ def _issue(
         .add_extension(_key_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
     )
+    # The CAs of wdrip up to 0.5.0 have no key identifier.
+    with suppress(x509.ExtensionNotFound):
+        identifier = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+        authority = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier)
+        builder = builder.add_extension(authority, critical=False)
     names = [_general_name(host) for host in hosts]
     if names:
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)

@@ -157,3 +157,12 @@ def test_only_the_machine_reads_what_was_encrypted_for_it(tmp_path: Path) -> Non
 def test_invalid_certificate_is_rejected() -> None:
     with pytest.raises(PermanentError, match="machine's certificate"):
         encrypt_for_machine(b"x", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")
+
+
+def test_certificates_pass_the_strict_verification_of_python_3_13(
+    bundle: SecretsBundle, tmp_path: Path
+) -> None:
+    server = pki.issue_server(bundle.cluster_ca, "node", ("192.168.0.75",), pki.CA_LIFETIME)
+    (tmp_path / "ca").write_text(bundle.cluster_ca.certificate)
+    (tmp_path / "server").write_text(server.certificate)
+    openssl("verify", "-x509_strict", "-CAfile", "ca", "server", folder=tmp_path)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
 from importlib.util import find_spec
+from io import BytesIO
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -336,7 +337,8 @@ class Bucket:
                 parts: list[Any] = []
                 while chunk := file.read(PART_BYTES):
                     number = len(parts) + 1
-                    answer = self._oss.upload_part(key, upload, number, chunk)
+                    # Bytes would be sent in one write, which would have to end within the connect timeout.
+                    answer = self._oss.upload_part(key, upload, number, BytesIO(chunk))
                     parts.append(PartInfo(number, answer.etag, size=len(chunk), part_crc=answer.crc))
             self._oss.complete_multipart_upload(key, upload, parts)
         except BaseException:

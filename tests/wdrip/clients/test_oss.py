@@ -3,6 +3,7 @@
 import hashlib
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -249,3 +250,19 @@ def test_service_that_is_down_is_temporary(closed_address: str, provider: Provid
     endpoints = provider.endpoints.model_copy(update={"oss": f"http://{closed_address}"})
     with pytest.raises(TemporaryError, match=r"cannot read oss://"):
         Bucket(Provider(**{**vars(provider), "endpoints": endpoints})).get("key")
+
+
+def test_upload_without_crc_sends_blocks_that_a_slow_uplink_finishes_in_time(
+    bucket, provider, tmp_path, monkeypatch
+):
+    """The connect timeout also limits each write to the socket, however large it is."""
+    sizes, send = [], HTTPConnection.send
+    monkeypatch.setattr(
+        HTTPConnection, "send", lambda self, data: (sizes.append(len(data)), send(self, data))
+    )
+    monkeypatch.setattr("wdrip.clients.oss._has_fast_crc", lambda: False)
+    content = bytes(PART_BYTES + 1)
+    (tmp_path / "package").write_bytes(content)
+    Bucket(provider).upload("package", tmp_path / "package")
+    assert max(sizes) <= 2**16
+    assert bucket.get("package") == content

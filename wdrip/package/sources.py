@@ -4,6 +4,7 @@ The package always has the requested version: a source that lacks it is not used
 """
 
 import os
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,6 +22,9 @@ from wdrip.package.versions import minor_of
 SOURCES: tuple[Source, ...] = get_args(Source)
 """In the order in which they are tried."""
 
+_PROBE_PAUSES = (1.0, 2.0)
+"""Seconds between attempts to reach the official downloads, when no other source may be used."""
+
 
 @dataclass(frozen=True)
 class Sources:
@@ -36,8 +40,11 @@ class Sources:
         """Choose and report the source for a version.
 
         Raises InvalidInput if the requested source lacks the version or cannot build on this host, or all do
-        if none is requested. Raises TemporaryError if the requested source is unreachable.
+        if none is requested. Raises TemporaryError if the requested source is unreachable, or the only
+        one that this host can use.
         """
+        if requested is None and explain_unsuitable_host(needs_debian=True):
+            requested = "official"
         if requested is not None:
             self._require(version, requested)
             self.report(f"Kubernetes {version}: {self._describe_source(requested)}")
@@ -67,12 +74,7 @@ class Sources:
 
     def _require(self, version: str, source: Source) -> None:
         if source == "official":
-            obstacle = self.site.unreachable(version, ARCHITECTURE, PATIENT_DEADLINE)
-            if obstacle is not None:
-                raise TemporaryError(
-                    f"the official downloads cannot be reached ({obstacle}); run it again, name a mirror "
-                    f"with {MIRROR}, or choose another --from"
-                )
+            self._reach_official(version)
             return
         obstacle = _explain_missing_version(version, source)
         if obstacle is not None:
@@ -82,9 +84,22 @@ class Sources:
                 "--from", f"{source}: {obstacle}", "use --from official, which needs only Python"
             )
 
+    def _reach_official(self, version: str) -> None:
+        pauses = list(_PROBE_PAUSES)
+        while obstacle := self.site.unreachable(version, ARCHITECTURE, PATIENT_DEADLINE):
+            if not pauses:
+                remedy = f"name a mirror with {MIRROR}, or choose another --from"
+                if explain_unsuitable_host(needs_debian=True):
+                    remedy = f"or name a mirror with {MIRROR}"
+                raise TemporaryError(
+                    f"the official downloads cannot be reached ({obstacle}); run it again, {remedy}"
+                )
+            self.report(f"{obstacle}; retrying")
+            time.sleep(pauses.pop(0))
+
     def _find_obstacle(self, version: str, source: Source) -> str | None:
         if source != "official":
-            return _explain_missing_version(version, source) or explain_unsuitable_host(needs_debian=True)
+            return _explain_missing_version(version, source)
         try:
             obstacle = self.site.unreachable(version, ARCHITECTURE, REACH_DEADLINE)
         except InvalidInput as error:

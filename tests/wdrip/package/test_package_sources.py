@@ -8,7 +8,7 @@ from tests.wdrip.package.downloads import Downloads
 from wdrip.errors import InvalidInput, TemporaryError
 from wdrip.package import build_package
 from wdrip.package.components import Components, Source
-from wdrip.package.official import OfficialSite
+from wdrip.package.official import REACH_DEADLINE, OfficialSite
 from wdrip.package.sources import Sources
 from wdrip.package.store import Report
 
@@ -38,7 +38,8 @@ class Packages:
 
 
 @pytest.fixture
-def packages(tmp_path: Path) -> Packages:
+def packages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Packages:
+    monkeypatch.setattr("wdrip.package.sources._PROBE_PAUSES", (0, 0))
     return Packages(tmp_path)
 
 
@@ -156,5 +157,34 @@ def test_unsuitable_host_builds_nothing_from_source(
     monkeypatch.setattr(function, lambda *_: answer)
     with pytest.raises(InvalidInput, match=f"^--from: .*Debian 12 on amd64.*{cause}.*--from official"):
         offline.take(version, source)
-    with pytest.raises(InvalidInput, match=f"refused.*{cause}.*WDRIP_DOWNLOAD_MIRROR"):
+    with pytest.raises(TemporaryError, match=r"refused.*run it again.*WDRIP_DOWNLOAD_MIRROR$"):
         offline.take(version)
+
+
+def test_host_without_another_source_waits_for_a_slow_site(packages, monkeypatch):
+    answer = packages.downloads.open
+
+    def answer_slowly(url, timeout, *start):
+        if timeout <= REACH_DEADLINE:
+            raise TimeoutError
+        return answer(url, timeout, *start)
+
+    monkeypatch.setattr("platform.system", lambda: "Darwin")
+    packages.downloads.open = answer_slowly
+    packages.take("1.37.3")
+    assert "from the official" in packages.said[0]
+
+
+@pytest.mark.parametrize("source", [None, "official"])
+def test_reset_of_the_first_connection_is_retried(packages, monkeypatch, source):
+    answer, resets = packages.downloads.open, [ConnectionResetError("reset")]
+
+    def reset_once(url, *others):
+        if "runc" in url and resets:
+            raise resets.pop()
+        return answer(url, *others)
+
+    monkeypatch.setattr("platform.system", lambda: "Darwin")
+    packages.downloads.open = reset_once
+    packages.take("1.37.3", source)
+    assert "reset; retrying" in packages.said[0]

@@ -1,10 +1,12 @@
 """Maintenance windows: the times at which wdrip may start work that is not urgent."""
 
 import re
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
+from pathlib import Path
 from typing import Annotated, Self
-from zoneinfo import ZoneInfo
+from zoneinfo import TZPATH, ZoneInfo
 
 from pydantic import Field, field_validator, model_validator
 
@@ -80,7 +82,8 @@ class MaintenanceWindow(StoredDocument):
     @field_validator("time_zone")
     @classmethod
     def _normalize_time_zone(cls, text: str) -> str:
-        return _ZONE_LINKS.get(text.strip(), text.strip())
+        name = _ZONE_LINKS.get(text.strip(), text.strip())
+        return _correct_case(name) if _is_time_zone(name) else name
 
     @model_validator(mode="after")
     def _validate(self) -> Self:
@@ -119,6 +122,21 @@ def _check_schedule(schedule: str) -> str:
     except ValueError as error:
         return f"{error}, so the window never opens" if "no date" in str(error) else str(error)
     return "" if yearly else "matches no date in some years, so the window never opens in those years"
+
+
+@lru_cache(maxsize=1024)
+def _correct_case(zone: str) -> str:
+    """Spell a zone as its file does. macOS also finds `Asia/shanghai`, but a worker on Linux would not.
+
+    `available_timezones` opens files, which a workflow's sandbox forbids.
+    """
+    for root in TZPATH:
+        with suppress(KeyError, OSError):
+            path = Path(root)
+            for part in zone.lower().split("/"):
+                path = {entry.name.lower(): entry for entry in path.iterdir()}[part]
+            return path.relative_to(root).as_posix()
+    return zone
 
 
 def _is_time_zone(name: str) -> bool:

@@ -182,3 +182,9 @@ def test_planned_work_waits_for_the_window_and_the_cluster_stays_ready(state, st
 )
 def test_urgent_and_requested_work_does_not_wait_for_the_window(state, step):
     assert plan_at(CLOSED, **state)[0].chosen.step is step
+
+
+@pytest.mark.parametrize("written", ["Asia/shanghai", "ASIA/SHANGHAI", "Asia/ShangHai"])
+def test_zone_that_a_case_insensitive_host_finds_is_stored_as_linux_spells_it(written, monkeypatch):
+    monkeypatch.setattr("wdrip.models.config.maintenance.ZoneInfo", lambda name: ZoneInfo(name.title()))
+    assert MaintenanceWindow(schedule="0 2 * * 6", time_zone=written).time_zone == "Asia/Shanghai"

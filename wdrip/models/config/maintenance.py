@@ -128,10 +128,10 @@ def _check_schedule(schedule: str) -> str:
 def _correct_case(zone: str) -> str:
     """Spell a zone as its file does. macOS also finds `Asia/shanghai`, but a worker on Linux would not.
 
-    `available_timezones` opens files, which a workflow's sandbox forbids.
+    After any error the name stays as it is: the sandbox of a user's workflow may forbid listing files.
     """
     for root in TZPATH:
-        with suppress(KeyError, OSError):
+        with suppress(Exception):
             path = Path(root)
             for part in zone.lower().split("/"):
                 path = {entry.name.lower(): entry for entry in path.iterdir()}[part]

@@ -4,6 +4,7 @@ from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo, available_timezones
 
 import pytest
+from temporalio.worker.workflow_sandbox import RestrictedWorkflowAccessError
 
 from tests.wdrip.models.files.samples import warnings_of
 from tests.wdrip.planning.masters.certificates import certificates_expiring_in
@@ -188,3 +189,11 @@ def test_urgent_and_requested_work_does_not_wait_for_the_window(state, step):
 def test_zone_that_a_case_insensitive_host_finds_is_stored_as_linux_spells_it(written, monkeypatch):
     monkeypatch.setattr("wdrip.models.config.maintenance.ZoneInfo", lambda name: ZoneInfo(name.title()))
     assert MaintenanceWindow(schedule="0 2 * * 6", time_zone=written).time_zone == "Asia/Shanghai"
+
+
+def test_zone_is_accepted_in_a_sandbox_that_cannot_list_files(monkeypatch):
+    def forbid(_root):
+        raise RestrictedWorkflowAccessError("pathlib.Path")
+
+    monkeypatch.setattr("wdrip.models.config.maintenance.Path", forbid)
+    assert MaintenanceWindow(schedule="0 2 * * 6", time_zone="Asia/Urumqi").time_zone == "Asia/Urumqi"

@@ -137,6 +137,13 @@ PARTS = {
         versions=(),
         has_virtual_machines=True,
     ),
+    "first-day": Part(
+        "a wheel, no compiler, a bad mirror, the official source, 1.34",
+        15,
+        _e2e("first_day"),
+        # For the programs beside Kubernetes, most of which are the same.
+        (NEWEST_VERSION,),
+    ),
     "tutorial": Part("the commands of docs/get-started/tutorial.md", 15, _e2e("tutorial"), (NEWEST_VERSION,)),
     "tasks": Part("the commands and output of the task pages", 30, _e2e("task_pages"), (*_BOTH, "1.36.8")),
     "site": Part("the documentation site in a browser", 3, ("tests/docs",), versions=()),

@@ -1,0 +1,1 @@
+"""Stand-ins for a new user's host, and for the sites that it downloads from."""

@@ -69,8 +69,10 @@ class MasterSteps:
         attempts: dict[str, Attempt] = {}
         for attempt in run_parallel(calls, MAX_PARALLEL_JOINS):
             # The subject is the zone, and a failure takes precedence over a success.
-            if attempt.subject not in attempts or attempt.outcome is Outcome.FAILED:
-                attempts[attempt.subject] = attempt
+            earlier = attempts.get(attempt.subject, attempt)
+            kept = attempt if attempt.outcome is Outcome.FAILED else earlier
+            launched = tuple(sorted({*earlier.launched, *attempt.launched}))
+            attempts[attempt.subject] = kept.model_copy(update={"launched": launched})
         return StepResult(attempts=tuple(attempts.values()))
 
     @attempt_activity("join_etcd")
@@ -191,6 +193,7 @@ class MasterSteps:
 
     def _launch(self, task: StepCall, number: int, zone_id: str) -> Attempt:
         """Launch one master's machine and install the binaries. Return an attempt for its zone."""
+        launched = []
 
         def launch() -> str:
             record = task.record
@@ -198,6 +201,7 @@ class MasterSteps:
             outputs = read_outputs(self._clients, record)
             tags = {names.TAG_ROLE: names.ROLE_MASTER}
             instance_id = run_master(self._clients, record, outputs, zone_id, tags, token)
+            launched.append(instance_id)
             await_running(self._clients.ecs(record.provider), instance_id)
             # A failed installation must not count as a failed launch in this zone. The step that joins the
             # machine installs again, and reports the error.
@@ -210,7 +214,8 @@ class MasterSteps:
                 )
             return instance_id
 
-        return run_attempt_on(task, zone_id, launch)
+        attempt = run_attempt_on(task, zone_id, launch)
+        return attempt.model_copy(update={"launched": tuple(launched)})
 
     def _read_etcd(self, task: StepCall) -> tuple[EcsClient, Membership]:
         ecs = self._clients.ecs(task.record.provider)

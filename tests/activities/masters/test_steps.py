@@ -108,6 +108,13 @@ def test_masters_are_launched_in_parallel_in_their_zones(
     assert outcomes(again) == [(zones[0], Outcome.FAILED), (zones[1], Outcome.DONE)]
 
 
+def test_a_zones_attempt_names_every_master_that_was_launched(cloud, run, record) -> None:
+    launch = task(record, StepKind.LAUNCH_MASTER, launches=(Launch(zone_id="cn-hangzhou-k"),) * 2)
+    (attempt,) = run(MasterSteps(cloud.clients()).launch_master, launch).attempts
+    assert len(attempt.launched) == 2
+    assert set(attempt.launched) == set(cloud.machines.machines)
+
+
 def test_failed_installation_does_not_count_against_the_zone(
     cloud: ScriptedCloud, run: Run, record: ClusterRecord
 ) -> None:

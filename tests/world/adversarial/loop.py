@@ -252,6 +252,7 @@ class Loop:
 
     def _ended(self, act: Act, token: str, started: datetime, mishap: Mishap | None) -> tuple[Attempt, ...]:
         self._pass_time(_LASTS.get(act.step, 10))
+        before = set(self._cluster.hosts)
         try:
             failures = self.judge.carry_out(act, lambda: self._effects.of(act, token))
             # A reboot knows from its heartbeats that it was done.
@@ -262,7 +263,13 @@ class Loop:
             return make_failed_attempts(act, started, self._cluster.now(), str(error))
         if mishap is Mishap.BREAKS:
             return make_failed_attempts(act, started, self._cluster.now(), "it broke after its effect")
-        return attempts_of(act, failures, started, self._cluster.now() + self._cluster.skew)
+        new = [host.state for host in self._cluster.masters() if host.id not in before]
+        return tuple(
+            attempt.model_copy(
+                update={"launched": tuple(one.instance_id for one in new if one.zone_id == attempt.subject)}
+            )
+            for attempt in attempts_of(act, failures, started, self._cluster.now() + self._cluster.skew)
+        )
 
     def _is_preempted(self, act: Act, goes_on: Callable[[float], bool]) -> bool:
         """Watch the cluster during the step, as the workflow does.

@@ -104,6 +104,8 @@ class Attempt(WorkflowState):
     """The zone in which a removed machine must still be replaced, because volumes can be used only there."""
     vacated: bool = Field(False, exclude_if=lambda vacated: not vacated)
     """True if a rollout has removed the machine before it had a replacement."""
+    launched: tuple[str, ...] = Field((), exclude_if=lambda launched: not launched)
+    """The instance ids of the masters that were launched in the zone, even if the attempt failed later."""
 
     @property
     def is_empty_launch(self) -> bool:

@@ -128,15 +128,18 @@ class MachineInventory:
                 yield instance, vars(machine)
 
     def _list_launched(self) -> Iterator[tuple[str, _Facts]]:
-        """Yield the machines that GrowPools launched recently, even in a step that failed. ECS may not list
+        """Yield the machines that were launched recently, even in a step that failed. ECS may not list
         them yet, and they must not be launched a second time."""
         for attempt in self.memory.attempts:
-            launched = attempt.step is StepKind.GROW_POOLS and attempt.subject.startswith("i-")
-            recent = attempt.finished > self.at - LOOKUP_PERIOD
-            if launched and recent and not symptoms.was_removed_by_wdrip(self.memory, attempt.subject):
-                pool, start = attempt.group.removeprefix(pool_group("")), attempt.started
-                facts = {"role": names.ROLE_WORKER, "node_pool": pool, "created": start, "seen": start}
-                yield attempt.subject, facts
+            if attempt.finished <= self.at - LOOKUP_PERIOD:
+                continue
+            ids, facts = attempt.launched, {"role": names.ROLE_MASTER, "zone_id": attempt.subject}
+            if attempt.step is StepKind.GROW_POOLS and attempt.subject.startswith("i-"):
+                pool = attempt.group.removeprefix(pool_group(""))
+                ids, facts = (attempt.subject,), {"role": names.ROLE_WORKER, "node_pool": pool}
+            for instance in ids:
+                if not symptoms.was_removed_by_wdrip(self.memory, instance):
+                    yield instance, {**facts, "created": attempt.started, "seen": attempt.started}
 
     @cached_property
     def _responding_ids(self) -> set[str]:

@@ -87,12 +87,7 @@ def find_gaps(plane: ControlPlane, observed: Observed, plan: Plan) -> list[Gap]:
     decision = _decide_masters(plane, plan)
     gaps = [] if isinstance(decision, Settled) else [_measure_masters(plane, decision)]
     if not plan.complete:
-        # Whatever was short at the last observation is not known to have recovered.
-        remembered = sorted(plane.memory.shortfalls.keys() - {MASTER_SET})
-        can_stall = any(not is_node_pause(gap.decision) for gap in gaps)
-        subjects = remembered if can_stall else sorted({*remembered, CLUSTER})
-        decision = _look_past_pause(plan.chosen, wait_for_reads(plane, ApiRead.NODES, ApiRead.NODE_POOLS))
-        return gaps + [Gap(subject, decision, is_measured=False) for subject in subjects]
+        return gaps + _list_unmeasured(plane, plan, gaps)
     pools = plane.observation.node_pools or ()
     gaps += filter(None, (_Pool(plane, observed, plan, pool).measure() for pool in pools))
     # A stage that replaces machines only waits for the masters and the pools.
@@ -104,6 +99,19 @@ def find_gaps(plane: ControlPlane, observed: Observed, plan: Plan) -> list[Gap]:
     else:
         rest = first_of((plan.upkeep, plan.stage))
     return gaps if isinstance(rest, Settled) else [*gaps, _measure_rest(plane, rest)]
+
+
+def _list_unmeasured(plane: ControlPlane, plan: Plan, of_masters: Sequence[Gap]) -> list[Gap]:
+    """Return the gaps of the pools and the cluster, for a pass that could not plan for them."""
+    # Whatever was short at the last observation is not known to have recovered.
+    subjects = plane.memory.shortfalls.keys() - {MASTER_SET}
+    reads = wait_for_reads(plane, ApiRead.NODES, ApiRead.NODE_POOLS)
+    # The masters' gap cannot stand for this failure: it has another cause, and its own progress.
+    only_pools_hidden = plane.nodes_readable and isinstance(reads, Wait)
+    if only_pools_hidden or all(is_node_pause(gap.decision) for gap in of_masters):
+        subjects.add(CLUSTER)
+    decision = reads if only_pools_hidden else _look_past_pause(plan.chosen, reads)
+    return [Gap(subject, decision, is_measured=False) for subject in sorted(subjects)]
 
 
 def _measure_masters(plane: ControlPlane, decision: Decision) -> Gap:

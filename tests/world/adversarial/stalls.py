@@ -19,6 +19,7 @@ from wdrip.models.api.conditions import Reason
 from wdrip.models.base.event_kind import EventKind
 from wdrip.models.events.alerts import Alerts, rate_severity
 from wdrip.models.events.event import Event
+from wdrip.models.reconcile.step_kind import StepKind
 
 STALLED_AFTER = timedelta(minutes=30)
 
@@ -101,7 +102,7 @@ class StallJudge:
         earlier, self._outdated = self._outdated, set(self.outdated())
         for group, goal, distance in () if is_paused or is_hidden else self._measure():
             known = before.get(group)
-            if known is not None and known.is_unseen and not self.hides_pools():
+            if known is not None and known.is_unseen and not self._hides_distance(group):
                 # Nobody saw how close the group was. The masters' time goes on, because wdrip asks etcd.
                 known.closest, known.is_unseen = max(known.closest, distance), False
                 known = None if group else known
@@ -113,13 +114,16 @@ class StallJudge:
             if self._short[group].since is None:
                 # A better state that lasted only until the next fault was never observable.
                 self._short[group].closest = distance
-                self._short[group].is_unseen = self.hides_pools()
+                self._short[group].is_unseen = self._hides_distance(group)
         steady, self._steady = self._steady, {}
         for group, goal in self._list_declared().items():
             if not self.is_disturbed(group):
                 state = goal, [(host.id, judge.is_sound(host)) for host in judge._group(group)]
                 is_same = group in steady and steady[group][0] == state
                 self._steady[group] = steady[group] if is_same else (state, now)
+
+    def _hides_distance(self, group: str) -> bool:
+        return self.hides_pools() or not (group or self.judge().cluster.serves())
 
     def _list_declared(self) -> dict[str, tuple[int, object]]:
         """Return the size of each group, and a value that changes with the rest of its declared state."""
@@ -180,7 +184,9 @@ class StallJudge:
         self._note_progress(during_step=during_step)
         for group, shortfall in self._short.items():
             is_hidden = is_blind or self._is_hidden(group)
-            if is_hidden and shortfall.since is None:
+            # What a Temporal worker could not write to the bucket is lost with that worker.
+            is_unsaved = judge._bucket_silent and judge._bucket_silent <= (shortfall.since or now)
+            if (is_hidden and shortfall.since is None) or (is_blind and is_unsaved):
                 shortfall.is_missed = True
             elif shortfall.is_missed and not is_hidden:
                 shortfall.changed, shortfall.since, shortfall.is_missed = now, None, False
@@ -202,6 +208,9 @@ class StallJudge:
         cluster = self.judge().cluster
         is_refused = cluster.lies.get(Source.API, (None, 0))[0] is Lie.LOSES
         if group and (is_refused or not cluster.serves() or self.hides_demand(group)):
+            return True
+        listed = cluster.frozen.get(Source.TAGS, ())
+        if any(one.node_pool == group and one.instance_id not in cluster.hosts for one in listed):
             return True
         is_unsure = cluster.is_silent(Source.IDS) or cluster.frozen.keys() & {Source.IDS, Source.TAGS}
         return bool(is_unsure and cluster.nodes.keys() - {host.node_name for host in cluster.hosts.values()})
@@ -268,8 +277,14 @@ def _measure_beside_paused_master(judge: Judge, size: int) -> tuple[int, int]:
     """
     cluster, hosts = judge.cluster, judge._group("")
     unsound = [host for host in hosts if not judge.is_sound(host)]
-    # Only a replacement helps a master whose Node was deleted, and the quorum needs its vote until then.
-    curable = (host for host in unsound if host.node_name in cluster.nodes or not host.etcd_works)
+    needs_every_vote = sum(map(cluster.is_well, cluster.voters())) <= len(cluster.voters()) // 2 + 1
+
+    def must_wait(host: Host) -> bool:
+        """Whether its only remedy is a replacement, or one that takes a vote which the quorum needs."""
+        loses_vote = host.fault not in (None, StepKind.RESTART_SERVICES)
+        return host.etcd_works and (host.node_name not in cluster.nodes or (loses_vote and needs_every_vote))
+
+    curable = (host for host in unsound if not must_wait(host))
     members = (cluster.member_of(host) for host in curable if not cluster.is_paused(host))
     broken = sum(member is not None and not member.learner for member in members)
     smallest = max(size, 2 * len(unsound) + 1, sum(map(cluster.is_paused, hosts)))

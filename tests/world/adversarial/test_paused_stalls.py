@@ -11,6 +11,7 @@ from tests.world.adversarial.history import (
     Hangs,
     Masters,
     NodeDeleted,
+    Part,
     PausesNode,
     PoolDeleted,
     Released,
@@ -142,6 +143,16 @@ def test_a_master_whose_node_was_deleted_keeps_voting_until_the_paused_master_is
     assert [event.reason for event in stage.loop.stalls.events] == ["MasterUnhealthy"]
     stage.play([])
     assert deleted not in stage.cluster.masters()
+
+
+def test_a_master_whose_vote_is_needed_is_not_rebooted_until_the_paused_master_is_back():
+    stage = Stage(3, 0)
+    PausesNode(0, 1, 2700, stops=True).happen(stage)
+    stage.happen([Breaks(0, 0, StepKind.REBOOT, Part.KUBELET)])
+    assert not any("Reboot" in line for line in stage.loop.judge.log)
+    (event,) = stage.loop.stalls.events
+    assert "i-master1 is not Ready" in event.message
+    stage.play([])
 
 
 def test_users_learn_what_helps_if_a_paused_master_takes_the_api_server_down():

@@ -1,0 +1,51 @@
+"""What wdrip does and reports while a failing source hides a part of the cluster."""
+
+from datetime import timedelta
+
+import pytest
+
+from tests.world.adversarial.changes import ChangeWorld, EditsPool
+from tests.world.adversarial.history import Fails, Hangs, Loops, Masters, OtherWorker, Released, Stage
+from tests.world.adversarial.neighbours.history import Failure, ListFails, SharedStage
+from tests.world.adversarial.sources import Lie, Source
+
+pytestmark = pytest.mark.slow
+
+
+def announced(stage):
+    return [(event.reason, event.subject) for event in stage.loop.stalls.events if not event.resolved]
+
+
+@pytest.mark.parametrize("lie", [Lie.LOSES, Lie.LAGS])
+def test_a_master_that_ecs_does_not_list_yet_is_not_bought_again(lie):
+    stage = Stage(1, 0)
+    stage.play([Fails(0, Source.TAGS, lie, 2, 600), Masters(0, 3)])
+    assert sum("LaunchMaster" in line for line in stage.loop.judge.log) == 1
+
+
+def test_unreadable_pools_are_a_stall_of_their_own_while_a_master_is_missing():
+    with SharedStage(3, 1) as stage:
+        stage.cluster.in_stock = False
+        stage.happen([ListFails(0, "nodepools", Failure.THROTTLED), Released(0, 0)])
+        stage.run(timedelta(minutes=45))
+        stalls = {one.subject: one.message for one in stage.loop.stalls.events if one.reason == "Stalled"}
+        assert "cannot list the node pools" in stalls["cluster"]
+        assert "masterset" in stalls
+
+
+def test_a_pool_stalls_while_ecs_lists_its_deleted_machine():
+    stage = ChangeWorld(1, 1)
+    stage.play([EditsPool(0, surge=0), Fails(0, Source.TAGS, Lie.LAGS, 1, 2500)])
+    assert announced(stage) == [("Stalled", "nodepool/a")]
+
+
+def test_masters_stall_while_the_api_server_hides_their_state():
+    stage = Stage(1, 0)
+    stage.play([Masters(0, 3), Fails(0, Source.API, Lie.SILENT, 1, 2500), Hangs(20, 0), Loops(1500, 0, 17)])
+    assert ("Stalled", "masterset") in announced(stage)
+
+
+def test_a_worker_that_starts_without_the_bucket_announces_that_it_sees_nothing():
+    stage = Stage(1, 2)
+    stage.play([Hangs(0, 1), Fails(0, Source.BUCKET, Lie.SILENT, 1, 2500), Hangs(150, 2), OtherWorker(0, 0)])
+    assert ("NotSeen", "") in announced(stage)

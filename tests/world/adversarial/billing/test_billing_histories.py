@@ -121,6 +121,22 @@ def test_users_are_notified_in_the_week_before_a_subscription_expires() -> None:
         assert found == {(Reason.SUBSCRIPTION_EXPIRING, stage.cluster.masters()[0].id)}
 
 
+def test_pool_that_is_created_again_with_a_mistake_gets_machines_only_after_the_correction() -> None:
+    with BillingStage(1, 1, workloads=(Workload("web", POOL, 1),)) as stage:
+        stage.happen([MisEdits(0, Mistake.LABEL), happens.PoolDeleted(5), happens.Workers(400, 1)])
+        stage.require_pods(A_WHILE)
+        stage.run(A_WHILE)
+        assert not stage.cluster.bought
+        stage.finish()
+
+
+def test_machines_from_the_last_accepted_spec_are_replaced_once_a_refused_edit_is_corrected() -> None:
+    with BillingStage(1, 2, spot={}) as stage:
+        settle(stage, MisEdits(60, Mistake.LABEL), Reclaims(10, 2, missed=True), EditsPool(0))
+        stage.finish()
+        assert len(stage.cluster.bought) == 4
+
+
 def draw_event(random: Random, masters: int, *, spot: bool) -> Event:
     pick, after = random.choice, random.choice((0, 5, 20, 60, 150, 400))
     conversion = Converts(after, random.randrange(masters + 3))

@@ -15,6 +15,8 @@ from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.sources import Word
 from tests.world.adversarial.workloads.rules import CONSENT, HELD_AFTER, WorkloadJudge
 from tests.world.machines import ZONES, Host
+from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.cluster.digests import pool_digest
 from wdrip.models.reconcile.decision import Wait
 
 EXCLUDED = "node.kubernetes.io/exclude-from-external-load-balancers"
@@ -43,6 +45,7 @@ class WorkloadStage(SharedStage):
     """True once something has happened for which a rollout may stop."""
     accepted: Json | None = None
     """While an edit is refused: the pool's manifest before it."""
+    bought_before_mistake: int = 0
     observed_size: int = 0
     """The size in the last spec for which wdrip has written a status."""
 
@@ -126,6 +129,11 @@ class WorkloadStage(SharedStage):
     def _after_change(self) -> None:
         super()._after_change()
         pool = self.cluster.pool_objects.get(POOL)
+        if pool is None:
+            # A pool that is created again has never had an accepted size.
+            self.observed_size = 0
+            if self.accepted is not None:
+                self.accepted["infra"]["desiredCapacity"] = 0
         if pool and pool.get("status", {}).get("observedGeneration") == pool["metadata"]["generation"]:
             self.observed_size = pool["spec"]["infra"]["desiredCapacity"]
         self.obstructed = self.obstructed or (bool(self.outdated()) and self._has_blocker())
@@ -195,6 +203,13 @@ class WorkloadStage(SharedStage):
         replaceable = [host.id for host in self.outdated() if not self.judge.may_stay(host)]
         return f"a possible rollout leaves {replaceable}" if replaceable and not self.obstructed else ""
 
+    def _note_refused_edits(self) -> None:
+        """A machine from the last accepted spec lacks the edits that were refused along with the mistake."""
+        if self.edits and POOL in self.cluster.pools:
+            digest = pool_digest(NodePoolSpec.read(self.cluster.manifests[POOL]))
+            bought = (host for host in self.cluster.bought[self.bought_before_mistake :] if host.node_pool)
+            self.judge.outdated |= {host.id for host in bought if not host.spec.endswith(digest)}
+
     def _remove_blockers(self) -> None:
         cluster = self.cluster
         self.judge.log.append(f"{cluster.now():%H:%M:%S} users remove all blockers")
@@ -205,6 +220,7 @@ class WorkloadStage(SharedStage):
             limit = None if spot is None else {"priceLimit": spot.get("priceLimit")}
             self.patch_pool({"labels": {_RESERVED_LABEL: None}, "infra": {"spot": limit, "memory": None}})
             self.accepted = None
+            self._note_refused_edits()
         for workload in list(cluster.workloads.values()):
             # Two replicas whose volumes are on one machine could not move one after the other.
             replicas = min(workload.replicas, 1) if workload.storage else workload.replicas
@@ -254,6 +270,8 @@ class MisEdits(Event):
     mistake: Mistake
 
     def happen(self, stage: WorkloadStage) -> None:
+        if POOL not in stage.cluster.pools:
+            return
         patch = {
             Mistake.LABEL: {"labels": {_RESERVED_LABEL: ""}},
             Mistake.DECIMALS: {"infra": {"spot": {"priceLimit": 0.1234}}},
@@ -262,6 +280,7 @@ class MisEdits(Event):
         }[self.mistake]
         if stage.accepted is None:
             stage.accepted = copy.deepcopy(stage.cluster.manifests[POOL])
+            stage.bought_before_mistake = len(stage.cluster.bought)
             # A size that was raised a moment before the mistake has never been accepted.
             infra = stage.accepted["infra"]
             infra["desiredCapacity"] = min(infra["desiredCapacity"], stage.observed_size)

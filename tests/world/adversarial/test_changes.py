@@ -301,6 +301,20 @@ def test_surplus_machine_of_an_earlier_edit_replaces_none_unchecked() -> None:
     assert world.cluster.workers(POOL) == old
 
 
+def test_pool_without_surge_checks_the_machine_of_a_failed_step_and_buys_no_other() -> None:
+    world = observed_world(2)
+    after_step(world, EditsPool(0, surge=0), StepKind.SHRINK_POOL)
+    world.loop.mishaps.append(Mishap.BREAKS)
+    sizes = set()
+
+    def is_done() -> bool:
+        sizes.add(len(world.cluster.workers(POOL)))
+        return not world.unfinished()
+
+    run_until(world, happens.Resumed(0), is_done)
+    assert sizes == {1, 2}
+
+
 def test_chain_takes_every_machine_through_each_minor_version() -> None:
     world = ChangeWorld(1, 2)
     world.play([Applies(0, minors=2)])

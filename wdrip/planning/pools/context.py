@@ -27,13 +27,18 @@ class PoolContext:
     rollout: Rollout
 
     @property
+    def declared_limits(self) -> tuple[int, int]:
+        """Return maxSurge and maxUnavailable as the spec has them."""
+        return (self.pool.spec.strategy or Strategy()).limits(self.pool.desired)
+
+    @property
     def limits(self) -> tuple[int, int]:
         """Return maxSurge and maxUnavailable. While no machine can be launched, maxUnavailable is 0.
 
         The autoscaler lowers a size that it cannot reach, and then no machine seems to be missing. With the
         usual limits, the rollout would go on draining machines that it cannot replace.
         """
-        surge, unavailable = (self.pool.spec.strategy or Strategy()).limits(self.pool.desired)
+        surge, unavailable = self.declared_limits
         cannot_launch = self.rollout.launch_failed or self.refusal
         if cannot_launch:
             # Require a working new machine before the next drain.

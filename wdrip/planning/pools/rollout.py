@@ -71,7 +71,8 @@ def check_new_machines(context: PoolContext) -> Act | None:
         launch = context.plane.memory.last(machine.instance_id, StepKind.GROW_POOLS)
         return launch is not None and launch.rollout and launch.outcome is Outcome.DONE
 
-    _, max_unavailable = context.limits
+    # A failed step may have left a working machine. Once that has passed, no surge machine is needed.
+    _, max_unavailable = context.limits if context.refusal else context.declared_limits
     newest = _list_newest(context, context.surplus + max_unavailable)
     unchecked = [machine for machine in newest if not was_checked(machine)]
     if not unchecked:

@@ -127,9 +127,9 @@ def remove_machine(
         return make_attempt(task, Outcome.FAILED, str(error), subject=instance_id, not_deletable=True)
 
 
-def keep_for_workloads(task: StepCall, instance_id: str, why: str) -> Attempt:
+def keep_for_workloads(task: StepCall, instance_id: str, why: str, *, starting: bool = False) -> Attempt:
     """Return the failed attempt for a machine that is kept because its pods might not run elsewhere."""
-    cause = Cause.from_error(why).model_copy(update={"workloads": True})
+    cause = Cause.from_error(why).model_copy(update={"workloads": True, "starting": starting})
     attempt = make_attempt(task, Outcome.FAILED, why, subject=instance_id, not_deletable=bool(cause.refusal))
     return attempt.model_copy(update={"cause": cause})
 
@@ -153,7 +153,9 @@ class _Removal:
             # Note the volumes for the history now: after the drain, no pod shows where a hostPath volume is.
             volumes = self._check_local_volumes()
             if why := self.batch.blocked.get(self.machine.node_name):
-                return self._abandon(keep_for_workloads(self.task, self.machine.instance_id, why))
+                starting = self.machine.node_name in self.batch.starting
+                kept = keep_for_workloads(self.task, self.machine.instance_id, why, starting=starting)
+                return self._abandon(kept)
             return self._finish(self._drain(should_stop), volumes)
         except MachineHeldError as error:
             attempt = self._attempt(Outcome.FAILED, str(error))
@@ -380,7 +382,7 @@ def _read_and_plan_batch(api: ClusterApi, ecs: EcsClient, task: StepCall, pool: 
             pool.evicted,
             clock.now(),
             loss_accepted=target.ordered,
-            replicated=pool.spec.drain.delete_local_volumes,
+            policy=pool.spec.drain,
         )
 
     # In a rollout, a Node without a replacement gets one after its deletion.

@@ -169,8 +169,19 @@ def test_last_ready_replica_is_not_evicted(cluster):
     first, second = cluster.start(2)
     cluster.deploy("web", [first, second], starts_on=lambda node: node == first)
     edit(cluster)
-    assert "last Ready replica" in cluster.run(15).message
+    assert "last Ready replica" in cluster.run(30).message
     assert (remaining(cluster), cluster.apps["web"].fewest) == ({first}, 1)
+
+
+def test_rollout_stops_for_a_replica_that_is_always_starting(cluster, monkeypatch):
+    monkeypatch.setattr(
+        "wdrip.planning.pools.batch.list_starting", lambda found, _: {pod.workload for pod in found.pods}
+    )
+    first, second = cluster.start(2)
+    cluster.deploy("web", [first, second], starts_on=lambda node: node == first)
+    edit(cluster)
+    assert cluster.run(25).reason_code == Reason.DRAIN_BLOCKED
+    assert cluster.run(40).reason_code == Reason.ROLLOUT_STOPPED
 
 
 @pytest.mark.parametrize("case", ["broken before", "opted out", "deleted meanwhile"])

@@ -51,6 +51,8 @@ class Cause(WorkflowState):
     """True if the machine was not deleted, because the step found local volumes that the pass had missed."""
     workloads: bool = Field(False, exclude_if=lambda workloads: not workloads)
     """True if the machine was not deleted, because its pods could not run elsewhere."""
+    starting: bool = Field(False, exclude_if=lambda starting: not starting)
+    """With `workloads`: true if its pods can move once a replica that is still starting is Ready."""
     setup: bool = Field(False, exclude_if=lambda setup: not setup)
     """True if a file or a command of `nodeSetup` failed. The machine's Node may be Ready all the same."""
     reclaimed: bool = Field(False, exclude_if=lambda reclaimed: not reclaimed)

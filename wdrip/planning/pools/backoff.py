@@ -35,6 +35,9 @@ REMOVAL_BACKOFF = timedelta(minutes=30)
 MAX_REMOVAL_BACKOFF = timedelta(hours=8)
 """The backoff after a drain timeout or a rejected deletion. It doubles only for rejected deletions."""
 
+MAX_STARTING_BACKOFF = timedelta(minutes=8)
+"""The limit while a drain waits for a replica that is still starting."""
+
 INITIAL_AUTOSCALER_BACKOFF = timedelta(minutes=5)
 """How long the autoscaler skips a pool whose launches failed twice in a row; it doubles up to
 MAX_LAUNCH_BACKOFF. Like `--initial-node-group-backoff-duration` of Kubernetes' Cluster Autoscaler."""
@@ -209,7 +212,12 @@ def _removal_delay(memory: Memory, failed: Attempt, spec_changed: datetime | Non
     if failed.known_cause.workloads or failed.known_cause.held:
         # The drain did not begin, because the pods fit on no other Node or local volumes were found. This
         # may change soon: a new Node may still be getting its devices or losing a startup taint.
-        failures = _count_consecutive_failures(memory.tried(failed.subject, (failed.step,), spec_changed))
+        starting = failed.known_cause.starting
+        tries = memory.tried(failed.subject, (failed.step,), spec_changed)
+        alike = [one for one in tries if one.outcome is Outcome.DONE or one.known_cause.starting == starting]
+        failures = _count_consecutive_failures(alike)
+        if starting:
+            return _exponential(2 * INITIAL_BACKOFF, failures, MAX_STARTING_BACKOFF)
         return _exponential(INITIAL_BACKOFF, 2 * failures, REMOVAL_BACKOFF)  # Grows fourfold per failure.
     rejections = sum(
         attempt.not_deletable and attempt.subject == failed.subject for attempt in memory.attempts

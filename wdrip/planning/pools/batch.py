@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
-from wdrip.models.api.node_pool import NodePoolSpec
+from wdrip.models.api.node_pool import DrainPolicy, NodePoolSpec
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import (
     HOSTNAME,
@@ -27,7 +27,7 @@ from wdrip.planning.pools.autoscaler.template import build_template
 from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.outdated import why_stalled
 from wdrip.planning.pools.spec import zones_for
-from wdrip.planning.workloads.readiness import EvictionPlan, merge_ready_counts, plan_evictions
+from wdrip.planning.workloads.readiness import EvictionPlan, list_starting, merge_ready_counts, plan_evictions
 from wdrip.planning.workloads.scheduling import PODS
 
 
@@ -43,6 +43,8 @@ class Batch:
     """See `EvictionPlan.keep`."""
     evicted: EvictedWorkloads | None = None
     """None if there is no workload to wait for."""
+    starting: frozenset[str] = frozenset()
+    """The blocked Nodes that wait for a replica which is still starting."""
 
 
 def plan_batch(
@@ -53,13 +55,13 @@ def plan_batch(
     now: datetime,
     *,
     loss_accepted: bool,
-    replicated: bool,
+    policy: DrainPolicy,
 ) -> Batch:
     """Choose the Nodes to drain together now.
 
     coming: the predicted replacements that do not exist yet, by the old Node's name.
     earlier: the workloads that the pool's last drain evicted.
-    loss_accepted, replicated: see `plan_evictions`.
+    loss_accepted: see `plan_evictions`.
     """
     cordoned = {node.name for node in workload.nodes if node.unschedulable}
     draining = [name for name in nodes if earlier and name in earlier.nodes and name in cordoned]
@@ -71,7 +73,7 @@ def plan_batch(
             names,
             replacements,
             loss_accepted=loss_accepted,
-            replicated=replicated,
+            replicated=policy.delete_local_volumes,
             resumed=bool(draining),
         )
 
@@ -79,25 +81,32 @@ def plan_batch(
     chosen, chosen_plan, blocked = _choose_nodes(draining or nodes, plan)
     postponed = frozenset(nodes) - {*chosen, *blocked}
     evicted = _workloads_to_await(chosen, chosen_plan, now, resumed=earlier if draining and chosen else None)
-    return Batch(blocked, postponed, chosen_plan.keep, evicted)
+    starting = list_starting(workload, now - timedelta(seconds=policy.workload_timeout_seconds))
+    return Batch(
+        blocked={name: f"{why.blocker}; see drain.workloadTimeoutSeconds" for name, why in blocked.items()},
+        postponed=postponed,
+        keep=chosen_plan.keep,
+        evicted=evicted,
+        starting=frozenset(name for name, why in blocked.items() if why.lacks_replicas in starting),
+    )
 
 
 def _choose_nodes(
     candidates: Sequence[str], plan: Callable[[Sequence[str]], EvictionPlan]
-) -> tuple[list[str], EvictionPlan, dict[str, str]]:
+) -> tuple[list[str], EvictionPlan, dict[str, EvictionPlan]]:
     """Choose the first Node that can be drained, and each later one that can be drained at the same time.
 
     Return the chosen Nodes, their eviction plan, and why each Node before the first one is blocked.
     """
     chosen: list[str] = []
     chosen_plan = EvictionPlan()
-    blocked: dict[str, str] = {}
+    blocked: dict[str, EvictionPlan] = {}
     for name in candidates:
         trial = plan([*chosen, name])
         if chosen and (trial.blocker or trial.keep):
             continue  # With this Node added, the pods could not all be evicted at once.
         if trial.blocker:
-            blocked[name] = f"{trial.blocker}; see drain.workloadTimeoutSeconds"
+            blocked[name] = trial
             continue
         chosen.append(name)
         chosen_plan = trial

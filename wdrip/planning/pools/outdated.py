@@ -6,7 +6,7 @@ version, and only in an upgrade. A rollout has no state of its own: it is derive
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import TypeVar
 
 from wdrip.errors import InvalidInput
@@ -132,7 +132,7 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
     if not due and not awaits_replacements:
         return Rollout()
     attempts = _list_attempts(plane, pool)
-    failed_removals = _group_failed_removals(due, attempts)
+    failed_removals = _group_failed_removals(pool, due, attempts)
     final_failures = [tries[-1] for tries in failed_removals.values() if len(tries) >= MAX_FAILED_REMOVALS]
     held = _select_held(plane, due)
     replaceable = _list_replaceable(plane, due, held, failed_removals)
@@ -155,11 +155,20 @@ def find_rollout(plane: ControlPlane, pool: NodePoolState) -> Rollout:
 
 
 def _group_failed_removals(
-    machines: Sequence[MachineState], attempts: Sequence[Attempt]
+    pool: NodePoolState, machines: Sequence[MachineState], attempts: Sequence[Attempt]
 ) -> dict[str, list[Attempt]]:
-    """Return each machine's failed drains and deletions, by instance id."""
+    """Return each machine's failed drains and deletions, by instance id.
+
+    A try that has only found a starting replica does not count, unless new replicas appear again and again.
+    """
+    grace = MAX_FAILED_REMOVALS * timedelta(seconds=pool.spec.drain.workload_timeout_seconds)
+    first_waits: dict[str, datetime] = {}
     failed: dict[str, list[Attempt]] = {machine.instance_id: [] for machine in machines}
     for attempt in filter(_is_failed_removal, attempts):
+        if attempt.known_cause.starting:
+            since = first_waits.setdefault(attempt.subject, attempt.finished)
+            if attempt.finished < since + grace:
+                continue
         if attempt.subject in failed:
             failed[attempt.subject].append(attempt)
     return failed

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 
 from wdrip.models.observation.workload import NodeCapacity, PodState, UnreadyWorkload, Workload
 from wdrip.planning.workloads.removal import (
@@ -25,6 +26,8 @@ class EvictionPlan:
 
     blocker: str = ""
     """Why nothing may be evicted; empty if the drain can begin."""
+    lacks_replicas: str = ""
+    """The workload that needs more Ready replicas, if that is the blocker."""
     keep: frozenset[str] = frozenset()
     """`namespace/name` of the pods that stay until the evicted ones are Ready again."""
     ready: Mapping[str, int] = field(default_factory=dict)
@@ -73,8 +76,9 @@ def plan_evictions(
     ready_now = count_ready((pod for pod in workload.pods if pod.full_name not in unprotected), ready_nodes)
     required_ready = {pod.workload: ready_now[pod.workload] for pod in protected}
     losing_data = [pod for pod in protected if pod.full_name in with_volumes]
-    if why := _why_volume_is_needed(losing_data, ready_now, replicas):
-        return EvictionPlan(blocker=why)
+    if needed := _find_needed_copy(losing_data, ready_now, replicas):
+        why = f"pod {needed.full_name} keeps its local volume until all other replicas are Ready"
+        return EvictionPlan(blocker=why, lacks_replicas=needed.workload)
     # Simulate again for the time in which the drained Nodes still exist, and `coming` does not yet.
     while_cordoned = assess_removal(workload, nodes, _as_drained(workload, nodes))
     waits_for_room = [
@@ -109,9 +113,8 @@ def _spare_last_replicas(
     for name, last in last_replicas.items():
         siblings = {pod.full_name for pod in movable if pod.workload == name and pod is not last}
         if not siblings:
-            return EvictionPlan(
-                blocker=f"pod {last.full_name} would be the last Ready replica of {_describe(name)}"
-            )
+            why = f"pod {last.full_name} would be the last Ready replica of {_describe(name)}"
+            return EvictionPlan(blocker=why, lacks_replicas=name)
         moving |= siblings
     if plan.after_deletion:
         # Some pods can start only after the machine's deletion, so evict only the moving replicas for now.
@@ -136,15 +139,31 @@ def _find_unprotected(
     return unprotected
 
 
-def _why_volume_is_needed(
+def _find_needed_copy(
     pods: Sequence[PodState], ready: Mapping[str, int], replicas: Mapping[str, int]
-) -> str:
-    """Return why a replica must keep its local volume for now: the others may lack a copy of the data."""
+) -> PodState | None:
+    """Return a replica that must keep its local volume for now: the others may lack a copy of the data."""
     for pod in pods:
         loses_another_copy = any(other.workload == pod.workload and other.node != pod.node for other in pods)
         if loses_another_copy or ready[pod.workload] < replicas[pod.workload]:
-            return f"pod {pod.full_name} keeps its local volume until all other replicas are Ready"
-    return ""
+            return pod
+    return None
+
+
+def list_starting(workload: Workload, since: datetime) -> set[str]:
+    """Return the workloads with a replica that was created after `since` and is not Ready yet.
+
+    A terminating replica counts too, because a StatefulSet creates the new pod only afterwards.
+    """
+    ready_nodes = list_ready_nodes(workload)
+    return {
+        pod.workload
+        for pod in workload.pods
+        if pod.workload
+        and needs_eviction(pod)
+        and not is_serving(pod, ready_nodes)
+        and (pod.node in ready_nodes if pod.deleting else pod.created > since)
+    }
 
 
 def _as_drained(workload: Workload, nodes: Collection[str]) -> list[NodeCapacity]:

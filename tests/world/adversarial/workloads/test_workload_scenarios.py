@@ -9,7 +9,7 @@ from datetime import timedelta
 
 import pytest
 
-from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Workers
+from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Released, Workers
 from tests.world.adversarial.neighbours.history import ListFails
 from tests.world.adversarial.neighbours.pods import Need, Storage, Workload
 from tests.world.adversarial.rules import RuleBroken
@@ -150,6 +150,16 @@ def test_a_rollout_waits_for_replicas_whenever_its_worker_dies(start, writes) ->
     stage.happen([WorkerDies(0, writes), EditsPool(0)])
     finish(stage)
     assert stage.loop.bucket.workers == 1
+
+
+@pytest.mark.parametrize(
+    ("startup", "timeout", "mishaps"), [(200, 600, [WorkerDies(150, 6)]), (800, 900, [])]
+)
+def test_starting_replicas_use_up_no_tries_of_a_rollout(start, startup, timeout, mishaps) -> None:
+    stage = start(2, Workload("web", POOL, 3, startup_seconds=startup))
+    stage.patch_pool({"drain": {"workloadTimeoutSeconds": timeout}})
+    stage.happen([EditsPool(400, 0, "100%"), Released(5, 1), *mishaps])
+    finish(stage)
 
 
 def test_a_forced_drain_keeps_a_replica_that_has_become_the_last(start) -> None:

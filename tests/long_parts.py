@@ -51,7 +51,7 @@ PARTS = {
     ),
     "nodes": Part(
         "scripts on machines, the pod network, built packages",
-        28,
+        38,
         (*_e2e("node_operations", "pod_network"), "tests/wdrip"),
         _BOTH,
     ),
@@ -150,7 +150,7 @@ PARTS = {
     "examples": Part(
         "the programs in examples/, the dashboard", 15, (*_e2e("examples"), "tests/examples"), _BOTH
     ),
-    "install": Part("install.sh, compose with its .env, actionlint", 5, ("tests/deploy",)),
+    "install": Part("install.sh, a build on arm64, compose with its .env, actionlint", 5, ("tests/deploy",)),
     "deployment": Part("Temporal on PostgreSQL, the worker's image", 25, _e2e("deployment")),
     "migrate": Part("a cluster of wdrip 0.2.0", 10, _e2e("migrate")),
     "rollout": Part("clusters of 0.3.0 and 0.4.0 move to this code and back", 15, _e2e("released")),

@@ -188,10 +188,11 @@ class OfficialSite:
         except TransferError as error:
             if error.status == 404:
                 newest = self._describe_newest_patch(download)
+                mirror = f", or set {MIRROR} to a mirror that has this file" if self._mirror else ""
                 raise InvalidInput(
                     "--kubernetes",
                     f"{self._mirror_url(download.url)} is not published{newest}",
-                    "choose a version that the project has released",
+                    f"choose a version that the project has released{mirror}",
                 ) from error
             raise
         try:

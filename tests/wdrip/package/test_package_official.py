@@ -156,3 +156,13 @@ def test_archive_of_another_layout_is_rejected(tmp_path: Path) -> None:
     assert (tmp_path / "ctr").read_bytes() == b"ctr"
     with pytest.raises(PermanentError, match="holds no bin/containerd"):
         unpack(archive, {"bin/ctr": "ctr", "bin/containerd": "containerd"}, tmp_path)
+
+
+@pytest.mark.parametrize("mirror", ["", "https://mirror.example"])
+def test_a_missing_file_is_blamed_on_the_mirror_only_if_there_is_one(tmp_path, mirror):
+    def not_found(url, timeout):
+        raise urllib.error.HTTPError(url, 404, "Not Found", None, None)
+
+    with pytest.raises(InvalidInput) as raised:
+        OfficialSite(tmp_path, print, not_found, mirror).fetch(RUNC)
+    assert (official.MIRROR in raised.value.remedy) == bool(mirror)

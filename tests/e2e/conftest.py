@@ -7,6 +7,7 @@ from pathlib import Path
 from uuid import uuid4
 
 import pytest
+import yaml
 
 from tests.abandoned import if_killed
 from tests.e2e.host import host_network, traces
@@ -15,6 +16,7 @@ from tests.e2e.leftovers import assert_nothing_left
 from tests.e2e.live_cluster import JOINED_SECONDS, POOL, WORKERS, LiveCluster
 from tests.e2e.live_cluster import NAME as SHARED
 from tests.e2e.stack import BIN, Stack
+from tests.receivers import Hook, running_hook
 from tests.world.examples import example_yaml
 
 
@@ -115,3 +117,15 @@ class ExampleConfig:
         path = self._folder / f"{cluster}.yaml"
         path.write_text(example_yaml(cluster, self.token), encoding="utf-8")
         return path
+
+
+@pytest.fixture
+def webhook(stack: Stack) -> Iterator[Hook]:
+    """A receiver of notifications that is added to the configuration of the running worker."""
+    config = stack.home / ".wdrip" / "config"
+    before = config.read_text(encoding="utf-8")
+    with running_hook() as hook:
+        section = {"receivers": [{"name": "webhook", "type": "webhook", "url": hook.url}]}
+        config.write_text(before + yaml.safe_dump({"notifications": section}), encoding="utf-8")
+        yield hook
+        config.write_text(before, encoding="utf-8")

@@ -5,14 +5,12 @@ import os
 from datetime import UTC, datetime
 
 import pytest
-import yaml
 
 from localcloud.images import default_cache
 from localcloud.images.store import rootfs
 from tests.e2e.bare import TOKEN, BareMachine, bring_up, hand_over_secrets
 from tests.e2e.leftovers import assert_nothing_left
 from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
-from tests.receivers import running_hook
 from tests.wdrip.nodes.pod_network.lab import CONFIGURATION, wait_for
 from wdrip.nodes.operations import check_pod
 from wdrip.package import NEWEST_VERSION, OLDEST_VERSION, build_package
@@ -21,15 +19,23 @@ from wdrip.security.bundle import SecretsBundle
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]
 
 
-@pytest.mark.parametrize("version", [OLDEST_VERSION, NEWEST_VERSION])
-def test_pods_are_reconnected_without_an_api_server(version, tmp_path):
-    machine = BareMachine(tmp_path / "machine", "192.168.0.77", "i-bp12a2wcmbrd4383cai1")
+@pytest.fixture
+def machine(tmp_path):
+    return BareMachine(tmp_path / "machine", "192.168.0.77", "i-bp12a2wcmbrd4383cai1")
 
-    def run(script):
+
+@pytest.fixture
+def run(machine):
+    def run_script(script):
         done = machine.run("bash", "-ec", script)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
+    return run_script
+
+
+@pytest.mark.parametrize("version", [OLDEST_VERSION, NEWEST_VERSION])
+def test_pods_are_reconnected_without_an_api_server(version, machine, run):
     def log():
         return run("journalctl --unit wdrip-pod-network --output cat")
 
@@ -59,14 +65,7 @@ def test_pods_are_reconnected_without_an_api_server(version, tmp_path):
 
 
 @pytest.mark.parametrize("version", [OLDEST_VERSION, NEWEST_VERSION])
-def test_pods_reach_services_on_a_machine_without_iptables_and_systemd_resolved(version, tmp_path):
-    machine = BareMachine(tmp_path / "machine", "192.168.0.77", "i-bp12a2wcmbrd4383cai1")
-
-    def run(script):
-        done = machine.run("bash", "-ec", script)
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout
-
+def test_pods_reach_services_on_a_machine_without_iptables_and_systemd_resolved(version, machine, run):
     with machine.booted(rootfs(), f"switch{os.getpid()}"):
         run("dpkg --purge iptables libip6tc2 libnftnl11 conntrack socat ethtool; ! command -v iptables")
         hand_over_secrets(machine, SecretsBundle.new(TOKEN))
@@ -83,17 +82,6 @@ def test_pods_reach_services_on_a_machine_without_iptables_and_systemd_resolved(
         # Of the kubelet, the CNI plugin portmap, and wdrip.
         rules = ("KUBE-KUBELET-CANARY", "--dport 8099 -j DNAT", "wdrip-pod-network -j MASQUERADE")
         wait_for(lambda: [rule for rule in rules if rule not in run("iptables-save")], [])
-
-
-@pytest.fixture
-def webhook(stack):
-    config = stack.home / ".wdrip" / "config"
-    before = config.read_text(encoding="utf-8")
-    with running_hook() as hook:
-        section = {"receivers": [{"name": "webhook", "type": "webhook", "url": hook.url}]}
-        config.write_text(before + yaml.safe_dump({"notifications": section}), encoding="utf-8")
-        yield hook
-        config.write_text(before, encoding="utf-8")
 
 
 @pytest.fixture

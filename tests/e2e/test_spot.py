@@ -4,12 +4,11 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-import yaml
 
 from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster, answered
 from tests.e2e.serving import REQUEST, busybox_image, serving_cluster
 from tests.e2e.stack import Stack
-from tests.receivers import Hook, running_hook
+from tests.receivers import Hook
 from wdrip import names
 from wdrip.clients.ecs import Instance
 
@@ -89,18 +88,6 @@ def cluster(stack: Stack, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         created.await_pool(POOL, 0, JOINED_SECONDS)
         yield created
         sys.stdout.write(stack.wdrip("get", "-r", "operations", "-n", NAME).out)
-
-
-@pytest.fixture
-def webhook(stack: Stack) -> Iterator[Hook]:
-    """A receiver of notifications that is added to the configuration of the running worker."""
-    config = stack.home / ".wdrip" / "config"
-    before = config.read_text(encoding="utf-8")
-    with running_hook() as hook:
-        section = {"receivers": [{"name": "webhook", "type": "webhook", "url": hook.url}]}
-        config.write_text(before + yaml.safe_dump({"notifications": section}), encoding="utf-8")
-        yield hook
-        config.write_text(before, encoding="utf-8")
 
 
 def list_strategies(cluster: LiveCluster) -> list[str]:

@@ -4,8 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from tests.world.adversarial.changes import ChangeWorld, EditsPool
-from tests.world.adversarial.history import Fails, Hangs, Loops, Masters, OtherWorker, Released, Stage
+from tests.world.adversarial.changes import Applies, ChangeWorld, EditsPool
+from tests.world.adversarial.history import CutOff, Fails, Hangs, Loops, Masters, OtherWorker, Released, Stage
 from tests.world.adversarial.neighbours.history import Failure, ListFails, SharedStage
 from tests.world.adversarial.sources import Lie, Source
 
@@ -49,3 +49,9 @@ def test_a_worker_that_starts_without_the_bucket_announces_that_it_sees_nothing(
     stage = Stage(1, 2)
     stage.play([Hangs(0, 1), Fails(0, Source.BUCKET, Lie.SILENT, 1, 2500), Hangs(150, 2), OtherWorker(0, 0)])
     assert ("NotSeen", "") in announced(stage)
+
+
+def test_a_stage_of_a_change_does_not_turn_a_pools_partial_repair_into_progress():
+    ChangeWorld(1, 3).play(
+        [Applies(400, 0, None), OtherWorker(150, -5), CutOff(0, 0, 30), Hangs(0, 5), Hangs(150, 3)]
+    )

@@ -111,8 +111,9 @@ def _update(before: Shortfall | None, gap: Gap, now: datetime) -> Shortfall:
         return current
     if gap.replaced is not None and gap.replaced > before.since:
         return current.model_copy(update={"since": min(gap.replaced, now)})
-    # A stage of a change asks nothing new of the masters unless it outdates one.
-    is_same_spec = gap.spec == before.spec or (gap.subject == MASTER_SET and not gap.leftover)
+    # A stage of a change asks nothing new of a group unless it outdates a machine. A pool's digest is first.
+    is_unedited = gap.subject == MASTER_SET or gap.spec.split()[:1] == before.spec.split()[:1]
+    is_same_spec = gap.spec == before.spec or (is_unedited and not gap.leftover)
     is_same_goal = gap.size == before.size and is_same_spec
     closest = min(distance, before.distance) if is_same_goal else distance
     return current.model_copy(update={"since": min(before.since, now), "distance": closest})

@@ -211,6 +211,10 @@ def _decide(context: PassContext, released: str = "", *, ignore_specs: bool = Fa
         _log.exception("cannot decide on the next step for %s", context.record.name)
         wait = Wait(message=f"wdrip cannot decide: {type(error).__name__}: {error}", reason_code=Reason.FAULT)
         return Plan(wait, wait)
+    if context.task.scale_failure and plan.masters_settled:
+        # The planners see only the MasterSet's old number, so nothing else would report this.
+        wait = Wait(message=context.task.scale_failure, reason_code=Reason.SIZES_NOT_WRITTEN)
+        plan = replace(plan, masters=wait)
     chosen = plan.chosen
     if isinstance(chosen, Act) and chosen.step is StepKind.RESTORE_DEFINITIONS and not context.objects_stored:
         # The step recreates the objects from the bucket's copy: anything missing there would be lost.

@@ -59,6 +59,8 @@ class _ObservationTask(_Task):
     """Their health after the latest recovery; None if there was no recovery."""
     unwritten: Text = ""
     """Why MasterSet and NodePools still have a backup's sizes, if they do. No step may then use them."""
+    scale_failure: Text = Field("", exclude_if=lambda failure: not failure)
+    """Why the MasterSet lacks the number of masters that an accepted `scale` has requested, if it does."""
     pause: Pause | None = Field(None, exclude_if=lambda pause: pause is None)
     """The cluster's pause. The record in the bucket may not show its beginning or its end yet."""
 

@@ -18,6 +18,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.failures import RECORD_GONE, TAKEN_OVER
     from wdrip.models.api.conditions import Reason
     from wdrip.models.base.event_kind import EventKind
+    from wdrip.models.base.refusal import describe_failure as describe_refused
     from wdrip.models.base.refusal import find_refusal
     from wdrip.models.change.change import Change, StageKind
     from wdrip.models.events.alerts import Problem
@@ -143,6 +144,7 @@ class Reconciler:
             forget=state.forget,
             last_step=LastStep(key=state.last_step, repeated=state.repeated, quiet=state.quiet),
             unwritten=sizes_failure,
+            scale_failure=cluster.run.scale_failure,
             unreported=tuple(state.unreported),
             events=tuple(self._state.events.unreported),
             due=cluster.wakeup.pop_due_time(),
@@ -178,7 +180,7 @@ class Reconciler:
         """Write an accepted `scale` to the MasterSet. If that fails, the next iteration tries again."""
         state, started = self._state.reconcile, workflow.now()
         request = state.scale
-        self._scale_failure = ""
+        self._scale_failure = self._cluster.run.scale_failure = ""
         if request is None:
             return
         task = ScaleTask(cluster=self._cluster.record.key, replicas=request.target)
@@ -188,6 +190,8 @@ class Reconciler:
         except FailureError as error:
             self._scale_failure = describe_failure(error)
             workflow.logger.warning("the MasterSet was not written: %s", self._scale_failure)
+            prefix = f"the MasterSet cannot be set to {request.target} replicas: "
+            self._cluster.run.scale_failure = describe_refused(prefix, self._scale_failure)
             return
         # Another number may have been requested during the await.
         if state.scale is request:

@@ -292,6 +292,8 @@ class RunState:
     memo_written: bool = False
     reconcile_label: str = ""
     """The kind of the running step or the reason code of the wait, for `WdripOperation`; empty if idle."""
+    scale_failure: str = ""
+    """See `PassTask.scale_failure`."""
     actions_needed: tuple[ActionNeeded, ...] = ()
     """What needed a user at the last pass, for the Web UI."""
     validating_create: bool = False

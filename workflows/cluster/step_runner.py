@@ -224,6 +224,7 @@ class StepRunner:
                 memory_version=state.memory_version,
                 seed=state.seed,
                 unwritten=sizes_failure,
+                scale_failure=self._cluster.run.scale_failure,
                 forget=state.forget,
                 backups=state.backups,
                 addons=state.addons,

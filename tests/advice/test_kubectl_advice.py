@@ -10,7 +10,7 @@ import pytest
 from starters.client.health import build_status
 from tests.advice import kubectl
 from tests.advice.kubectl import list_data
-from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Stops
+from tests.world.adversarial.history import POOL, Breaks, Part, PoolDeleted, Stops, Workers
 from tests.world.adversarial.neighbours.history import Finalizers
 from tests.world.adversarial.neighbours.pods import Storage, Workload
 from tests.world.adversarial.workloads.history import DeletesNode, WorkloadStage
@@ -180,6 +180,7 @@ def test_a_node_that_a_finalizer_holds_is_removed_as_advised(start):
     stage.happen([Finalizers(0), DeletesNode(0, 2)])
     stage.judge.count_loss(host)
     message = await_advice(stage, "kubectl patch node")
+    assert "local volumes" in message
     assert not follow(
         stage, message, lambda: host.id not in stage.cluster.hosts and len(stage.sound(POOL)) == 2
     )
@@ -221,3 +222,15 @@ def test_status_says_that_replacing_a_master_with_other_data_deletes_its_volumes
     stage.run(30 * MINUTE, until=lambda: not stage.unfinished())
     assert (stage.unfinished(), find_advice(), len(list_data(stage)) >= 2) == ("", [], True)
     assert wrong[0].id not in stage.cluster.hosts
+
+
+def test_stray_machines_are_removed_as_advised_with_the_volumes_that_it_mentions(start):
+    stage = start(1, 1, on_workers=1)
+    stage.run(MINUTE)
+    del stage.cluster.pool_objects[POOL]
+    stage.cluster._record_requests()
+    stage.run(10 * MINUTE)
+    assert "with their local volumes" in stage.loop.decision.message
+    stage.happen([Workers(0, 1), PoolDeleted(400)])
+    stage.run(20 * MINUTE)
+    assert not stage.cluster.workers(POOL)

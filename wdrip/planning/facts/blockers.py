@@ -133,7 +133,8 @@ def finalizer_blocker(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstac
     patch = '{"metadata":{"finalizers":null}}'
     message = (
         f"finalizer {abbreviate_list(finalizers)} blocks the deletion of Node {abbreviate_list(nodes, 1)}; "
-        f"check its controller, or run `kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
+        "check its controller, or give up the Node's local volumes with "
+        f"`kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
     )
     return Obstacle(reason=Reason.NODE_TERMINATING, message=message)
 

@@ -354,7 +354,7 @@ def _report_machines_without_pool(plane: ControlPlane) -> Decision:
     missing = singular_or_plural(pools, "does not exist, but is", "do not exist, but are")
     return Wait(
         message=f"NodePool {', '.join(pools)} {missing} in the tags of {describe_machines(orphans)}; "
-        "create the NodePool to manage these machines, and delete it afterwards to remove them",
+        "create the NodePool to manage them; deleting it afterwards removes them with their local volumes",
         reason_code=Reason.STRAY_MACHINES,
     )
 

@@ -14,6 +14,7 @@ from wdrip.models.observation.workload import ZONE, DiskWait, NodeCapacity, PodS
 from wdrip.models.reconcile.memory import PoolMemory
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.retries import RECENT
 from wdrip.planning.pools.autoscaler.template import build_template
 from wdrip.planning.pools.batch import predict_replacement
 from wdrip.planning.pools.grow import MAX_LAUNCHES
@@ -41,7 +42,8 @@ class Move:
 def list_left_zones(plane: ControlPlane, pool: NodePoolState, *, lost_only: bool = False) -> list[str]:
     """Return the zones in which the pool has had one more machine within a day, or still needs one.
 
-    Only then are pods read. lost_only: ignore the machines that were removed because the pool shrank.
+    For a pool that grows, these are all of its zones. Only then are pods read.
+    lost_only: ignore the machines that were removed because the pool shrank.
     """
     can_grow = pool.spec.autoscaling is not None and pool.desired != pool.spec.autoscaling.max
     if can_grow or pool.deleting or not pool.desired:
@@ -55,9 +57,17 @@ def list_left_zones(plane: ControlPlane, pool: NodePoolState, *, lost_only: bool
         and instance_id not in active
         and not (lost_only and memory.last(instance_id, StepKind.SHRINK_POOL))
     }
+    if not lost_only and _has_grown_lately(plane, pool):
+        # The pool may have shrunk, for example for a weekend, longer ago than its machines are remembered.
+        left.update(plane.config.iaas.all_zones)
     left.update((memory.pools or {}).get(pool.name, PoolMemory()).disk_zones)
     zones = zones_for(pool.spec, plane.config.iaas.all_zones)
     return [zone for zone in zones if zone in left and zone not in plane.disrupted_zones]
+
+
+def _has_grown_lately(plane: ControlPlane, pool: NodePoolState) -> bool:
+    active = classify_machines(plane, pool.name).active
+    return len(active) < pool.desired or any(plane.at - one.created < RECENT for one in active)
 
 
 def is_waiting(pod: PodState) -> bool:

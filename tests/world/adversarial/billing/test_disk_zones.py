@@ -13,7 +13,7 @@ from tests.world.adversarial.neighbours.pods import Pod, Storage, Workload
 from tests.world.adversarial.neighbours.refusals import Failure
 from tests.world.adversarial.workloads.history import EditsPool, SoldOut
 from tests.world.machines import ZONES
-from wdrip.models.observation.workload import SCALE_DOWN_DISABLED
+from wdrip.models.observation.workload import SCALE_DOWN_DISABLED, ZONE
 
 pytestmark = pytest.mark.slow
 
@@ -215,3 +215,13 @@ def test_mount_that_was_seen_while_the_volumes_could_not_be_read_holds_its_machi
         settle(stage)
         stage.cluster.failing_lists.clear()
         require_hold_after_the_pod_is_gone(stage, host)
+
+
+def test_a_pool_that_returns_from_zero_gets_a_machine_in_the_zone_of_its_disk():
+    with BillingStage(1, 1, workloads=(DATABASE,)) as stage:
+        (host,), volume = stage.cluster.workers(POOL), stage.cluster.volumes["db-0"]
+        host.zone = volume.zone = stage.cluster.nodes[host.node_name].labels[ZONE] = ZONES[2]
+        settle(stage, happens.Workers(60, 0), minutes=60 * 26)
+        assert not stage.cluster.workers(POOL)
+        settle(stage, happens.Workers(0, 1), minutes=20)
+        assert (stage.down(), condition(stage)["reason"]) == ("", "Ready")

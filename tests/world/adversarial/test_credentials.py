@@ -8,7 +8,7 @@ import pytest
 from tests.world.adversarial.history import POOL, Workers
 from tests.world.adversarial.neighbours.cloud import Ecs
 from tests.world.adversarial.neighbours.history import SharedStage
-from wdrip.clients.errors import classify
+from wdrip.clients.errors import CredentialsError, classify
 from wdrip.models.reconcile.cause import Cause, Denial
 
 MINUTE = timedelta(minutes=1)
@@ -70,3 +70,9 @@ def test_a_missing_permission_backs_off_while_the_credentials_stay(monkeypatch) 
 )
 def test_the_clients_errors_are_recognized_as_denials(code, details, denial) -> None:
     assert Cause.from_error(str(cloud_error(code, access_denied_detail=details))).denial == denial
+
+
+@pytest.mark.parametrize("field", ["securityToken", "credentials.profile", "credentials.assumeRole"])
+def test_unusable_credentials_of_any_source_are_a_denial(field) -> None:
+    error = CredentialsError(field, "the key or token has expired", "renew it")
+    assert Cause.from_error(f"it did not end in time: {error}").denial == Denial.CREDENTIALS

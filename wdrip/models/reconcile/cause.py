@@ -30,6 +30,7 @@ class Denial(StrEnum):
 _DENIALS = {
     Denial.CREDENTIALS: re.compile(
         r"accessKeyId: the cloud does not accept the key|accessKeySecret: does not match the access key id"
+        r"|(^|: )(securityToken|credentials\.\w+): "
     ),
     Denial.PERMISSION: re.compile(
         r"the credentials lack \S+|a Deny statement \(.*\) forbids|grant the access key's user the permission"

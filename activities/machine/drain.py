@@ -49,6 +49,7 @@ def drain(
     interrupted: Callable[[], bool] | None = None,
     keep: Collection[str] = (),
     may_override: Callable[[], bool] = lambda: True,
+    find_end: Callable[[], datetime | None] | None = None,
 ) -> DrainRound:
     """Cordon the Node and evict its pods in rounds; return the last round.
 
@@ -59,6 +60,7 @@ def drain(
         timeout then counts from the cordon.
     keep: `namespace/name` of the pods that are not evicted.
     may_override: pods are deleted in spite of their PodDisruptionBudget only if this returns True.
+    find_end: returns when the machine ends, which shortens the timeout. It is called once a pod is blocked.
     """
     since = activity.info().scheduled_time
     if interrupted is not None:
@@ -81,6 +83,9 @@ def drain(
         rejected = _evict_pods(api, round_.evict, heartbeat, until)
         if round_.delete and may_override():
             rejected |= _delete_pods(api, round_.delete, heartbeat)
+        if find_end is not None and (round_.blocked or rejected):
+            until, find_end = min(until, find_end() or until), None
+            since = until - timedelta(seconds=policy.timeout_seconds)
         if not refusal_reported:
             refusal_reported = _report_refusal(api, node, rejected)
         activity.heartbeat(heartbeat)

@@ -28,6 +28,7 @@ from wdrip.planning.pools.accepted import for_new_machines
 from wdrip.planning.pools.machines import classify_machines
 from wdrip.planning.pools.spare_nodes import find_spare_nodes
 from wdrip.planning.pools.spot_volumes import list_nodes_to_read, update_spot_volumes
+from wdrip.planning.workloads.scheduling import group_by_node
 from wdrip.planning.workloads.volumes import VolumeLocations
 
 
@@ -125,11 +126,13 @@ class _Reader:
         locations = VolumeLocations(capacities, volumes)
         # Only a pod shows where a volume without node affinity is.
         needs_pods = any(volume.storage == "node" and not volume.terms for volume in volumes)
+        selected = [""] if len(nodes) > MAX_POD_LISTS else nodes.values()
+        lists = (self._api.list_pods(name, cached=True) for name in selected if needs_pods)
+        pods = group_by_node([pod_state(pod) for listed in lists for pod in listed])
         data = {}
-        for number, (instance_id, name) in enumerate(nodes.items()):
-            pods = self._api.list_pods(name, cached=True) if needs_pods and number < MAX_POD_LISTS else []
+        for instance_id, name in nodes.items():
             mounted = self._plane.memory.mounted_claims.get(name, ())
-            data[instance_id] = locations.find_data(name, list(map(pod_state, pods)), mounted)
+            data[instance_id] = locations.find_data(name, pods.get(name, ()), mounted)
         return data
 
     @cached_property

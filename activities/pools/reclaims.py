@@ -6,6 +6,7 @@ These are two activities, so that a retry of one never delays the other.
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime, timedelta
 from functools import partial
 
 from temporalio import activity
@@ -16,6 +17,7 @@ from activities.machine.local_data import read_node_data, recall_mounts
 from activities.machine.lookup import cluster_tags, find_machine, machines_in_service
 from activities.machine.node_labels import leave_load_balancers
 from activities.machine.pool_spec import read_usable_pool
+from activities.machine.run_command import query_machine
 from activities.pools.steps import PoolSteps, name_machine
 from activities.runtime.step_activity import StepCall
 from activities.store.memory import read_memory
@@ -25,6 +27,7 @@ from activities.support.clients import ActivityGroup
 from activities.support.parallel import run_parallel
 from activities.support.waiting import Pending, wait_for
 from activities.tasks import ReclaimTask, StepResult
+from wdrip.clients.ecs import EcsClient
 from wdrip.clients.kubernetes.api import ClusterApi
 from wdrip.clients.kubernetes.objects.custom_resources import node_pool_state
 from wdrip.errors import PermanentError, TemporaryError, WdripError
@@ -35,11 +38,14 @@ from wdrip.models.observation.cluster import ClusterObservation, MachineState, N
 from wdrip.models.reconcile.decision import Act, Launch, Target
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.nodes.operations import parse_seconds_left, read_notice
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.pools.drain import DrainOutcome, ReclaimPolicy
 from wdrip.planning.pools.reclaims import count_replacements, place_replacements
 from wdrip.planning.pools.spec import zones_for
 from wdrip.planning.workloads.volumes import describe_deleted
+
+_QUERY_SECONDS = 10
 
 
 class ReclaimSteps(ActivityGroup):
@@ -85,11 +91,12 @@ class ReclaimSteps(ActivityGroup):
 
         def try_once() -> str | Pending:
             try:
-                machine = find_machine(self._clients.ecs(record.provider), record, instance_id)
+                ecs = self._clients.ecs(record.provider)
+                machine = find_machine(ecs, record, instance_id)
                 if machine is None or not machine.is_reclaimed:
                     return "it was not drained, because the machine or its reclaim notice no longer exists"
                 with cluster_api(self._clients, record) as api:
-                    return _drain_node(api, machine, recall_mounts(self._clients, record.key))
+                    return _drain_node(api, ecs, machine, recall_mounts(self._clients, record.key))
             except TemporaryError as error:
                 # Temporal would retry only after the other drains have ended, which may be too late.
                 return Pending(seen=str(error))
@@ -100,7 +107,16 @@ class ReclaimSteps(ActivityGroup):
             return f"it was not drained: {error}"
 
 
-def _drain_node(api: ClusterApi, machine: MachineState, mounts: Mapping[str, Sequence[str]]) -> str:
+def _find_end(ecs: EcsClient, instance_id: str) -> datetime | None:
+    """Ask the machine when it ends. wdrip may have seen the notice late, for example after a pause."""
+    asked = clock.now()
+    seconds = parse_seconds_left(query_machine(ecs, instance_id, read_notice(), _QUERY_SECONDS).output or "")
+    return None if seconds is None else asked + timedelta(seconds=seconds)
+
+
+def _drain_node(
+    api: ClusterApi, ecs: EcsClient, machine: MachineState, mounts: Mapping[str, Sequence[str]]
+) -> str:
     """Drain the machine's Node, and return which pods and volumes are lost with it."""
     node = api.node(machine.node_name)
     if node is None:
@@ -116,7 +132,8 @@ def _drain_node(api: ClusterApi, machine: MachineState, mounts: Mapping[str, Seq
         if pool := api.node_pool(machine.node_pool):
             policy = node_pool_state(pool).spec.drain
     lost_volumes = describe_deleted(read_node_data(api, node.name, mounts.get(node.name, ())))
-    last_round = drain(api, node.name, ReclaimPolicy.of(policy))
+    find_end = partial(_find_end, ecs, machine.instance_id)
+    last_round = drain(api, node.name, ReclaimPolicy.of(policy), find_end=find_end)
     lost_pods = "" if last_round.outcome is DrainOutcome.EMPTY else last_round.remaining or last_round.message
     return "; ".join(filter(None, (lost_volumes, lost_pods)))
 

@@ -97,6 +97,8 @@ class _Metadata:
             "vswitch-id": instance["VSwitchId"],
             "zone-id": instance["ZoneId"],
         }
+        if end := instance.get("TerminationTime"):
+            values["instance"]["spot"] = {"termination-time": end}
         return {"meta-data": values}
 
     def _identity(self, instance: Document) -> dict[str, str]:

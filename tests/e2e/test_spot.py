@@ -11,6 +11,7 @@ from tests.e2e.stack import Stack
 from tests.receivers import Hook
 from wdrip import names
 from wdrip.clients.ecs import Instance
+from wdrip.nodes.operations import parse_seconds_left, read_notice
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(2400)]
 
@@ -106,6 +107,8 @@ def reclaim(cluster: LiveCluster, old: Instance) -> Instance:
     stack.admin.request("POST", f"/machines/{old.instance_id}/reclaim", {"seconds": NOTICE_SECONDS})
     responded = answered(lambda: bool(cluster.get("node", node)["spec"].get("unschedulable") and list_new()))
     stack.until(responded, 30, "the cordon and the launch of a replacement")
+    notice = cluster.succeed(old.instance_id, read_notice().script)
+    assert 0 < parse_seconds_left(notice) <= NOTICE_SECONDS
     stack.until(
         answered(lambda: node not in cluster.kubectl("get", "nodes")), JOINED_SECONDS, "the Node to go"
     )

@@ -72,6 +72,7 @@ class Host:
     spot: bool = False
     has_notice: bool = False
     """True once ECS has announced that it reclaims the machine."""
+    ends: datetime | None = None
     subscribed_until: datetime | None = None
 
     @cached_property

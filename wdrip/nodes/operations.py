@@ -278,6 +278,17 @@ def lacks_kubelet_certificate(output: str) -> bool:
     return "wdrip-kubelet-certificate ended" in output.splitlines()
 
 
+def read_notice() -> NodeOperation:
+    """On a spot instance that ECS reclaims: print how long it still runs."""
+    return render("read-notice", {}, caches_success=False)
+
+
+def parse_seconds_left(output: str) -> int | None:
+    """Return the seconds that `read_notice` printed; None if there are none, or the time has passed."""
+    found = re.search(r"(?m)^wdrip-seconds-left (\d{1,4})$", output)
+    return int(found[1]) if found else None
+
+
 def leave_cluster() -> NodeOperation:
     """Before a machine is deleted: disable kubelet, etcd and all containers, and delete every key.
 

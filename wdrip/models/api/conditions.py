@@ -312,7 +312,7 @@ class Reason(StrEnum):
     SPOT_INSTANCE = "SpotInstance"
     """The message names the claims whose local volumes are on spot instances."""
     LOCAL_VOLUME_LOST = "LocalVolumeLost"
-    """A spot instance is gone with a local volume. The message names the claim."""
+    """A pool's machine was reclaimed or released with a local volume. The message names the claim."""
     RESET_BY_ANOTHER_WRITER = "ResetByAnotherWriter"
     """Typically a GitOps tool resets the field. Remove `desiredCapacity` from the manifest."""
 
@@ -334,7 +334,7 @@ class Reason(StrEnum):
     OBJECTS_NOT_COPIED = "ObjectsNotCopied"
     """A deleted CRD is not recreated until the MasterSet and NodePools have been saved to the bucket."""
     SIZES_NOT_WRITTEN = "SizesNotWritten"
-    """After a recovery, the desired numbers of masters and workers could not be written yet."""
+    """After a recovery or a `scale`, the desired numbers of machines could not be written yet."""
     RECORD_NOT_WRITTEN = "RecordNotWritten"
     """The cluster's record could not be written to the bucket."""
     NOT_SEEN = "NotSeen"

@@ -304,7 +304,7 @@ _HELD = Wording(
 )
 _NO_LONGER_HELD = Wording(_both("{subject} is no longer held", "{subject} 已不再被保留"), _WATCHING, _STATUS)
 _VOLUME_LOST = Wording(
-    _both("a local volume was lost with spot instance {subject}", "本地卷已随抢占式实例 {subject} 丢失"),
+    _both("a local volume was lost with instance {subject}", "本地卷已随实例 {subject} 丢失"),
     _both(
         "Nothing: wdrip cannot restore the data. The pool gets a new machine without it.",
         "wdrip 无法恢复这些数据。节点池会获得一台不含这些数据的新机器。",

@@ -1,4 +1,4 @@
-"""Local volumes on spot instances. wdrip cannot hold such a machine, so it warns, and reports each loss."""
+"""Warns of local volumes on spot instances, and reports those that any machine of a pool takes with it."""
 
 from collections.abc import Mapping
 from datetime import timedelta
@@ -9,6 +9,7 @@ from wdrip.models.base.text import abbreviate_list
 from wdrip.models.observation.cluster import NodePoolState
 from wdrip.models.observation.workload import NodeData, PoolObservation, VolumeState
 from wdrip.models.reconcile.decision import Wait
+from wdrip.models.reconcile.memory import RETENTION
 from wdrip.models.reconcile.pool_facts import SpotVolume, SpotVolumes
 from wdrip.planning.facts.control_plane import ControlPlane
 from wdrip.planning.facts.symptoms import was_removed_by_wdrip
@@ -25,20 +26,22 @@ MAX_VOLUMES = 100
 
 
 def list_nodes_to_read(plane: ControlPlane, pool: str, before: SpotVolumes | None) -> dict[str, str]:
-    """Return the Node name by instance id of the pool's spot instances, and of those that have just gone.
+    """Return the Node name by instance id of the pool's spot instances, and of its newly lost machines.
 
     Returns nothing if the volumes were read recently, and nothing has happened since.
     """
     machines = [machine for machine in plane.observation.machines if machine.node_pool == pool]
     nodes = {machine.instance_id: machine.node_name for machine in machines if machine.spot}
-    if before is None:
-        return nodes
+    existing = {machine.instance_id for machine in plane.observation.machines}
     gone = {
         instance_id: names.node_name(known.private_ip, instance_id)
         for instance_id, known in plane.memory.machines.items()
-        if known.node_pool == pool and known.spot and instance_id not in nodes and known.seen >= before.read
+        if known.node_pool == pool
+        and instance_id not in existing
+        and (before is None or known.seen >= before.read)
+        and (known.spot or not was_removed_by_wdrip(plane.memory, instance_id))
     }
-    is_recent = before.read <= plane.at < before.read + READ_EVERY
+    is_recent = before is not None and before.read <= plane.at < before.read + READ_EVERY
     return {} if is_recent and not gone and not any(one.is_reclaimed for one in machines) else nodes | gone
 
 
@@ -53,7 +56,9 @@ def update_spot_volumes(
     data: by instance id, of the machines that were read.
     bound: the volumes whose claims exist, by name; None if they were not read.
     """
-    existing = {machine.instance_id for machine in plane.observation.machines}
+    if before is None and not data:
+        return None
+    existing = {machine.instance_id: machine for machine in plane.observation.machines}
     known = {
         (volume.instance_id, volume.name): volume
         for volume in (before.volumes if before else ())
@@ -69,13 +74,15 @@ def update_spot_volumes(
     volumes = []
     for volume in known.values():
         if volume.instance_id in existing:
-            volumes.append(volume.model_copy(update={"lost": None}))
+            if existing[volume.instance_id].spot:
+                volumes.append(volume.model_copy(update={"lost": None}))
         elif _must_report(plane, volume, bound):
             volumes.append(volume.model_copy(update={"lost": volume.lost or plane.at}))
     volumes.sort(key=lambda volume: (volume.lost is None, volume.instance_id, volume.name))
     read = plane.at if data or before is None else before.read
-    has_spot = any(machine.spot for machine in plane.observation.machines)
-    return SpotVolumes(read=read, volumes=tuple(volumes[:MAX_VOLUMES])) if volumes or has_spot else None
+    # The time of the read is needed for as long as a lost machine is remembered.
+    is_needed = volumes or plane.at - read < RETENTION
+    return SpotVolumes(read=read, volumes=tuple(volumes[:MAX_VOLUMES])) if is_needed else None
 
 
 def _must_report(plane: ControlPlane, volume: SpotVolume, bound: Mapping[str, VolumeState] | None) -> bool:
@@ -95,7 +102,7 @@ def _must_report(plane: ControlPlane, volume: SpotVolume, bound: Mapping[str, Vo
 
 
 def list_losses(facts: PoolObservation) -> list[Wait]:
-    """Return a notice for each spot instance that is gone with local volumes."""
+    """Return a notice for each machine that is gone with local volumes."""
     lost: dict[str, list[SpotVolume]] = {}
     for volume in facts.spot_volumes.volumes if facts.spot_volumes else ():
         if volume.lost is not None:
@@ -106,7 +113,7 @@ def list_losses(facts: PoolObservation) -> list[Wait]:
         if not all(volume.by_mount for volume in volumes):
             remedy = f"delete the claim and its pod to get an empty volume, and {remedy}"
         claims = abbreviate_list([volume.claim for volume in volumes], 2)
-        message = f"spot instance {instance_id} is gone with the local volume of claim {claims}; {remedy}"
+        message = f"machine {instance_id} is gone with the local volume of claim {claims}; {remedy}"
         notices.append(Wait(message=message, reason_code=Reason.LOCAL_VOLUME_LOST, subject=instance_id))
     return notices
 

@@ -175,7 +175,7 @@ class Reclaims(Event):
         protected = stage.cluster.now() - timedelta(minutes=5)
         hosts = [one for one in stage.cluster.hosts.values() if one.spot and not one.has_notice]
         for host in [one for one in hosts if one.created < protected and not one.blank][: self.count]:
-            host.has_notice = True
+            host.has_notice, host.ends = True, stage.cluster.now() + timedelta(seconds=NOTICE_SECONDS)
             stage.judge.count_loss(host)
             if self.missed:
                 release(host)

@@ -315,3 +315,28 @@ def test_nodes_have_the_spot_strategy_of_their_own_machine_and_none_becomes_outd
         assert stage.cluster.nodes[old.node_name].labels[STRATEGY] == "SpotAsPriceGo"
         assert stage.cluster.registrations[fallback.id].labels[STRATEGY] == "NoSpot"
         assert stage.cluster.pool_objects[POOL]["status"]["upToDateReplicas"] == 2
+
+
+@pytest.mark.parametrize("pause", [5, 120])
+def test_a_blocked_pod_is_deleted_in_time_if_the_drain_begins_late(pause):
+    with BillingStage(1, 2, workloads=(replace(WEB, max_unavailable=0),), spot={}) as stage:
+        settle(stage, happens.Paused(0, pause), Reclaims(10))
+        assert stage.cut_off == []
+
+
+def test_a_local_volume_that_is_lost_with_an_ordinary_machine_is_reported():
+    with BillingStage(1, 1, workloads=(replace(DATABASE, storage=Storage.LOCAL),)) as stage:
+        stage.cluster.has_operator = False
+        settle(stage, happens.Released(60, 1), minutes=45)
+        assert (len(stage.sound(POOL)), stage.cluster.serving("db")) == (1, [])
+        assert any("data-db-0" in one.message for one in stage.loop.problems), condition(stage)
+
+
+def test_host_path_volumes_are_found_on_all_spot_instances_of_a_large_pool(monkeypatch):
+    monkeypatch.setattr("activities.observation.pool_volumes.MAX_POD_LISTS", 1)
+    files = replace(DATABASE, storage=Storage.HOST_PATH, replicas=2)
+    with BillingStage(1, 2, workloads=(files,), spot={}) as stage:
+        assert len({pod.node for pod in stage.cluster.serving("db")}) == 2
+        settle(stage, minutes=20)
+        message = condition(stage, "LocalVolumesAtRisk")["message"]
+        assert "data-db-0" in message and "data-db-1" in message

@@ -76,6 +76,8 @@ class Scripts:
                 return 0, measure(host)
             case "probe-pod-network":
                 return 0, "wdrip-peer 192.168.0.1 reached\n"
+            case "read-notice" if host.ends:
+                return 0, f"wdrip-seconds-left {(host.ends - self._cluster.now()).total_seconds():.0f}\n"
             case "find-unelected":
                 return 0, ""
             case "restart-controllers":

@@ -5,7 +5,17 @@ from datetime import timedelta
 import pytest
 
 from tests.world.adversarial.changes import Applies, ChangeWorld, EditsPool
-from tests.world.adversarial.history import CutOff, Fails, Hangs, Loops, Masters, OtherWorker, Released, Stage
+from tests.world.adversarial.history import (
+    CutOff,
+    Fails,
+    Hangs,
+    Loops,
+    Masters,
+    OtherWorker,
+    Released,
+    Stage,
+    Workers,
+)
 from tests.world.adversarial.neighbours.history import Failure, ListFails, SharedStage
 from tests.world.adversarial.sources import Lie, Source
 
@@ -55,3 +65,8 @@ def test_a_stage_of_a_change_does_not_turn_a_pools_partial_repair_into_progress(
     ChangeWorld(1, 3).play(
         [Applies(400, 0, None), OtherWorker(150, -5), CutOff(0, 0, 30), Hangs(0, 5), Hangs(150, 3)]
     )
+
+
+def test_a_pool_is_not_settled_while_a_failed_machine_is_left():
+    world = ChangeWorld(1, 0)
+    world.play([EditsPool(0, 0, 0, False), Workers(0, 1), Fails(0, Source.IDS, Lie.SILENT, 1, 250)])

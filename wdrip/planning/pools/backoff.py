@@ -204,6 +204,10 @@ def removal_backoff(
     if facts.spec_changed is not None and last.finished <= facts.spec_changed:
         return None
     until = last.finished + _removal_delay(plane.memory, last, facts.spec_changed)
+    if plane.nodes_readable and machine.node_name not in plane.nodes and not last.not_deletable:
+        # Without a Node, a retry evicts nothing.
+        failures = plane.count_failures(machine.instance_id, StepKind.SHRINK_POOL)
+        until = min(until, last.finished + _exponential(4 * INITIAL_BACKOFF, failures, REMOVAL_BACKOFF))
     return (until, last) if plane.at < until else None
 
 

@@ -140,6 +140,7 @@ def _list_other_waits(context: PoolContext) -> tuple[Wait | None, ...]:
         wait_for_uncertain(context.plane, context.machines.all),
         wait_if_protected(context.pool),
         rollout.report_rollout(context),
+        shrink.report_unremoved(context),
     )
 
 

@@ -205,6 +205,15 @@ def remove_failed(context: PoolContext) -> Act | Wait | None:
     return _report_circuit_breaker(context, protected) if protected else None
 
 
+def report_unremoved(context: PoolContext) -> Wait | None:
+    """Return a wait if a failed machine could not be removed. It is still billed."""
+    for machine in context.machines.failed:
+        backoff = removal_backoff(context.plane, machine, context.facts)
+        if backoff and not context.plane.why_held(machine):
+            return _wait_for_retry(context, machine, backoff[1], backoff[0], "its launch failed")
+    return None
+
+
 def _find_protected_by_breaker(context: PoolContext, failed: Sequence[MachineState]) -> list[MachineState]:
     """Return the failed machines that had a Node, if they are so many that the circuit breaker keeps them.
 

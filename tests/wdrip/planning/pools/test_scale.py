@@ -181,8 +181,19 @@ def test_failed_machine_is_replaced() -> None:
 
 def test_undeletable_failed_machine_does_not_block_growth() -> None:
     machines = [machine(1), machine(2, minutes=20)]
-    undeletable = (attempt("i-2", StepKind.SHRINK_POOL, Outcome.FAILED, 5),)
+    undeletable = (attempt("i-2", StepKind.SHRINK_POOL, Outcome.FAILED, 1),)
     assert launched(plan(a_pool(2), machines, [ready(machines[0])], undeletable)) == [H]
+
+
+def test_a_failed_machine_is_reported_until_its_removal_is_retried() -> None:
+    machines = [machine(1), machine(2, minutes=20)]
+
+    def after(minutes):
+        failure = attempt("i-2", StepKind.SHRINK_POOL, Outcome.FAILED, minutes, detail="no answer")
+        return plan(a_pool(1), machines, [ready(machines[0])], (failure,))
+
+    assert "i-2 stays: no answer" in expect_wait(after(1)).reason
+    assert removed(after(3)) == ["i-2"]
 
 
 def test_unhealthy_machine_is_reported_but_not_replaced() -> None:
@@ -310,7 +321,7 @@ def test_no_other_machine_is_removed_instead_of_an_undeletable_one() -> None:
 
 def test_no_other_machine_is_removed_instead_of_one_without_a_node() -> None:
     machines = [machine(1), machine(2, minutes=50)]
-    failure = attempt("i-2", StepKind.SHRINK_POOL, Outcome.FAILED, 5, detail="no answer")
+    failure = attempt("i-2", StepKind.SHRINK_POOL, Outcome.FAILED, 1, detail="no answer")
     waiting = expect_wait(plan(a_pool(1), machines, [ready(machines[0])], (failure,), joined=("i-1", "i-2")))
     assert "i-2 stays: no answer" in waiting.reason
 

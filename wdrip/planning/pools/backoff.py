@@ -207,7 +207,7 @@ def removal_backoff(
     if plane.nodes_readable and machine.node_name not in plane.nodes and not last.not_deletable:
         # Without a Node, a retry evicts nothing.
         failures = plane.count_failures(machine.instance_id, StepKind.SHRINK_POOL)
-        until = min(until, last.finished + _exponential(4 * INITIAL_BACKOFF, failures, REMOVAL_BACKOFF))
+        until = min(until, last.finished + _exponential(2 * INITIAL_BACKOFF, failures, REMOVAL_BACKOFF))
     return (until, last) if plane.at < until else None
 
 

@@ -88,7 +88,10 @@ class VirtualNode:
         assert [machine.instance_id for machine in machines] == [self.instance_id], "the join has failed"
         self.name = names.node_name(machines[0].private_ip, self.instance_id)
         status = self.cluster.get("nodepool", POOL).get("status", {})
-        return (status.get("phase"), status.get("readyReplicas")) == ("Ready", 1)
+        if (status.get("phase"), status.get("readyReplicas")) != ("Ready", 1):
+            return False
+        # The Node is Ready before the step ends, and a power cut would make wdrip repeat that step.
+        return "GrowPools" in self.cluster.steps(machines[0].created)
 
     def remove(self) -> None:
         """Delete the pool, and wait until its machine is gone."""

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable
+from datetime import UTC, datetime
 from functools import partial
 
 from alibabacloud_ecs20140526 import models
@@ -73,12 +74,15 @@ class VirtualNode:
         taints = [{"key": "example.com/virtual", "effect": "NoSchedule"}]
         spec = {"infra": infra, "taints": taints, "drain": {"timeoutSeconds": 30}}
         pool = {"apiVersion": "alibabacloud.com/v1", "kind": "NodePool", "metadata": {"name": POOL}}
+        began = datetime.now(UTC)
         self.cluster.kubectl("create", "-f", "-", stdin=json.dumps(pool | {"spec": spec}))
-        self.until(self._has_joined, _JOIN_SECONDS, f"a Ready Node with the image {self.image}")
+        self.until(
+            partial(self._has_joined, began), _JOIN_SECONDS, f"a Ready Node with the image {self.image}"
+        )
         # From now on, the Node must recover by itself, and wdrip must not restart it for being slow.
         self.cluster.kubectl("annotate", "node", self.name, "wdrip/paused=true")
 
-    def _has_joined(self) -> bool:
+    def _has_joined(self, began: datetime) -> bool:
         self._read_consoles()
         machines = self.cluster.machines(names.ROLE_WORKER, POOL)
         if machines and not self.instance_id:
@@ -91,7 +95,7 @@ class VirtualNode:
         if (status.get("phase"), status.get("readyReplicas")) != ("Ready", 1):
             return False
         # The Node is Ready before the step ends, and a power cut would make wdrip repeat that step.
-        return "GrowPools" in self.cluster.steps(machines[0].created)
+        return "GrowPools" in self.cluster.steps(began)
 
     def remove(self) -> None:
         """Delete the pool, and wait until its machine is gone."""

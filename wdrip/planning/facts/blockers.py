@@ -132,8 +132,8 @@ def finalizer_blocker(nodes: Sequence[str], finalizers: Sequence[str]) -> Obstac
     """Return the blocker for deleted Nodes that these finalizers hold."""
     patch = '{"metadata":{"finalizers":null}}'
     message = (
-        f"finalizer {abbreviate_list(finalizers)} blocks the deletion of Node {abbreviate_list(nodes, 1)}; "
-        "check its controller, or give up the Node's local volumes with "
+        f"finalizer {abbreviate_list(finalizers)} holds Node {abbreviate_list(nodes, 1)}; "
+        "check its controller, or give up local volumes with "
         f"`kubectl patch node {nodes[0]} --type merge -p '{patch}'`"
     )
     return Obstacle(reason=Reason.NODE_TERMINATING, message=message)

@@ -62,6 +62,7 @@ from activities.recovery.objects import RecoveryAddons, RecoverySizes
 from activities.recovery.offers import RecoveryOffers
 from activities.recovery.old_machines import OldMachines, RecoveryPreflight
 from activities.recovery.workers import RecoveryWorkers
+from activities.rotation.steps import RotationSteps
 from activities.runtime.interceptor import ActivityInterceptor
 from activities.sandbox.backups import SandboxBackups
 from activities.sandbox.drills import FullDrillStages
@@ -198,6 +199,7 @@ def activities(clients: Clients) -> list[Callable[..., Any]]:
         CrdSteps,
         ChangePlanning,
         StageSteps,
+        RotationSteps,
         RecoveryOffers,
         RecoveryIdentity,
         RecoveryMasters,

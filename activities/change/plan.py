@@ -10,6 +10,7 @@ from activities.create.validation import require_command_fits, require_size
 from activities.machine.etcd_members import read_members
 from activities.machine.lookup import machines_in_service
 from activities.machine.references import require_references
+from activities.rotation.plan import plan_rotation_request
 from activities.store.index import read_stored_objects
 from activities.store.memory import read_memory
 from activities.store.node_setups import add_setups
@@ -52,6 +53,10 @@ class ChangePlanning(ActivityGroup):
         memory = read_memory(clients, task.cluster).memory
         in_service = machines_in_service(clients.ecs(record.provider), record)
         machines = [machine for machine in in_service if machine.instance_id not in memory.held]
+        if request.rotate:
+            return with_plan_digest(
+                plan_rotation_request(clients, record, request.rotate, in_service), record
+            )
         if request.back or request.finalize:
             plan = plan_rollback_or_finalize(clients, record, request)
         else:

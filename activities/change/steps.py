@@ -8,6 +8,7 @@ from activities.change.actions.control_plane import finish_control_plane, write_
 from activities.change.actions.machines import configure_machines, load_images, update_cluster_stack
 from activities.change.actions.proxy_mode import remove_proxy_copy, take_proxy_turn
 from activities.change.actions.secrets import rewrite_secrets
+from activities.rotation.publish import publish_credentials
 from activities.runtime.step_activity import StepCall, run_attempt, step_activity
 from activities.support.clients import ActivityGroup, Clients
 from activities.tasks import StepResult
@@ -26,6 +27,7 @@ ACTIONS: Mapping[StageKind, Callable[[Clients, ClusterRecord], list[str]]] = Map
         StageKind.FINISH_CONTROL_PLANE: finish_control_plane,
         StageKind.UPDATE_ADDONS: update_addons,
         StageKind.REWRITE_SECRETS: rewrite_secrets,
+        StageKind.PUBLISH_CREDENTIALS: publish_credentials,
     }
 )
 """Each action receives the record with its stage's template applied, and returns notes for the user."""

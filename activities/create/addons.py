@@ -31,7 +31,7 @@ from wdrip.planning.create.optional_addons import (
     render_metrics_server,
     render_network_policy,
 )
-from wdrip.security import pki
+from wdrip.security.generations import issue_server_chain
 from wdrip.security.redaction import redact
 
 _REQUIRED = {PROXY: "DaemonSet"}
@@ -126,9 +126,9 @@ def render_addon(clients: Clients, record: ClusterRecord, addon: OptionalAddon) 
     """Return the objects of an optional add-on, in the order in which they are created."""
     if addon == NETWORK_POLICY:
         return render_network_policy(str(record.config.network.svccidr))
-    ca = read_bundle(clients, record).cluster_ca
-    server = pki.issue_server(ca, METRICS_SERVER_HOST, (METRICS_SERVER_HOST,), pki.CA_LIFETIME)
-    return render_metrics_server(ca.certificate, server.certificate, server.key)
+    bundle = read_bundle(clients, record)
+    server = issue_server_chain(bundle, METRICS_SERVER_HOST, (METRICS_SERVER_HOST,))
+    return render_metrics_server(bundle.ca_bundle, server.certificate, server.key)
 
 
 def check_services(clients: Clients, record: ClusterRecord) -> str:

@@ -264,7 +264,9 @@ def _with_kubelet_state(
     """Add what the kubelet's lease and Events show."""
     renewed = leases.get(node.name)
     changes: Json = {"lease_renewed": renewed, "oom_killed": oom_killed.get(node.name, ())}
-    if is_crashing(starts.get(node.name, ()), renewed):
+    # A rotation of credentials restarts a kubelet several times within minutes.
+    rotated = node.credentials_updated
+    if is_crashing([start for start in starts.get(node.name, ()) if not rotated or start > rotated], renewed):
         changes |= {"crashing": True, "not_ready": "its kubelet keeps restarting"}
     return node.model_copy(update=changes)
 

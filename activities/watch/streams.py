@@ -308,7 +308,7 @@ class StreamCache:
         self, server: str, bundle: SecretsBundle, connect: Connect
     ) -> AsyncIterator[ClusterStreams]:
         """Yield the streams for that server and CA. They are cached afterwards, unless an error is raised."""
-        key = (server, bundle.cluster_ca.certificate)
+        key = (server, bundle.ca_bundle)
         loop = asyncio.get_running_loop()
         async with AsyncExitStack() as stack:
             if cached := self._cache.pop(key, None):

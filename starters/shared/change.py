@@ -29,6 +29,7 @@ from wdrip.errors import InvalidInput, SeveralInvalid, WdripError
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest
 from wdrip.models.apply.rehearsal import RehearsalRequest
 from wdrip.models.change.change import StageKind
+from wdrip.models.change.rotation import RotationAction
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.requests import StopRequest
@@ -75,7 +76,7 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
     request = target.complete_request(request, options)
     request, setups = await asyncio.to_thread(_separate_setups, target, request)
     plan = await request_plan(target.client, request, target.record)
-    has_price = not (plan.is_empty or plan.finalize)
+    has_price = not (plan.is_empty or plan.finalize or request.rotate)
     price = await asyncio.to_thread(_estimate_price, target, plan) if has_price else None
     print(format_plan(plan, options.output, price), flush=True)
     if plan.blocking:
@@ -100,7 +101,12 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
             return DONE
         if (code := await _follow(target, plan, options.output)) != DONE:
             return code
-        if not request.back:
+        if request.rotate is RotationAction.START:
+            log(
+                f"old and new credentials both work now; `wdrip get kubeconfig {name}` gives new ones, and "
+                f"`{RotationAction.COMPLETE.command(name)} --plan` shows what still needs the old ones"
+            )
+        elif not request.back:
             await _log_new_version(target)
     if rollback_backup:
         return await _offer_control_plane_rollback(

@@ -50,7 +50,7 @@ def parse_master_problems(output: str) -> dict[str, str]:
 
 def stop_api_server() -> NodeOperation:
     """Stop the kubelet, and let the API server shut down gracefully. `restart_services` starts them again."""
-    return render("stop-api-server", {}, parts=("containers",), caches_success=False)
+    return render("stop-api-server", {}, parts=("containers", "control-plane"), caches_success=False)
 
 
 def version_files(side: Side, cluster: dict[str, Any], kubelet: dict[str, Any], ip: str) -> dict[str, str]:

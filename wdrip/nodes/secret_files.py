@@ -30,6 +30,12 @@ which no client could verify."""
 KUBELET_CLIENT_FILE = "var/lib/kubelet/pki/kubelet.client.pem"
 """Replaces an expired kubelet client certificate and its key. It is the only file in its archive."""
 
+ROTATION_FOLDER = "etc/wdrip/rotation"
+"""For the files that only the machines of a rotated cluster have."""
+
+BACKUP_KEYS_FILE = f"{ROTATION_FOLDER}/backup.keys"
+"""On a master or a sandbox, if there are several: all keys that decrypt backups, one on each line."""
+
 MASTER_SECRET_FILES = (
     "etc/kubernetes/pki/ca.crt",
     "etc/kubernetes/pki/ca.key",

@@ -55,6 +55,7 @@ SYNCED_PATHS: Mapping[str, tuple[str, ...]] = MappingProxyType(
         "install-recorder": (_PROGRAMS, _UNITS),
         "restart-services": (_UNITS, _KUBELET_KEYS),
         "renew-certificates": (_KUBERNETES,),
+        "update-credentials": _SECRETS,
         "restart-controllers": (_KUBERNETES,),
         "repair-joins": (_KUBERNETES,),
         "leave-cluster": (*_SECRETS, _UNITS),

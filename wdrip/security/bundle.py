@@ -12,6 +12,7 @@ from typing import Any, Self
 import yaml
 
 from wdrip.errors import PermanentError
+from wdrip.models.change.rotation import FIRST_GENERATION
 from wdrip.security import pki
 from wdrip.security.pki import KeyPair
 
@@ -20,7 +21,19 @@ _TEXTS = ("service_account_key", "kubeadm_token")
 _SECRETBOX_KEY = "secretbox_key"
 _PACKAGES = "packages"
 _SETUPS = "setups"
+_ROTATION = "rotation"
 _SECRETBOX_KEY_BYTES = 32
+
+
+@dataclass(frozen=True, repr=False)
+class RetiredKeys:
+    """The keys of a former generation that still decrypt old data. None of them gives access to a cluster."""
+
+    backup_key: str
+    secretbox_name: str
+    secretbox_key: str
+    token_id: str
+    """The public part of that generation's bootstrap token, which names its Secret."""
 
 
 @dataclass(frozen=True, repr=False)
@@ -42,6 +55,32 @@ class SecretsBundle:
     """Hashes of the bucket's packages when the cluster was created; empty for older clusters."""
     setups: Mapping[str, str] = field(default_factory=dict, hash=False)
     """The content of the user's `nodeSetup` by revision, as `Setup.reveal` returns it."""
+    serial: int = 0
+    """See `Trust.serial`. The fields from here on are stored only once the cluster has been rotated."""
+    generation: int = FIRST_GENERATION
+    """The generation of the CAs and keys above, which sign and encrypt."""
+    secretbox_name: str = "key1"
+    """The name of `secretbox_key`, which precedes each encrypted Secret in etcd."""
+    other: "SecretsBundle | None" = None
+    """During a rotation: the CAs and keys that are accepted as well."""
+    retired: tuple[RetiredKeys, ...] = ()
+    """The most recently needed come first."""
+
+    @property
+    def trusted(self) -> tuple["SecretsBundle", ...]:
+        """The generations that the cluster accepts, the issuing one first."""
+        return (self, self.other) if self.other else (self,)
+
+    @property
+    def ca_bundle(self) -> str:
+        """The certificates (PEM) of the trusted cluster CAs. kubeadm signs with the first."""
+        return "".join(keys.cluster_ca.certificate for keys in self.trusted)
+
+    @property
+    def backup_keys(self) -> tuple[str, ...]:
+        """All keys that decrypt backups: the one that encrypts, the other trusted one, and retired ones."""
+        trusted = [keys.backup_key for keys in self.trusted]
+        return tuple(dict.fromkeys([*trusted, *(keys.backup_key for keys in self.retired)]))
 
     @property
     def backup_key(self) -> str:
@@ -51,11 +90,15 @@ class SecretsBundle:
         return hmac.new(self.etcd_ca.key.encode(), purpose, hashlib.sha256).hexdigest()
 
     @classmethod
-    def new(cls, kubeadm_token: str) -> Self:
+    def new(cls, kubeadm_token: str, generation: int = FIRST_GENERATION) -> Self:
+        # OpenSSL finds an issuer by its name, so two CAs that are trusted together need different names.
+        suffix = "" if generation == FIRST_GENERATION else f"-{generation}"
         return cls(
-            cluster_ca=pki.new_ca("kubernetes"),
-            front_proxy_ca=pki.new_ca("front-proxy-ca"),
-            etcd_ca=pki.new_ca("etcd-ca"),
+            generation=generation,
+            secretbox_name=f"key{generation}",
+            cluster_ca=pki.new_ca(f"kubernetes{suffix}"),
+            front_proxy_ca=pki.new_ca(f"front-proxy-ca{suffix}"),
+            etcd_ca=pki.new_ca(f"etcd-ca{suffix}"),
             service_account_key=pki.private_pem(pki.new_private_key()),
             kubeadm_token=kubeadm_token,
         )
@@ -81,8 +124,11 @@ class SecretsBundle:
         """
         if not self.secretbox_key:
             return ""
+        # The first key encrypts. The API server tries all keys of a name, so names may repeat.
+        holders: list[SecretsBundle | RetiredKeys] = [*self.trusted, *self.retired]
+        keys = dict.fromkeys((item.secretbox_name, item.secretbox_key) for item in holders)
         providers = [
-            {"secretbox": {"keys": [{"name": "key1", "secret": self.secretbox_key}]}},
+            {"secretbox": {"keys": [{"name": name, "secret": key} for name, key in keys if key]}},
             # Secrets restored from a cluster without encryption stay readable.
             {"identity": {}},
         ]
@@ -106,7 +152,30 @@ class SecretsBundle:
         others = {name: value for name, value in self.stored.items() if name not in (_PACKAGES, _SETUPS)}
         packages = {_PACKAGES: self.packages} if self.packages else {}
         setups = {_SETUPS: dict(self.setups)} if self.setups else {}
-        return json.dumps({**others, **cas, **texts, **packages, **setups}).encode()
+        return json.dumps(
+            {**others, **cas, **texts, **packages, **setups, **self._serialize_rotation()}
+        ).encode()
+
+    def _serialize_rotation(self) -> dict[str, Any]:
+        fields = ("serial", "generation", "secretbox_name", "other", "retired")
+        values = {name: getattr(self, name) for name in fields}
+        if _ROTATION not in self.stored and values == {name: getattr(type(self), name) for name in fields}:
+            return {}
+        values["other"] = self.other and json.loads(self.other.to_bytes())
+        values["retired"] = [asdict(keys) for keys in self.retired]
+        return {_ROTATION: {**self.stored.get(_ROTATION, {}), **values}}
+
+    @classmethod
+    def _parse_rotation(cls, stored: Mapping[str, Any]) -> dict[str, Any]:
+        retired = (
+            RetiredKeys(keys["backup_key"], keys["secretbox_name"], keys["secretbox_key"], keys["token_id"])
+            for keys in stored["retired"]
+        )
+        return {
+            **{name: stored[name] for name in ("serial", "generation", "secretbox_name")},
+            "other": stored["other"] and cls.from_bytes(json.dumps(stored["other"]).encode()),
+            "retired": tuple(retired),
+        }
 
     def _serialize_pair(self, name: str, pair: KeyPair) -> dict[str, Any]:
         return {**self.stored.get(name, {}), **asdict(pair)}
@@ -121,6 +190,8 @@ class SecretsBundle:
                 known[name] = KeyPair(stored[name]["certificate"], stored[name]["key"])
             known[_PACKAGES] = tuple(stored.get(_PACKAGES, ()))
             known[_SETUPS] = dict(stored.get(_SETUPS, {}))
+            if _ROTATION in stored:
+                known |= cls._parse_rotation(stored[_ROTATION])
             return cls(**known, stored=stored, secretbox_key=stored.get(_SECRETBOX_KEY, ""))
         except (ValueError, KeyError, TypeError):
             # Not chained: the exception could quote the content.

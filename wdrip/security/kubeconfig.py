@@ -33,7 +33,7 @@ def signed_kubeconfig(
                 "name": cluster,
                 "cluster": {
                     "server": server,
-                    "certificate-authority-data": _base64(bundle.cluster_ca.certificate),
+                    "certificate-authority-data": _base64(bundle.ca_bundle),
                 },
             }
         ],

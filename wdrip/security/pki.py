@@ -20,6 +20,9 @@ CA_LIFETIME = timedelta(days=3650)
 ETCD_LIFETIME = CA_LIFETIME
 """etcd's certificates last as long as their CA: nothing renews them, and an expired one stops the cluster."""
 
+KUBEADM_LIFETIME = timedelta(days=365)
+"""For a certificate that replaces one of kubeadm's, or a kubelet's client certificate."""
+
 SESSION_LIFETIME = timedelta(days=1)
 """For wdrip's own client certificate, which never leaves the worker. It is longer than any activity. With one
 hour, a master whose clock is set to local time would reject the certificate."""
@@ -81,6 +84,24 @@ def new_ca(common_name: str) -> KeyPair:
     return KeyPair(_pem(certificate), private_pem(key))
 
 
+def cross_sign(ca: KeyPair, signer: KeyPair) -> str:
+    """Return a certificate (PEM) with which a client that trusts only `signer` verifies the servers of `ca`.
+
+    It cannot be revoked, so it is not valid for client certificates: those of `ca` would otherwise be
+    accepted after a stopped rotation.
+    """
+    subject, issuer = (x509.load_pem_x509_certificate(pair.certificate.encode()) for pair in (ca, signer))
+    key = _load_key(ca.key)
+    builder = (
+        _builder(subject.subject, issuer.subject, key, subject.not_valid_before_utc, CA_LIFETIME)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .add_extension(_key_usage(signs_certificates=True), critical=True)
+        .add_extension(x509.ExtendedKeyUsage([_SERVER]), critical=False)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+    )
+    return _pem(_with_authority(builder, issuer).sign(_load_key(signer.key), hashes.SHA256()))
+
+
 def issue_server_and_client(
     ca: KeyPair, common_name: str, hosts: Iterable[str], lifetime: timedelta
 ) -> KeyPair:
@@ -139,16 +160,21 @@ def _issue(
         .add_extension(_key_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
     )
-    # The CAs of wdrip up to 0.5.0 have no key identifier.
-    with suppress(x509.ExtensionNotFound):
-        identifier = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
-        authority = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier)
-        builder = builder.add_extension(authority, critical=False)
+    builder = _with_authority(builder, issuer)
     names = [_general_name(host) for host in hosts]
     if names:
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     certificate = builder.sign(_load_key(ca.key), hashes.SHA256())
     return KeyPair(_pem(certificate), private_pem(key))
+
+
+def _with_authority(builder: x509.CertificateBuilder, issuer: x509.Certificate) -> x509.CertificateBuilder:
+    # The CAs of wdrip up to 0.5.0 have no key identifier.
+    with suppress(x509.ExtensionNotFound):
+        identifier = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+        authority = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier)
+        builder = builder.add_extension(authority, critical=False)
+    return builder
 
 
 def _builder(

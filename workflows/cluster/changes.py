@@ -23,6 +23,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.base.text import MAX_TEXT_LENGTH
     from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
     from wdrip.models.change.findings import PreflightCheck
+    from wdrip.models.change.rotation import RotationAction
     from wdrip.models.change.template import Template
     from wdrip.models.cluster.changes import (
         apply_step,
@@ -62,11 +63,13 @@ _MAX_STARTS = 60
 
 
 def validate_request(cluster: ManagedCluster, request: ChangeRequest) -> None:
-    """Reject a change while another one is active, unless it is a rollback."""
+    """Reject a change while another one is active, unless it rolls that one back."""
     validators.require_same_cluster(cluster, request)
     validators.require_running(cluster)
     name, change = cluster.name, cluster.record.change
-    if change is not None and change.is_active and not request.back:
+    if change is None or not change.is_active:
+        return
+    if not (request.rotate is RotationAction.STOP if change.is_rotation else request.back):
         remedy = f"follow it with `wdrip watch {name}`, or end it with `wdrip upgrade {name} --stop`"
         if _is_stopping(change):
             resume = f"end the pause with `wdrip resume {name}`, and " if cluster.record.pause else ""

@@ -17,6 +17,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.healing.steps import MachineSteps
     from activities.masters.steps import MasterSteps
     from activities.pools.steps import PoolSteps
+    from activities.rotation.steps import RotationSteps
     from activities.tasks import BackupTask, StepResult, StepTask
     from wdrip.models.base.text import abbreviate_list
     from wdrip.models.cluster.record import ClusterRecord
@@ -97,6 +98,9 @@ STEP_SPECS: Mapping[StepKind, StepSpec] = {
     StepKind.RESTART_SERVICES: StepSpec(MachineSteps.restart_services, "Restart the services on {subject}"),
     StepKind.RENEW_CERTIFICATES: StepSpec(
         MachineSteps.renew_certificates, "Renew the certificates of {subject}"
+    ),
+    StepKind.UPDATE_CREDENTIALS: StepSpec(
+        RotationSteps.update_credentials, "Update the credentials of {subject}", subjects=_by_machine
     ),
     StepKind.REBOOT: StepSpec(MachineSteps.reboot, "Reboot {subject}"),
     StepKind.REPLACE_SYSTEM_DISK: StepSpec(

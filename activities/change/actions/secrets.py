@@ -1,5 +1,6 @@
 """Extends the cluster's secrets bundle for a change, and encrypts existing Secrets."""
 
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
@@ -44,13 +45,21 @@ def complete_bundle(clients: Clients, record: ClusterRecord) -> None:
         hashes += map(package_hash, find_trusted_addons(clients, record))
         return replace(bundle, packages=tuple(dict.fromkeys((*bundle.packages, *hashes))))
 
+    update_bundle(clients, record, complete)
+
+
+def update_bundle(
+    clients: Clients, record: ClusterRecord, update: Callable[[SecretsBundle], SecretsBundle]
+) -> SecretsBundle:
+    """Apply `update` to the cluster's secrets in the bucket, and return the result."""
     bucket, key = clients.bucket(record.provider), names.secrets_key(record.name)
     with lock_secrets(bucket, record.name, "change"):
         stored = read_bundle(clients, record)
-        if (completed := complete(stored)) != stored:
+        if (updated := update(stored)) != stored:
             reject_former_owner(bucket, record)
             master_key = require_key(clients.provider(record.provider), bucket)
-            bucket.put(key, encrypt_object(completed.to_bytes(), master_key, key))
+            bucket.put(key, encrypt_object(updated.to_bytes(), master_key, key))
+    return updated
 
 
 def rewrite_secrets(clients: Clients, record: ClusterRecord) -> list[str]:
@@ -63,7 +72,8 @@ def rewrite_secrets(clients: Clients, record: ClusterRecord) -> list[str]:
     not_rewritten = sum(map(len, by_namespace.values())) - sum(count for count, _ in results)
     if not_rewritten:
         first_refusal = next(refusals[0] for _, refusals in results if refusals)
-        raise PermanentError(f"{not_rewritten} of the Secrets may still be unencrypted: {first_refusal}")
+        state = "lack the current encryption key" if record.rotation else "be unencrypted"
+        raise PermanentError(f"{not_rewritten} of the Secrets may still {state}: {first_refusal}")
     return []
 
 

@@ -138,7 +138,7 @@ class ClusterStream:
             configuration = Configuration(
                 host=server,
                 proxy=_find_proxy(server),
-                ca_cert_data=bundle.cluster_ca.certificate,
+                ca_cert_data=bundle.ca_bundle,
                 cert_file=transport.write_secret(folder, "client.crt", pair.certificate),
                 key_file=transport.write_secret(folder, "client.key", pair.key),
                 # With trust_env, each request would read the environment and ~/.netrc in a busy thread pool.

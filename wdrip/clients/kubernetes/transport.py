@@ -62,7 +62,7 @@ class ApiTransport:
         from kubernetes.client import ApiClient, Configuration
 
         pair = pki.issue_session(bundle.cluster_ca, SESSION, ADMINISTRATORS)
-        tls = ssl.create_default_context(cadata=bundle.cluster_ca.certificate)
+        tls = ssl.create_default_context(cadata=bundle.ca_bundle)
         tls.hostname_checks_common_name = False
         # Python 3.13's default requires key identifiers, which the CAs of wdrip up to 0.5.0 lack.
         tls.verify_flags &= ~ssl.VERIFY_X509_STRICT

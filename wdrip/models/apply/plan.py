@@ -10,6 +10,7 @@ from wdrip.models.base.stored import StoredEnum
 from wdrip.models.base.text import Text
 from wdrip.models.change.change import ChangeStage
 from wdrip.models.change.findings import PreflightFinding
+from wdrip.models.change.rotation import RotationAction
 from wdrip.models.change.template import Template
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.cluster.reference import ClusterRef
@@ -27,7 +28,7 @@ _UserConfig = Annotated[
 class ChangeRequest(ClusterRef):
     """Input of the updates `plan_change` and `apply`.
 
-    It has one of `config`, `kubernetes`, `back` and `finalize`.
+    It has one of `config`, `kubernetes`, `back`, `finalize` and `rotate`.
     """
 
     model_config = ConfigDict(hide_input_in_errors=True)
@@ -42,6 +43,8 @@ class ChangeRequest(ClusterRef):
     """Roll back to the version before the last upgrade."""
     finalize: bool = False
     """End the rollback window: the old version's backup and package are no longer kept."""
+    rotate: RotationAction | None = Field(default=None, exclude_if=lambda action: action is None)
+    """Start, complete or stop a rotation of the cluster's CAs and keys."""
     rehearse: bool = True
     """Rehearse each new minor version of Kubernetes or etcd first."""
     ignored_checks: list[Text] = Field(default_factory=list, max_length=32)

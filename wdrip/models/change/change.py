@@ -7,6 +7,7 @@ from pydantic import Field
 
 from wdrip.models.base.stored import Stored, StoredEnum
 from wdrip.models.base.text import Text
+from wdrip.models.change.rotation import Trust
 from wdrip.models.change.template import Template
 from wdrip.models.package import PackageEntry
 
@@ -37,6 +38,10 @@ class StageKind(StoredEnum):
     REWRITE_SECRETS = "RewriteSecrets"
     ROLL_POOLS = "RollPools"
     """Replace the outdated worker nodes."""
+    UPDATE_CREDENTIALS = "UpdateCredentials"
+    """Give every machine the CAs, keys and certificates of `trust`, in place."""
+    PUBLISH_CREDENTIALS = "PublishCredentials"
+    """Write the trusted CAs to the cluster's objects, and restart wdrip's add-ons."""
 
     @property
     def replaces_machines(self) -> bool:
@@ -59,6 +64,8 @@ class ChangeStage(Stored):
     package: PackageEntry | None = None
     """The package to rehearse with, or to load images from."""
     finished: datetime | None = Field(default=None, exclude_if=lambda finished: finished is None)
+    trust: Trust | None = Field(default=None, exclude_if=lambda trust: trust is None)
+    """Written to the record's rotation when the stage begins."""
 
 
 class ChangePhase(StoredEnum):
@@ -104,6 +111,11 @@ class Change(Stored):
         return self.phase in (ChangePhase.RUNNING, ChangePhase.STOPPING)
 
     @property
+    def is_rotation(self) -> bool:
+        """True if the change starts, completes or stops a rotation of the CAs and keys."""
+        return any(stage.trust for stage in self.stages)
+
+    @property
     def stage(self) -> ChangeStage | None:
         """The running stage, or the clean-up stage of a stopping change; None once the change has ended."""
         if self.phase is ChangePhase.STOPPING:
@@ -138,6 +150,12 @@ FINISH_CONTROL_PLANE = ChangeStage(
 )
 UPDATE_ADDONS = ChangeStage(kind=StageKind.UPDATE_ADDONS, title="Update the add-ons")
 REWRITE_SECRETS = ChangeStage(kind=StageKind.REWRITE_SECRETS, title="Encrypt the existing Secrets")
+UPDATE_CREDENTIALS = ChangeStage(
+    kind=StageKind.UPDATE_CREDENTIALS, title="Give every machine the current credentials"
+)
+PUBLISH_CREDENTIALS = ChangeStage(
+    kind=StageKind.PUBLISH_CREDENTIALS, title="Publish the trusted CAs, and restart the add-ons"
+)
 SETTLE_PROXY_MODE = ChangeStage(
     kind=StageKind.SETTLE_PROXY_MODE, title="Give every Node the mode in kube-proxy's ConfigMap"
 )

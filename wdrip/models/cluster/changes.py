@@ -4,6 +4,7 @@ from datetime import datetime
 
 from wdrip.models.change.change import Change, ChangePhase, ChangeStage, StageKind
 from wdrip.models.change.proxy_switch import ProxySwitch
+from wdrip.models.change.rotation import with_trust
 from wdrip.models.change.template import Template
 from wdrip.models.change.way_back import ROLLBACK_WINDOW, Release, WayBack
 from wdrip.models.cluster.digests import untagged_specs
@@ -36,7 +37,7 @@ def finish_stage(record: ClusterRecord, now: datetime) -> ClusterRecord:
         record = _update_proxy_switch(record, settled=True)
     if change.phase is ChangePhase.STOPPING:
         return _update_change(record, phase=ChangePhase.STOPPED, ended=now)
-    record = _record_stage_effect(record, stage)
+    record = _record_stage_effect(record, stage, now)
     stages = [*change.stages]
     stages[change.index] = stage.model_copy(update={"finished": now})
     record = _update_change(record, index=change.index + 1, stages=stages)
@@ -48,8 +49,12 @@ def finish_stage(record: ClusterRecord, now: datetime) -> ClusterRecord:
     return start_rollback_window(_update_change(record, phase=ChangePhase.DONE, ended=now, message=""), now)
 
 
-def _record_stage_effect(record: ClusterRecord, stage: ChangeStage) -> ClusterRecord:
-    """Return the record with the package and configuration that are in effect after the stage."""
+def _record_stage_effect(record: ClusterRecord, stage: ChangeStage, now: datetime) -> ClusterRecord:
+    """Return the record with the package, configuration and trust that are in effect after the stage."""
+    if record.rotation and stage.kind is StageKind.UPDATE_CREDENTIALS:
+        return record.model_copy(update={"rotation": record.rotation.after_update(now)})
+    if record.rotation and stage.kind is StageKind.PUBLISH_CREDENTIALS:
+        return record.model_copy(update={"rotation": record.rotation.after_publishing(now)})
     if stage.kind.replaces_machines:
         # `previous` is the template of the outdated machines, to which a stop rolls back. They are gone.
         return _update_change(record, previous=None)
@@ -113,8 +118,11 @@ def list_former_records(record: ClusterRecord) -> list[ClusterRecord]:
 
 
 def _begin_stage(record: ClusterRecord) -> ClusterRecord:
-    """Apply the template of a stage that replaces machines. Other stages apply theirs when they end."""
+    """Apply the stage's trust, and its template if it replaces machines. Other templates apply at the end."""
     stage = record.change.stage if record.change else None
+    if record.change and stage and stage.trust:
+        rotation = with_trust(record.rotation, stage.trust, record.change.stage_started)
+        record = record.model_copy(update={"rotation": rotation})
     if record.change and record.stage_kind is StageKind.SWITCH_PROXY_MODE:
         record = _update_proxy_switch(record, change=record.change.id, settled=False)
     return _apply_for_rollout(record, stage.template) if stage and stage.kind.replaces_machines else record

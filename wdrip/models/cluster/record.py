@@ -10,6 +10,7 @@ from wdrip.models.base.stored import Stored, StoredEnum
 from wdrip.models.base.text import Text
 from wdrip.models.change.change import Change, StageKind
 from wdrip.models.change.proxy_switch import ProxySwitch
+from wdrip.models.change.rotation import Rotation
 from wdrip.models.change.template import Template, Transition, UntaggedSpecs
 from wdrip.models.change.way_back import WayBack
 from wdrip.models.cluster.reference import ClusterRef
@@ -161,6 +162,8 @@ class ClusterRecord(Stored):
     """What a rollback of the last upgrade needs."""
     proxy_switch: ProxySwitch | None = Field(default=None, exclude_if=lambda switch: switch is None)
     """None until the first change of `network.mode`."""
+    rotation: Rotation | None = Field(default=None, exclude_if=lambda rotation: rotation is None)
+    """None until the CAs and keys are rotated for the first time."""
 
     @property
     def stage_kind(self) -> StageKind | None:

@@ -170,6 +170,9 @@ class NodeState(WorkflowState):
     """Its `names.ANNOTATION_LAST_APPLIED`; empty if it has none."""
     proxy_turn: Text = Field("", exclude_if=lambda turn: not turn)
     """Its `names.ANNOTATION_PROXY_TURN`; empty if it has none."""
+    credentials: Text = Field("", exclude_if=lambda serial: not serial)
+    """Its `names.ANNOTATION_CREDENTIALS`; empty if it has none."""
+    credentials_updated: AwareDatetime | None = Field(None, exclude_if=lambda updated: updated is None)
 
     @property
     def is_ready(self) -> bool:

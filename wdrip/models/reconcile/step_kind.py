@@ -105,6 +105,9 @@ class StepKind(StrEnum):
     """Restart containerd and the kubelet, and on a master an etcd that is not healthy."""
     RENEW_CERTIFICATES = "RenewCertificates", _CAN_WAIT
     """Renew a master's certificates that expire soon, and restart its control plane, but not its etcd."""
+    UPDATE_CREDENTIALS = "UpdateCredentials", StepTraits(needs_bucket=True)
+    """Give one master, or the worker nodes of `instance_ids`, the CAs and keys that the record names. The
+    kubelet restarts, and on a master so do etcd and the control plane."""
     REBOOT = "Reboot", StepTraits(needs_backup=True, destructive=True)
     REPLACE_SYSTEM_DISK = (
         "ReplaceSystemDisk",

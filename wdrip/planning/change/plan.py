@@ -21,10 +21,13 @@ from wdrip.planning.create.versions import Policy
 
 def require_well_formed(request: ChangeRequest) -> None:
     """Raise InvalidInput unless the request has exactly one operation, and ignores only known checks."""
-    if sum(map(bool, (request.config, request.kubernetes, request.back, request.finalize))) != 1:
+    if (
+        sum(map(bool, (request.config, request.kubernetes, request.back, request.finalize, request.rotate)))
+        != 1
+    ):
         raise InvalidInput(
             "request",
-            "needs exactly one of config, kubernetes, back and finalize",
+            "needs exactly one of config, kubernetes, back, finalize and rotate",
             "set only one of these fields",
         )
     if unknown := [name for name in request.ignored_checks if name not in list(PreflightCheck)]:

@@ -22,6 +22,7 @@ from wdrip.planning.gates.pause import wait_for_annotation
 from wdrip.planning.masters.backup_first import backup_first
 from wdrip.planning.masters.rollout import masters_rollout
 from wdrip.planning.pools.rollout import pools_rollout
+from wdrip.planning.rotation.machines import plan_credentials
 
 _MINUTES = {
     StageKind.WRITE_CONFIG: 2,
@@ -49,7 +50,7 @@ def plan_stage(plane: ControlPlane, pools: Mapping[str, PoolObservation]) -> Act
 
 def precedes_healing(plane: ControlPlane, decision: Decision) -> bool:
     """True if the step must run before healing, because it is quick and changes how machines are launched."""
-    if not isinstance(decision, Act) or decision.step is StepKind.BACK_UP:
+    if not isinstance(decision, Act) or decision.step in (StepKind.BACK_UP, StepKind.UPDATE_CREDENTIALS):
         return False
     if decision.step is not StepKind.RUN_STAGE:
         # The step only finishes a stage or stops the change.
@@ -100,9 +101,10 @@ class _Stage:
             return self._stop(self.change.message)
         if kind is StageKind.REHEARSE:
             return self._wait("the rehearsal runs in a sandbox")
-        if kind is StageKind.BACK_UP:
-            return self._back_up()
-        return self._take_turns() if kind.changes_proxy else self._run_action()
+        if kind.changes_proxy:
+            return self._take_turns()
+        planners = {StageKind.BACK_UP: self._back_up, StageKind.UPDATE_CREDENTIALS: self._update_credentials}
+        return planners.get(kind, self._run_action)()
 
     def _follow(self, rollout: RolloutStatus) -> Act | Wait:
         """Finish the stage, stop the change, or wait, depending on the rollout's status."""
@@ -136,7 +138,16 @@ class _Stage:
             return self._stop(f"{self.stage.title}: {attempts[-1].detail}")
         if not self.plane.nodes_readable:
             return self._wait("the API server is not responding")
-        return backup_first(self.plane, subject="", change="the change") or self._act(StepKind.FINISH_STAGE)
+        # Each backup of a rotation saves other keys.
+        after = self.change.stage_started if self.change.is_rotation else None
+        backup = backup_first(self.plane, subject="", change="the change", after=after)
+        return backup or self._act(StepKind.FINISH_STAGE)
+
+    def _update_credentials(self) -> Act | Wait:
+        if not self.plane.nodes_readable or not self.plane.masters:
+            return self._wait("the API server is not responding")
+        rollout = plan_credentials(self.plane).rollout
+        return self._act(StepKind.FINISH_STAGE) if isinstance(rollout, Settled) else rollout
 
     def _take_turns(self) -> Act | Wait:
         """Return the step for the next Node. A pause, a stop or healing can come between two such steps."""

@@ -21,7 +21,9 @@ READ_EVERY = timedelta(hours=1)
 """How often the masters are queried in any case: only they know alarms, sizes and the leader."""
 
 
-_INVALIDATING_STEPS = frozenset({StepKind.MOVE_LEADER, StepKind.DEFRAGMENT, StepKind.RENEW_CERTIFICATES})
+_INVALIDATING_STEPS = frozenset(
+    {StepKind.MOVE_LEADER, StepKind.DEFRAGMENT, StepKind.RENEW_CERTIFICATES, StepKind.UPDATE_CREDENTIALS}
+)
 """Steps that change the leader, a size or a certificate, none of which the API server shows."""
 
 

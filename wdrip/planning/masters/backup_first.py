@@ -1,6 +1,6 @@
 """The backup that is taken before etcd's membership or a master is changed."""
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
 from wdrip.models.reconcile.decision import Act, Wait
@@ -25,13 +25,17 @@ def is_dead(plane: ControlPlane, master: Master) -> bool:
     return confirmed and not master.etcd_healthy
 
 
-def needs_backup(plane: ControlPlane, subject: str = "") -> bool:
+def needs_backup(plane: ControlPlane, subject: str = "", after: datetime | None = None) -> bool:
     """True if a backup is needed before etcd's membership or a master is changed.
 
     Any change since the last backup makes it stale, except changes to the master `subject`, if given. One
-    backup thus covers both a master's join and its promotion.
+    backup thus covers both a master's join and its promotion. Only backups that began `after` count.
     """
-    backups = plane.memory.tried("", (StepKind.BACK_UP,))
+    backups = [
+        attempt
+        for attempt in plane.memory.tried("", (StepKind.BACK_UP,))
+        if after is None or attempt.started >= after
+    ]
     backed_up = next(
         (attempt.finished for attempt in reversed(backups) if attempt.outcome is Outcome.DONE), None
     )
@@ -43,14 +47,16 @@ def needs_backup(plane: ControlPlane, subject: str = "") -> bool:
     )
 
 
-def backup_first(plane: ControlPlane, subject: str, change: str, *, dead: bool = False) -> Act | Wait | None:
+def backup_first(
+    plane: ControlPlane, subject: str, change: str, *, dead: bool = False, after: datetime | None = None
+) -> Act | Wait | None:
     """Return the backup or wait that must precede `change`; None if there is a fresh backup.
 
     subject: the master to change. Earlier changes to the same master do not make a backup stale.
     dead: the change affects only a member that does not work. That risks little, so the backup has a short
         timeout, and the change goes ahead without it after one failed attempt.
     """
-    if not needs_backup(plane, subject) or (dead and plane.count_failures("", StepKind.BACK_UP)):
+    if not needs_backup(plane, subject, after) or (dead and plane.count_failures("", StepKind.BACK_UP)):
         return None
     if not dead and not plane.observation.bucket_reachable:
         # An attempt would last for half an hour, and nothing would be healed meanwhile.

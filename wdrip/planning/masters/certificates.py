@@ -50,6 +50,7 @@ def certificates_to_read(memory: Memory, machines: Sequence["MachineState"], now
             and certificate.written is not None
             and now - certificate.read < READ_EVERY
             and not _was_renewed_since(memory, instance_id, certificate.read)
+            and not memory.tried(instance_id, (StepKind.UPDATE_CREDENTIALS,), certificate.read)
         )
 
     masters = [machine for machine in machines if machine.role == names.ROLE_MASTER]

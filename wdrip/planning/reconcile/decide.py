@@ -38,6 +38,7 @@ from wdrip.planning.masters.scale import plan_masters
 from wdrip.planning.masters.space import plan_defragmentation, plan_full
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.scale import plan_pools
+from wdrip.planning.rotation.machines import plan_credentials
 
 
 @dataclass(frozen=True)
@@ -140,6 +141,16 @@ def _choose(
     stage = gate(guard_step(plane, plan_roll_forward(plane) or plan_stage(plane, observed.pools)))
     reads = wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET, ApiRead.NODE_POOLS)
     crds = gate(plan_crds(plane, stored))
+    credentials = plan_credentials(plane)
+    broken_master, cut_off, outdated_credentials, unreachable = (
+        gate(guard_step(plane, decision))
+        for decision in (
+            credentials.broken_master,
+            credentials.cut_off,
+            credentials.rollout,
+            credentials.unreachable,
+        )
+    )
     planned_work = tuple(
         # A renewal restarts the control plane, and a defragmentation pauses etcd.
         gate(urgent_work if plane.overloaded else maintenance.admit(work, urgent_work))
@@ -151,7 +162,9 @@ def _choose(
     decisions = (
         *urgent,
         stage if precedes_healing(plane, stage) else Settled(),
+        _only_step(broken_master),
         control_plane,
+        _only_step(cut_off),
         *workers,
         reads,
         crds,
@@ -160,6 +173,8 @@ def _choose(
         # Gated once more as a whole, because growing several pools is one step.
         gate(plan_pools(plane, observed.pools, _usable_zones(observed, plane.config), gate, scaling)),
         stage,
+        outdated_credentials,
+        _only_step(unreachable),
     )
     # A Node that cannot be deleted may stay for days, so its wait goes last and hides no other.
     chosen = first_of(sorted(decisions, key=lambda decision: decision in workers and _has_failed(decision)))
@@ -171,7 +186,7 @@ def _choose(
     pending, deferred = frozenset(pacer.pending), tuple(maintenance.deferred)
     complete = plane.nodes_readable and plane.observation.node_pools is not None
     orphaned_nodes = workers[:1]
-    upkeep = first_of((*urgent, *orphaned_nodes, reads, crds, *planned_work))
+    upkeep = first_of((*urgent, *orphaned_nodes, reads, crds, *planned_work, outdated_credentials))
     return Plan(settle_notice(chosen), masters, pending, scaling, deferred, waits, complete, stage, upkeep)
 
 
@@ -212,6 +227,11 @@ def _make_gate(pacer: Pacer) -> Gate:
 def settle_notice(decision: Decision) -> Decision:
     """Return Settled for a wait that only informs the user, so that commands stop waiting."""
     return Settled() if isinstance(decision, Wait) and decision.is_notice else decision
+
+
+def _only_step(decision: Decision) -> Decision:
+    """Return Settled for a wait, where healing explains the machine's state better."""
+    return decision if isinstance(decision, Act) else Settled()
 
 
 def _has_failed(decision: Decision) -> bool:

@@ -32,6 +32,7 @@ from wdrip.planning.pools.reclaims import list_unhandled
 from wdrip.planning.pools.scale import plan_pool
 from wdrip.planning.pools.size import effective_size
 from wdrip.planning.reconcile.decide import Plan, settle_notice
+from wdrip.planning.rotation.machines import count_updates_left
 
 MASTER_SET = "masterset"
 NODE_POOL = "nodepool/"
@@ -313,9 +314,10 @@ class _Pool:
 
 
 def _measure_rest(plane: ControlPlane, decision: Decision) -> Gap:
-    """Measure the work that belongs to no group of machines: orphaned Nodes, and the stages of a change."""
+    """Measure the work that belongs to no group of machines: orphaned Nodes, credentials and a change."""
     change = plane.record.change if plane.record else None
+    leftover = len(plane.orphaned_nodes) + count_updates_left(plane)
     if change is None or change.stage is None:
-        return Gap(CLUSTER, decision, leftover=len(plane.orphaned_nodes))
+        return Gap(CLUSTER, decision, leftover=leftover)
     steps_left = len(change.stages) - change.index + count_turns_left(plane)
-    return Gap(CLUSTER, decision, spec=change.id, leftover=len(plane.orphaned_nodes) + steps_left)
+    return Gap(CLUSTER, decision, spec=change.id, leftover=leftover + steps_left)

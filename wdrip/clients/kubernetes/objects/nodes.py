@@ -90,7 +90,17 @@ def node_state(
         excluded_by_wdrip=labels.get(EXCLUDE_FROM_LOAD_BALANCERS) == FIELD_MANAGER,
         last_applied=annotations.get(names.ANNOTATION_LAST_APPLIED, ""),
         proxy_turn=annotations.get(names.ANNOTATION_PROXY_TURN, ""),
+        credentials=annotations.get(names.ANNOTATION_CREDENTIALS, ""),
+        credentials_updated=_parse_annotated_time(annotations.get(names.ANNOTATION_CREDENTIALS_UPDATED)),
     )
+
+
+def _parse_annotated_time(text: str | None) -> datetime | None:
+    """Return None for anything but a time with a zone, because users can edit annotations."""
+    try:
+        return datetime.strptime(text, "%Y-%m-%dT%H:%M:%S%z") if text else None
+    except ValueError:
+        return None
 
 
 def _is_paused(node: Json) -> bool:

@@ -39,6 +39,11 @@ write_file() {
     fi
 }
 
+# On a master of a rotated cluster, adapts the files that kubeadm has just written. See adapt-to-rotation.sh.
+adapt_to_rotation() {
+    [[ ! -e /etc/wdrip/rotation/adapt ]] || bash /etc/wdrip/rotation/adapt
+}
+
 # wait_until SECONDS WHAT COMMAND...: repeats the command until it succeeds; returns 1 after SECONDS.
 wait_until() {
     local seconds=$1 what=$2 began=$SECONDS

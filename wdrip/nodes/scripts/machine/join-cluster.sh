@@ -95,7 +95,18 @@ registration_error() {
         grep -E "${1-.}" | tail -1 | sed -E 's/^[EF][0-9]{4} [^]]*\] //' | cut -c1-500 || true
 }
 
+# While two CAs are trusted, a master's files must be adapted before any component starts.
+prepare_for_rotation() {
+    { [[ " ${skipped[*]-} " == *" preflight "* ]] ||
+        run_kubeadm join phase preflight --config "$KUBEADM_CONFIG" --ignore-preflight-errors "$(ignored_errors)"; } &&
+        run_kubeadm join phase control-plane-prepare all --config "$KUBEADM_CONFIG" && adapt_to_rotation &&
+        skipped+=(preflight control-plane-prepare)
+}
+
 join_and_register() {
+    if [[ -n $WDRIP_IP ]] && (($(grep -c 'BEGIN CERT' "$ca") > 1)); then
+        prepare_for_rotation || fail_with_reason 1 "kubeadm join failed" "$(kubeadm_reason)"
+    fi
     if [[ -z $WDRIP_IP && " ${skipped[*]-} " == *" kubelet-start "* ]]; then
         say "this machine is already the node $WDRIP_NODE_NAME"
     else

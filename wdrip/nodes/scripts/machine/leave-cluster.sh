@@ -8,6 +8,6 @@ systemctl stop wdrip-recorder 2>/dev/null || true
 systemctl stop kubelet etcd wdrip-pod-network 2>/dev/null || true
 # Delete every credential of the cluster.
 rm -rf /etc/kubernetes /etc/etcd /etc/wdrip/bootstrap-token /etc/wdrip/bootstrap.crt /etc/wdrip/bootstrap.key \
-    /etc/wdrip/backup.key /var/lib/kubelet/pki /var/lib/wdrip/recorder /var/lib/wdrip/setup
+    /etc/wdrip/backup.key /etc/wdrip/rotation /var/lib/kubelet/pki /var/lib/wdrip/recorder /var/lib/wdrip/setup
 stop_containers
 say "left"

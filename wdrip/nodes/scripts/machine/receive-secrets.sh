@@ -18,7 +18,7 @@ tar --extract --file "$work/archive.tar" --directory "$work/files" --no-same-own
 others=$(cd "$work/files" && find . ! -type d ! \( -type f \( -path './etc/kubernetes/pki/*' -o -path './etc/etcd/pki/*' \
     -o -path './etc/wdrip/bootstrap-token' -o -path './etc/wdrip/bootstrap.crt' -o -path './etc/wdrip/bootstrap.key' \
     -o -path './etc/wdrip/backup.key' -o -path './etc/kubernetes/audit/policy.json' \
-    -o -path './var/lib/wdrip/setup/*' \
+    -o -path './var/lib/wdrip/setup/*' -o -path './etc/wdrip/rotation/*' \
     -o -path './etc/wdrip/rehearsal/*' -o -path './var/lib/kubelet/pki/kubelet.*' \) \) -print)
 [[ -z $others ]] || fail "$SECRETS_CORRUPTED" "secrets rejected: unexpected members: ${others//$'\n'/ }"
 

@@ -26,6 +26,7 @@ tar --create --ignore-failed-read /etc/kubernetes/{admin,super-admin,controller-
 for name in ${names[@]+"${names[@]}"}; do
     kubeadm certs renew "$name" --kubeconfig "$PRIVATE/none" 2>&1
 done
+adapt_to_rotation
 sync_changes
 rm "$saved"
 openssl x509 -noout -checkend $((60 * 86400)) -in /etc/kubernetes/pki/apiserver.crt >/dev/null ||

@@ -25,7 +25,7 @@ is_renewed() {
 
 # phase PHASE COMPONENT
 phase() {
-    kubeadm init phase "$1" "${2#kube-}" --config "$KUBEADM_CONFIG" 2>&1
+    kubeadm init phase "$1" "${2#kube-}" --config "$KUBEADM_CONFIG" 2>&1 && adapt_to_rotation
 }
 
 replace_manifest() {

@@ -14,6 +14,7 @@ write_files() {
     phase certs all
     phase kubeconfig all
     phase control-plane all
+    adapt_to_rotation
     # RBAC is part of the backup; the group system:masters does not need it.
     if [[ -e $super_admin ]]; then
         cp --preserve=mode "$KUBECONFIG" "$KUBECONFIG.held"

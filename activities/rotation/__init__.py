@@ -1,0 +1,1 @@
+"""Rotates a cluster's certificate authorities and keys."""

@@ -1,0 +1,1 @@
+"""Decides how a cluster's certificate authorities and keys are rotated."""

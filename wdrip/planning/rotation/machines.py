@@ -1,0 +1,238 @@
+"""Decides which machine gets the cluster's current CAs and keys next.
+
+The machines follow the trust in the cluster's record, whether a change is running or not. So a worker node
+that missed a rotation catches up when it returns. The stage UpdateCredentials only waits for the end.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from functools import cached_property
+
+from wdrip import names
+from wdrip.models.api.conditions import Reason
+from wdrip.models.base.text import abbreviate_list
+from wdrip.models.change.change import StageKind
+from wdrip.models.change.rotation import Rotation
+from wdrip.models.observation.cluster import MachineState, NodeState
+from wdrip.models.reconcile.decision import Act, Settled, Target, Wait
+from wdrip.models.reconcile.memory import MASTERS, Outcome
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.etcd.quorum import ChangeKind
+from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.retries import MAX_TRIES
+from wdrip.planning.facts.topology import Master, describe_masters
+from wdrip.planning.gates.backoff import RETRY_GAP
+from wdrip.planning.gates.pause import wait_for_annotation
+
+MAX_PARALLEL = 20
+_BATCHES = 10
+"""A tenth of the worker nodes is updated at once. Before Kubernetes 1.35, the restart of a kubelet makes its
+pods unready until their next probe."""
+_CLOCK_MARGIN = timedelta(minutes=2)
+"""ECS dates a machine's creation by its own clock, and only to the minute."""
+
+_STEP = StepKind.UPDATE_CREDENTIALS
+_REMEDIATIONS = (StepKind.START_MACHINE, StepKind.RESTART_SERVICES, StepKind.REBOOT)
+
+
+def is_behind(rotation: Rotation, machine: MachineState, node: NodeState | None) -> bool:
+    """True unless the machine is known to have the credentials of `rotation.trust`."""
+    if node is not None and node.credentials == str(rotation.trust.serial):
+        return False
+    return rotation.settled is None or machine.created <= rotation.settled + _CLOCK_MARGIN
+
+
+@dataclass(frozen=True)
+class CredentialUpdates:
+    """The decisions about credentials, from the most urgent to the least."""
+
+    broken_master: Act | Settled = Settled()  # noqa: RUF009 - it is frozen
+    """Repeats the update that has left a master unhealthy. No remediation would repair its files."""
+    cut_off: Act | Settled = Settled()  # noqa: RUF009
+    """Updates worker nodes that may be NotReady only because their credentials are outdated."""
+    rollout: Act | Wait | Settled = Settled()  # noqa: RUF009
+    """Updates the masters and the Ready worker nodes. The rotation advances only when this is settled."""
+    unreachable: Act | Settled = Settled()  # noqa: RUF009
+    """Retries the worker nodes for which the rotation does not wait."""
+
+
+def plan_credentials(plane: ControlPlane) -> CredentialUpdates:
+    """Return what the machines need in order to have the cluster's current CAs and keys."""
+    rotation = plane.record.rotation if plane.record else None
+    if rotation is None:
+        return CredentialUpdates()
+    machines = _Machines(plane, rotation)
+    if not plane.nodes_readable:
+        return CredentialUpdates(machines.repair_master())
+    cut_off, unreachable = machines.catch_up()
+    return CredentialUpdates(machines.repair_master(), cut_off, machines.roll_out(), unreachable)
+
+
+def count_updates_left(plane: ControlPlane) -> int:
+    """Count the machines' updates in the rest of the rotation, as a measure of its progress."""
+    record = plane.record
+    if record is None:
+        return 0
+    stages = record.change.remaining[1:] if record.change and record.change.is_active else []
+    later = sum(stage.kind is StageKind.UPDATE_CREDENTIALS for stage in stages) * len(plane.nodes)
+    if record.rotation is None:
+        return later
+    machines = _Machines(plane, record.rotation)
+    return later + sum(master.node is not None for master in machines.masters) + len(machines.workers)
+
+
+@dataclass(frozen=True)
+class _Machines:
+    """The machines whose credentials are outdated."""
+
+    plane: ControlPlane
+    rotation: Rotation
+
+    @cached_property
+    def masters(self) -> list[Master]:
+        return [one for one in self.plane.masters if is_behind(self.rotation, one.machine, one.node)]
+
+    @cached_property
+    def workers(self) -> list[MachineState]:
+        """The worker nodes that have joined. Any other gets the current credentials when it does."""
+        return [
+            machine
+            for machine in self.plane.observation.machines
+            if machine.role == names.ROLE_WORKER
+            and not machine.is_reclaimed
+            and (node := self.plane.nodes.get(machine.node_name)) is not None
+            and is_behind(self.rotation, machine, node)
+        ]
+
+    def repair_master(self) -> Act | Settled:
+        plane = self.plane
+        for master in self.masters:
+            last = plane.memory.last(master.id, _STEP, StepKind.REPLACE_SYSTEM_DISK)
+            if last is None or last.step is not _STEP or last.outcome is not Outcome.FAILED:
+                continue
+            is_broken = master not in plane.healthy_masters and (master.is_voter or not plane.members)
+            may_retry = not self._has_given_up(master.id) and plane.pause_until(master.id, _STEP) is None
+            if is_broken and self._is_usable(master.machine) and (may_retry or self._was_revived(master.id)):
+                return self._update([master.machine], "its last update was interrupted")
+        return Settled()
+
+    def roll_out(self) -> Act | Wait | Settled:
+        # A restarted kubelet requests tokens, which the masters must already sign with the right key. And
+        # before a CA is dropped, every kubelet must have a certificate from the one that stays.
+        if self.rotation.trust.other is None:
+            return self._next_workers() or self._next_master() or Settled()
+        return self._next_master() or self._next_workers() or Settled()
+
+    def catch_up(self) -> tuple[Act | Settled, Act | Settled]:
+        """Return the first attempt on NotReady worker nodes, and the retry on unreachable ones."""
+        plane = self.plane
+        if self.masters and self.rotation.settled is None and self.rotation.trust.other is not None:
+            return Settled(), Settled()
+        skipped = [one for one in self.workers if self._is_usable(one) and not self._is_awaited(one)]
+        untried = [
+            one
+            for one in self.workers
+            if self._is_usable(one)
+            and not plane.nodes[one.node_name].is_ready
+            and (not plane.count_failures(one.instance_id, _STEP) or self._was_revived(one.instance_id))
+        ]
+        last = plane.memory.attempts[-1] if plane.memory.attempts else None
+        if (
+            last
+            and last.step is _STEP
+            and last.outcome is Outcome.FAILED
+            and plane.at - last.finished < RETRY_GAP
+        ):
+            # During an outage of hundreds of machines, these attempts must leave time for healing.
+            untried = []
+        due = [one for one in skipped if plane.pause_until(one.instance_id, _STEP) is None]
+        why = "the CAs and keys were rotated while it was unreachable"
+        return (
+            self._update(untried[:MAX_PARALLEL], why) if untried else Settled(),
+            self._update(due[: self._batch_size], why) if due else Settled(),
+        )
+
+    def _next_master(self) -> Act | Wait | None:
+        plane = self.plane
+        if not self.masters:
+            return None
+        paused = [one.id for one in plane.masters if plane.is_paused(one.id)]
+        unhealthy = [one for one in plane.masters if one not in plane.healthy_masters]
+        if held := [one.id for one in (*self.masters, *unhealthy) if one.id in paused]:
+            return wait_for_annotation(f"the rotation of credentials on master {held[0]} is held")
+        if unhealthy := unhealthy or [one for one in self.masters if not one.machine.is_confirmed]:
+            return _wait(f"{describe_masters(unhealthy)} must become healthy first", Reason.MASTER_UNHEALTHY)
+        # A failed update is completed before another master is touched. The leader comes last.
+        master = min(self.masters, key=lambda one: (not plane.count_failures(one.id, _STEP), one.is_leader))
+        if len(plane.members) > 1 or (plane.desired_masters or 1) > 1:
+            projection = plane.project_change(ChangeKind.INTERRUPT, master.target.member_id)
+            if not projection.safe:
+                return _wait(f"without master {master.id}, {projection.reason}", Reason.QUORUM_AT_RISK)
+            if all(other.id == master.id for other in plane.serving_masters):
+                return _wait(f"only master {master.id} may be behind the load balancer", Reason.LAST_BACKEND)
+        return self._update_or_wait([master.machine])
+
+    def _next_workers(self) -> Act | Wait | None:
+        plane = self.plane
+        awaited = [machine for machine in self.workers if self._is_awaited(machine)]
+        # If an update breaks machines, it must not reach more than one batch.
+        begun = [machine for machine in awaited if self._has_begun(machine)]
+        if usable := [machine for machine in begun or awaited if self._is_usable(machine)]:
+            return self._update_or_wait(usable)
+        if paused := [machine.node_name for machine in awaited if plane.is_paused(machine.instance_id)]:
+            return wait_for_annotation(f"the rotation of credentials on {abbreviate_list(paused)} is held")
+        return None
+
+    def _is_awaited(self, machine: MachineState) -> bool:
+        """True if the rotation waits for the worker node: it works, or it did until its update."""
+        is_ready = self.plane.nodes[machine.node_name].is_ready
+        if machine.status != "Running" or not machine.is_confirmed:
+            return False
+        if self.plane.is_paused(machine.instance_id):
+            return is_ready and self.rotation.settled is None
+        return self._has_begun(machine) or (is_ready and not self._has_given_up(machine.instance_id))
+
+    def _has_begun(self, machine: MachineState) -> bool:
+        """True if the worker node was Ready before its update, which has not succeeded."""
+        is_updating = self.plane.nodes[machine.node_name].credentials == names.CREDENTIALS_UPDATING
+        return is_updating and not self.plane.is_paused(machine.instance_id)
+
+    def _is_usable(self, machine: MachineState) -> bool:
+        """True if the machine may get keys: it runs, certainly belongs to the cluster, and is not paused."""
+        is_paused = self.plane.is_paused(machine.instance_id)
+        return machine.status == "Running" and machine.is_confirmed and not is_paused
+
+    def _has_given_up(self, instance_id: str) -> bool:
+        refused = self.plane.last_refusal(instance_id, _STEP) is not None
+        return self.plane.count_failures(instance_id, _STEP) >= MAX_TRIES and not refused
+
+    def _was_revived(self, instance_id: str) -> bool:
+        """True if a remediation has succeeded since the last attempt, so the machine may respond again."""
+        last = self.plane.memory.last(instance_id, _STEP, *_REMEDIATIONS)
+        return last is not None and last.step is not _STEP and last.outcome is Outcome.DONE
+
+    @property
+    def _batch_size(self) -> int:
+        return min(max(len(self.plane.nodes) // _BATCHES, 1), MAX_PARALLEL)
+
+    def _update_or_wait(self, machines: Sequence[MachineState]) -> Act | Wait:
+        """Update a batch of the machines, or wait if all of them are in a backoff."""
+        pauses = {one.instance_id: self.plane.pause_until(one.instance_id, _STEP) for one in machines}
+        if due := [machine for machine in machines if pauses[machine.instance_id] is None]:
+            change = self.plane.record.change if self.plane.record else None
+            why = change.describe() if change and change.is_active else "the CAs and keys were rotated"
+            return self._update(due[: self._batch_size], why)
+        until, instance_id = min((until, id_) for id_, until in pauses.items() if until)
+        failure = self.plane.memory.tried(instance_id, (_STEP,))[-1]
+        message = failure.describe_failure(f"{_STEP.value} of {instance_id} failed and will be retried: ")
+        return Wait(message=message, until=until, reason_code=Reason.STEP_FAILED)
+
+    def _update(self, machines: Sequence[MachineState], why: str) -> Act:
+        target = Target(instance_ids=tuple(machine.instance_id for machine in machines))
+        group = MASTERS if machines[0].role == names.ROLE_MASTER else ""
+        return Act(step=_STEP, target=target, reason=why, group=group)
+
+
+def _wait(why: str, reason: Reason) -> Wait:
+    return Wait(message=f"the rotation of credentials waits: {why}", reason_code=reason)

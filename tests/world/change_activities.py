@@ -13,6 +13,7 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.package.versions import companions
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_plan_digest
 from wdrip.planning.change.rollback import plan_finalize, plan_rollback
+from wdrip.planning.rotation.plan import plan_rotation
 
 
 def package_of(version: str) -> PackageEntry:
@@ -33,7 +34,9 @@ def change_activities(world: World) -> list[Callable[[PlanTask], object]]:
             record = world.index[task.cluster.name]
         require_well_formed(task.request)
         seen = world.cluster.observed(record, Memory()).observation
-        if task.request.back:
+        if task.request.rotate:
+            plan = plan_rotation(record, task.request.rotate, seen.members, seen.at)
+        elif task.request.back:
             backups = BackupIndex.of(entry for entry in world.store if entry.name == record.name)
             plan = plan_rollback(record, seen.machines, seen.members, backups, seen.at)
         elif task.request.finalize:

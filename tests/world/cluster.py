@@ -10,11 +10,13 @@ from itertools import count
 from threading import Condition
 from typing import Any
 
+from tests.world.credentials import FIRST_TRUST, Interruption
 from tests.world.machines import NEWEST, ZONES, Host, Machines, Member, Node
 from wdrip import names
 from wdrip.models.api.node_pool import NodePoolSpec
 from wdrip.models.api.resources import MASTER_SET_CRD, NODE_POOL_CRD
 from wdrip.models.api.stored_objects import StoredObject, StoredObjects
+from wdrip.models.change.rotation import Trust
 from wdrip.models.cluster.record import ClusterRecord, MachineRecord
 from wdrip.models.observation.cluster import (
     LEADER_LEASES,
@@ -83,6 +85,12 @@ class SimulatedCluster(Machines):
     """The step that always fails on a machine, by a master's spec or by either part of a worker node's."""
     ticked: datetime = datetime(2000, 1, 1, tzinfo=UTC)
     """When a test last called `tick`."""
+    bundle: Trust = FIRST_TRUST
+    """The credentials in the bucket, with which machines join."""
+    published: Trust = FIRST_TRUST
+    """The credentials in the cluster's objects and add-ons."""
+    interruptions: list[Interruption | None] = field(default_factory=list)
+    """Where the next updates of a machine's credentials fail; None: that one does not."""
 
     def __post_init__(self) -> None:
         self._numbers = count(1)
@@ -470,7 +478,7 @@ class SimulatedCluster(Machines):
                 return known
             number = next(self._numbers)
             host = Host(f"i-{role}{number}", f"192.168.0.{number}", zone, self.now(), role=role)
-            host.node_pool, host.token = node_pool, token
+            host.node_pool, host.token, host.trust = node_pool, token, self.bundle
             self.hosts[host.id] = host
             return host
 
@@ -478,6 +486,7 @@ class SimulatedCluster(Machines):
         """A machine that was started."""
         with self.changed:
             host = Host(machine.instance_id, machine.private_ip, machine.zone_id, self.now(), machine.role)
+            host.trust = self.bundle
             self.hosts[host.id] = host
             return host
 

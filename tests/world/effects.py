@@ -8,6 +8,7 @@ from datetime import datetime
 from functools import partial
 
 from tests.world.cluster import SimulatedCluster
+from tests.world.credentials import Interruption
 from tests.world.machines import Host, Member
 from wdrip import names
 from wdrip.errors import PermanentError
@@ -72,7 +73,12 @@ class Effects:
         """Carry the step out. token: the same when it is repeated, so that it launches no machine twice."""
         quorate = self._cluster.is_quorate()
         failures = self._run_step(act, token)
-        self._cluster._rule(not quorate or self._cluster.is_quorate(), "etcd keeps its quorum")
+        if self._cluster.bundle.serial:
+            self._cluster.check_trust()
+        # The plan of a rotation announces the outage of an only master.
+        is_announced = act.step is StepKind.UPDATE_CREDENTIALS and self._cluster.voting() == 1
+        is_kept = not quorate or is_announced or self._cluster.is_quorate()
+        self._cluster._rule(is_kept, "etcd keeps its quorum")
         return failures
 
     def _run_step(self, act: Act, token: str) -> Failures:
@@ -91,6 +97,9 @@ class Effects:
                 return self._on_each(act, self._repair_joins)
             case StepKind.TAG_MACHINES:
                 return self._on_each(act, self._tag)
+            case StepKind.UPDATE_CREDENTIALS:
+                self._advance_bundle()
+                return self._on_each(act, self._update_credentials)
             case _:
                 return {(act.target.subject, act.group): self._tried(lambda: self._plain[act.step](act))}
 
@@ -201,6 +210,7 @@ class Effects:
         host = self._found(act.target.instance_id)
         host.cure(act.step)
         host.blank, host.controllers, host.status = True, True, "Running"
+        self._deliver_secrets(host)
         if record := self._record():
             _install(host, record, tag_with_new_disk(record, host.spec, master=not host.node_pool))
         member = self._cluster.member_of(host)
@@ -214,6 +224,66 @@ class Effects:
         if instance_id in self._cluster.untagged:
             raise PermanentError(f"machine {instance_id} has lost its tags and is not deleted")
         self._cluster.delete_host(instance_id)
+
+    # --- credentials ------------------------------------------------------------------------------
+
+    def _advance_bundle(self) -> None:
+        record, cluster = self._record(), self._cluster
+        if record and record.rotation and cluster.bundle.serial < record.rotation.trust.serial:
+            cluster.bundle = record.rotation.trust
+
+    def _deliver_secrets(self, host: Host) -> None:
+        if self._cluster.bundle.serial:
+            host.trust, host.half_updated = self._cluster.bundle, False
+            self._cluster.check_trust()
+
+    def _update_credentials(self, instance_id: str) -> None:
+        cluster, host = self._cluster, self._find(instance_id)
+        if host is None:
+            return
+        serial, node = str(cluster.bundle.serial), cluster.nodes.get(host.node_name)
+        is_worker = host.role == names.ROLE_WORKER
+        if is_worker:
+            self._require_api()
+            if node is not None and node.credentials == serial:
+                return
+        self._answering(instance_id)
+        if is_worker and node is not None and cluster.is_ready(host):
+            node.credentials = names.CREDENTIALS_UPDATING
+        self._install_credentials(host)
+        self._require_api()
+        if node := cluster.nodes.get(host.node_name):
+            node.credentials = serial
+
+    def _install_credentials(self, host: Host) -> None:
+        """update-credentials.sh."""
+        cluster = self._cluster
+        if host.blank:
+            raise PermanentError("this machine has not joined the cluster")
+        if host.role == names.ROLE_MASTER:
+            if host.trust == cluster.bundle and not host.half_updated:
+                return
+            self._require_quorum_without(host)
+        interruption = cluster.interruptions.pop(0) if cluster.interruptions else None
+        if interruption is Interruption.HALFWAY:
+            host.half_updated = True
+        elif interruption is not Interruption.BEFORE:
+            self._deliver_secrets(host)
+        if interruption:
+            raise PermanentError(f"the update failed {interruption}")
+        if not host.kubelet_works or not cluster.is_quorate():
+            raise PermanentError("the kubelet does not report with its new certificate")
+        cluster.add_node(host.id)
+
+    def _require_quorum_without(self, host: Host) -> None:
+        cluster, own = self._cluster, self._cluster.member_of(host)
+        if own is None or not host.etcd_works:
+            if not host.half_updated:
+                raise PermanentError("etcd does not list its members, so nothing was changed")
+            return
+        others = [voter for voter in cluster.voters() if voter is not own]
+        if others and (host.cut_off or sum(map(cluster.is_well, others)) < quorum(len(others) + 1)):
+            raise Impossible("etcd would lose its quorum, so nothing was changed")
 
     # --- etcd -------------------------------------------------------------------------------------
 
@@ -240,6 +310,7 @@ class Effects:
             member = self._cluster.announce(host)
         if host.minor < min((master.minor for master in self._cluster.voting_masters()), default=0):
             raise PermanentError("etcd did not start: the cluster cannot be downgraded")
+        self._deliver_secrets(host)
         if not host.works or host.cut_off:
             raise PermanentError("etcd did not start in time")
         member.name, member.data = host.node_name, True
@@ -293,6 +364,8 @@ class Effects:
             raise PermanentError("kubeadm join failed: unable to fetch the kubeadm-config ConfigMap")
         if not any(master.controllers for master in self._cluster.masters() if master is not host):
             raise PermanentError("kubeadm join failed: nobody approved the kubelet's certificate in time")
+        if host.role == names.ROLE_WORKER and (host.blank or host.node_name not in self._cluster.nodes):
+            self._deliver_secrets(host)
         host.blank = False
         self._cluster.add_node(host.id)
         if not host.kubelet_works:
@@ -322,6 +395,9 @@ class Effects:
                     node.proxy_turn = record.change.position if act.target.node_name else ""
         if (record := self._record()) and record.stage_kind is StageKind.WRITE_CONFIG:
             self._cluster.joinable = master_digest(record_for_action(record)).partition("-")[0]
+        if (record := self._record()) and record.stage_kind is StageKind.PUBLISH_CREDENTIALS:
+            self._advance_bundle()
+            self._cluster.published = self._cluster.bundle
 
     def _cordon(self, act: Act, *, unschedulable: bool) -> None:
         self._require_api()

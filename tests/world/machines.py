@@ -5,7 +5,9 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from functools import cached_property
 
+from tests.world.credentials import FIRST_TRUST, are_peers, can_connect
 from wdrip import names
+from wdrip.models.change.rotation import Trust
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.cluster import MachineState, NodeState
 from wdrip.models.reconcile.members import EtcdMember, Health
@@ -74,6 +76,11 @@ class Host:
     """True once ECS has announced that it reclaims the machine."""
     ends: datetime | None = None
     subscribed_until: datetime | None = None
+    trust: Trust = FIRST_TRUST
+    half_updated: bool = False
+    """Its certificates do not match its keys. Only another update or a new disk repairs that."""
+    rejected: bool = False
+    """Its credentials do not work with the masters'; see `Machines.check_trust`."""
 
     @cached_property
     def node_name(self) -> str:
@@ -85,15 +92,17 @@ class Host:
 
     @property
     def works(self) -> bool:
-        return self.runs and self.fault is None and not self.load
+        return self.runs and self.fault is None and not self.load and not self.rejected
 
     @property
     def kubelet_works(self) -> bool:
-        return self.runs and not self.blank and not self.load and not (self.fault and self.kubelet_hit)
+        is_broken = self.rejected or (self.fault and self.kubelet_hit)
+        return self.runs and not self.blank and not self.load and not is_broken
 
     @property
     def etcd_works(self) -> bool:
-        return self.runs and self.load in (None, Load.HIGH) and not (self.fault and self.etcd_hit)
+        is_broken = self.rejected or (self.fault and self.etcd_hit)
+        return self.runs and self.load in (None, Load.HIGH) and not is_broken
 
     @property
     def record(self) -> MachineRecord:
@@ -148,6 +157,7 @@ class Node:
     """True if it has the annotation `wdrip/paused`."""
     created: datetime | None = None
     proxy_turn: str = ""
+    credentials: str = ""
 
 
 @dataclass
@@ -188,6 +198,17 @@ class Machines:
     def answers(self, host: Host) -> bool:
         """Whether its Cloud Assistant takes commands."""
         return self.assistant_up and not self.commands_refused and host.runs
+
+    def check_trust(self) -> None:
+        """Cut off each master that most voters reject, and each worker node that any other voter rejects."""
+        voters = self.voting_masters()
+        for host in self.masters():
+            strangers = sum(not are_peers(host.trust, voter.trust) for voter in voters)
+            host.rejected = host.half_updated or strangers > len(voters) // 2
+        servers = [voter.trust for voter in voters if not voter.rejected]
+        for host in self.hosts.values():
+            if host.role == names.ROLE_WORKER:
+                host.rejected = host.half_updated or not all(can_connect(host.trust, one) for one in servers)
 
     def heard(self) -> tuple[str, ...]:
         """The masters whose Cloud Assistant answers."""
@@ -274,6 +295,7 @@ class Machines:
             unschedulable=node.unschedulable,
             paused=node.paused,
             proxy_turn=node.proxy_turn,
+            credentials=node.credentials,
         )
 
     def _host_named(self, node_name: str) -> Host | None:

@@ -9,6 +9,8 @@ from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.base.text import Text
+from wdrip.models.change.change import ChangeStage
+from wdrip.models.change.rotation import Rotation
 from wdrip.models.cluster.record import (
     ClusterKey,
     ClusterRecord,
@@ -235,6 +237,14 @@ class UnfinishedStages(_Task):
     stages: tuple[Stage, ...]
 
 
+class RecoveredTrust(_Task):
+    """The state of the credentials that a recovery has activated."""
+
+    rotation: Rotation
+    follow_up: tuple[ChangeStage, ...] = ()
+    """The stages that the machines and the restored objects still need."""
+
+
 class RecoveryResult(_Task):
     """The result of a recovery that has switched the load balancer to the new master."""
 
@@ -250,6 +260,8 @@ class RecoveryResult(_Task):
     unwritten: SizesTask | None = None
     """Sizes that could not be written yet. Until they are, nothing may act on the restored objects."""
     unfinished: UnfinishedStages | None = None
+    trust: RecoveredTrust | None = Field(default=None, exclude_if=lambda trust: trust is None)
+    """None if neither the target nor the source was ever rotated."""
 
 
 Recovered = RecoveryResult  # released name

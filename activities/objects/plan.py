@@ -11,6 +11,7 @@ from temporalio import activity
 from activities.objects.cascade import CascadeSearch, describe_unreadable
 from activities.objects.live import MAX_SINGLE_READS, LiveObjects, open_cluster
 from activities.objects.store import attempt_prefix, open_lists, run_prefix
+from activities.recovery.credentials import read_source_secrets
 from activities.recovery.offers import is_responding, read_backup_record, read_backup_secrets
 from activities.support.clients import ActivityGroup
 from activities.support.waiting import raise_if_cancelled
@@ -118,6 +119,7 @@ class RestorePlans(ActivityGroup):
         """True if the API server of the cluster that took the backup still responds."""
         source = read_backup_record(self._clients, request.provider, entry)
         secrets = read_backup_secrets(self._clients, request.provider, entry)
+        secrets = read_source_secrets(self._clients, request.provider, entry, secrets)
         return is_responding(self._clients, source, secrets)
 
 

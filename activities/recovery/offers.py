@@ -11,6 +11,7 @@ from activities.backup.shared_resources import sample_shared_resources
 from activities.backup.timeline import has_mixed_deltas
 from activities.machine.local_data import read_workload, recall_mounts
 from activities.machine.lookup import list_by_tags, machines_in_service
+from activities.recovery.credentials import choose_credentials, read_source_secrets
 from activities.recovery.deltas import find_earlier_base, find_newest_point
 from activities.store.index import parse_uid, read_stored_objects
 from activities.store.packages import read_package_index
@@ -218,6 +219,8 @@ class RecoveryOffers(ActivityGroup):
         except (PermanentError, InvalidInput):
             # `stage_identity` reads both again, and reports the problem before anything is built.
             return plan
+        if note := choose_credentials(self._clients, record, plan, secrets).note:
+            plan = plan.model_copy(update={"refused": (*plan.refused, note)})
         has_key = bool(secrets.secretbox_key)
         encrypted = was_encrypting(source, has_key=has_key)
         packages = self._list_addon_packages(record, source)
@@ -227,6 +230,8 @@ class RecoveryOffers(ActivityGroup):
         versions = list_version_differences(record, with_software, plan.backup) if record.change else ()
         source_was_deleted = plan.earlier  # The backup is of an earlier cluster whose name has been reused.
         source_may_run = not plan.in_place and not source_was_deleted
+        if source_may_run:
+            secrets = read_source_secrets(self._clients, record.provider, plan.backup, secrets)
         source_responds = source_may_run and is_responding(self._clients, source, secrets)
         if source_responds and plan.point and not plan.shared_resources.may_conflict:
             # The snapshot shows no conflict with the source's cloud resources, but the deltas may add one.
@@ -308,7 +313,7 @@ class RecoveryOffers(ActivityGroup):
 
 
 def is_responding(clients: Clients, source: ClusterRecord, secrets: SecretsBundle) -> bool:
-    """True if a server with the backup's CA responds at the source's address."""
+    """True if a server with a CA of `secrets` responds at the source's address."""
 
     def probe() -> bool:
         try:

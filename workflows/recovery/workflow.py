@@ -12,7 +12,7 @@ from temporalio.exceptions import ApplicationError, FailureError
 
 with workflow.unsafe.imports_passed_through():
     from activities.recovery.masters import RecoveryMasters
-    from activities.tasks import RecoverTask, RecoveryResult, UnfinishedStages
+    from activities.tasks import RecoveredTrust, RecoverTask, RecoveryResult, UnfinishedStages
     from wdrip.failures import BACKUP_REFUSED, PERMANENT, QUORUM_BACK, RECOVER_FAILED, RECOVER_NOT_UNDONE
     from wdrip.models.base import refusal
     from wdrip.models.cluster.progress import StepStatus
@@ -47,6 +47,7 @@ class Recover:
         self._notes: list[str] = []
         self._unfinished: list[Stage] = []
         self._addons: AddonHealth | None = None
+        self._trust: RecoveredTrust | None = None
         self._tracker = ReportingTracker(describe_stages(task.plan))
 
     @workflow.run
@@ -79,6 +80,7 @@ class Recover:
             addons=self._addons,
             unwritten=self._task.sizes if sizes_pending else None,
             unfinished=unfinished if unfinished.stages else None,
+            trust=self._trust,
         )
 
     async def _run_until_switch(self) -> None:
@@ -167,6 +169,8 @@ class Recover:
                 )
             case Stage.SET_OLD_ASIDE:
                 self._old = result
+            case Stage.ADOPT_IDENTITY:
+                self._trust = result
             case Stage.RENEW_WATCHERS | Stage.WRITE_SIZES:
                 self._notes += result
             case Stage.AWAIT_WORKERS if result:

@@ -26,6 +26,12 @@ ALLOW_SHARED_RESOURCES = "--allow-shared-resources"
 RECOVERED_FROM = "recovered from backup"
 """Prefix of the first note that a recovery adds to the cluster's record."""
 
+MAY_TRUST_RETIRED = (
+    "warning: the source's current CAs and keys are not in the bucket, so the newest in its backups are "
+    "used; if a later rotation has retired them, they work again until you rotate the recovered cluster"
+)
+"""A value in `RecoveryPlan.refused`."""
+
 
 class _Model(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
@@ -140,7 +146,8 @@ class RecoveryPlan(_Model):
     fallbacks: tuple[str, ...] = ()
     """Dates of older good backups, newest first. Each is offered for approval if the previous one fails."""
     refused: tuple[Text, ...] = ()
-    """Why newer backups are not used: one message each for the newest, and one for all others."""
+    """Why newer backups are not used: one message each for the newest, and one for all others. After a
+    rotation, the last message says which CAs and keys are used."""
     loss: Text
     """Describes for the user which changes would be lost."""
     wanted_masters: int = Field(ge=1)
@@ -221,7 +228,8 @@ class RecoveryPlan(_Model):
             origin = plan.source, plan.earlier, plan.source_answers, plan.backup.date, revision
             return origin, plan.wanted_masters, sizes, plan.settings, plan.steps, plan.local_volumes
 
-        return summarize(self) == summarize(other)
+        warns_alike = (MAY_TRUST_RETIRED in self.refused) == (MAY_TRUST_RETIRED in other.refused)
+        return warns_alike and summarize(self) == summarize(other)
 
     # Their names in 0.3.0.
     does_the_same, recovered, sharing_refusal = is_equivalent_to, apply_settings, check_sharing

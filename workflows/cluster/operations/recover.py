@@ -7,10 +7,11 @@ from temporalio import workflow
 from temporalio.exceptions import FailureError
 
 with workflow.unsafe.imports_passed_through():
-    from activities.tasks import RecoverTask, RecoveryResult
+    from activities.tasks import RecoveredTrust, RecoverTask, RecoveryResult
     from wdrip import names
     from wdrip.failures import BACKUP_REFUSED, QUORUM_BACK, RECOVER_FAILED
     from wdrip.models.base.text import prepend_whole
+    from wdrip.models.change.change import ChangeStage
     from wdrip.models.cluster.changes import start_rollback_window
     from wdrip.models.cluster.record import Phase
     from wdrip.models.observation.addon import addons_unknown, recovery_unfinished
@@ -132,7 +133,7 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
             f"{RECOVERED_FROM} {plan.backup.date} of {plan.source}{plan.describe_replay()}", *notes
         )
         self.state.record = plan.apply_settings(self.cluster.record).with_network(result.network)
-        self._end_change_and_follow_up()
+        self._end_change_and_follow_up(self._store_trust(result.trust))
         await self._save_phase(Phase.RUNNING, "Record the recovered cluster in the index")
         if plan.local_volumes and not self._is_automatic:
             notes = (f"deleted with the old machines: {', '.join(plan.local_volumes)}", *notes)
@@ -167,21 +168,35 @@ class RecoverOperation(LongOperation[RecoverRequest, OfferResponse]):
         if reconcile.addons.ok:
             reconcile.addons = recovery_unfinished(titles)
 
-    def _end_change_and_follow_up(self) -> None:
+    def _store_trust(self, trust: RecoveredTrust | None) -> Sequence[ChangeStage]:
+        """Make the record match the recovered cluster's secrets, and return the stages that this needs."""
+        if trust is None:
+            return ()
+        # The recovery may have read a stale record, which must not take a rotation back.
+        known = self.cluster.record.rotation if self._offer.plan.in_place else None
+        if known is None or known.trust.serial <= trust.rotation.trust.serial:
+            self.cluster.update_record(rotation=trust.rotation)
+        return trust.follow_up
+
+    def _end_change_and_follow_up(self, credential_stages: Sequence[ChangeStage]) -> None:
         """End any running change. If needed, start a change that brings the restored data up to date."""
         plan, cluster = self._offer.plan, self.cluster
         if (change := cluster.record.change) is not None and change.is_active:
-            why = f"the cluster was recovered from backup {plan.backup.date}; request the change again"
+            # The follow-up finishes the rotation's current step, which may have been its last.
+            continues = change.is_rotation and credential_stages
+            remedy = "the status shows what is left to do" if continues else "request the change again"
+            why = f"the cluster was recovered from backup {plan.backup.date}; {remedy}"
             cluster.add_notes(f"{change.summary} has stopped: {why}")
             end_change(cluster, why)
         if not plan.in_place:
             # No rollback is possible: the previous cluster's machines and data are gone.
             self.state.record = cluster.record.model_copy(update={"way_back": None})
         self.state.record = start_rollback_window(cluster.record, workflow.now())
-        if plan.settings and plan.settings.follow_up:
+        planned = plan.settings.follow_up if plan.settings else ()
+        if stages := [*(stage for stage in planned if stage not in credential_stages), *credential_stages]:
             summary = f"bring the data of backup {plan.backup.date} up to date"
-            start_change(cluster, summary, plan.settings.follow_up, self._offer.approved_by)
-            if plan.settings.written and (change := cluster.record.change):
+            start_change(cluster, summary, stages, self._offer.approved_by)
+            if plan.settings and plan.settings.written and (change := cluster.record.change):
                 # The change rewrites only the ConfigMaps that differ from its `origin`. So set that to the
                 # settings for which the restored ConfigMaps were written.
                 cluster.update_record(change=change.model_copy(update={"origin": plan.settings.written}))

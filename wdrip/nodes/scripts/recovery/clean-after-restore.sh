@@ -74,8 +74,43 @@ assign_pod_range() {
         --patch "{\"spec\": {\"podCIDR\": \"$range\", \"podCIDRs\": [\"$range\"]}}"
 }
 
+# pem_as_json NAME: prints a file of certificates as a JSON string.
+pem_as_json() {
+    printf '"%s"' "$(awk '{ printf "%s\\n", $0 }' "/etc/kubernetes/pki/$1")"
+}
+
+# Replaces the backup's CAs before any pod reads them. kubeadm has already done that in cluster-info.
+publish_cas() {
+    local ca authentication=extension-apiserver-authentication
+    ca=$(pem_as_json ca.crt)
+    # API servers only add CAs to this ConfigMap. They create it again if it is deleted because it is immutable.
+    kubectl patch configmap $authentication --namespace kube-system --type merge --patch \
+        "{\"data\": {\"client-ca-file\": $ca, \"requestheader-client-ca-file\": $(pem_as_json front-proxy-ca.crt)}}" ||
+        delete configmap kube-system $authentication
+    # They are patched by name, because a list would read every ConfigMap in the cluster.
+    kubectl get namespaces --output=name |
+        sed 's|.*/\(.*\)|{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"kube-root-ca.crt","namespace":"\1"}}|' |
+        kubectl patch --filename - --type merge --patch "{\"data\": {\"ca.crt\": $ca}}" >/dev/null ||
+        say "note: the controller manager publishes the CAs in the remaining namespaces"
+}
+
+# The current CA would sign a request that was made with retired credentials. A kubelet repeats its request.
+delete_unsigned_requests() {
+    local requests
+    requests=$(kubectl get certificatesigningrequests \
+        --output 'jsonpath={range .items[*]}{.spec.signerName}{"\t"}{.status.certificate}{"\t"}{.metadata.name}{"\n"}{end}')
+    # Their names may contain any character.
+    awk -F'\t' '$1 ~ /^kubernetes\.io\// && $2 == "" { print $3 }' <<<"$requests" |
+        xargs --delimiter='\n' --no-run-if-empty kubectl --request-timeout=30s delete certificatesigningrequests \
+            --ignore-not-found --wait=false -- || say "note: not all unsigned certificate requests were deleted"
+}
+
 start_private_api
 await_private_api
+if [[ -e /etc/wdrip/rotation/serial ]]; then
+    publish_cas
+    delete_unsigned_requests
+fi
 [[ -z $WDRIP_PROXY_MODE ]] || set_proxy_mode
 nodes=$WDRIP_NODES
 if [[ -n $WDRIP_STOPPED ]] && volumes=$(kubectl get persistentvolumes --output=name) && [[ -z $volumes ]]; then

@@ -22,6 +22,7 @@ from benchmarks import (
     passes,
     pod_network,
     recovery,
+    rotation,
     syncs,
     upgrade,
 )
@@ -42,6 +43,7 @@ _PARTS: Mapping[str, Callable[[Path], list[Ratio]]] = {
     "objects": objects.measure_scale,
     "upgrade": upgrade.measure,
     "upgrade-master": upgrade.measure_one_master,
+    "rotation": rotation.measure,
     "backup": backup.measure,
     "continuous-loss": continuous.measure_loss,
     "continuous-replay": continuous.measure_replay,

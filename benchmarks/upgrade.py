@@ -13,7 +13,7 @@ from tests.e2e.writer import Writer
 from wdrip.package import NEWEST_VERSION
 
 _OLD_VERSION = "1.36.8"
-_MAX_SILENCE_SECONDS = 5
+MAX_SILENCE_SECONDS = 5
 _LOG_SECONDS = 3
 """The pause between reads of the client's log. Shorter than its grace period, so no line is missed."""
 
@@ -87,17 +87,13 @@ spec:
 
 def measure(folder: Path) -> list[Ratio]:
     """Upgrade three masters and a pool of two, under a writer and a client of a Service."""
-    with _old_cluster(folder) as cluster:
-        cluster.scale_masters(3)
-        cluster.scale_pool(2)
-        cluster.await_masters(3, 2 * JOINED_SECONDS)
-        cluster.await_pool(POOL, 2, JOINED_SECONDS)
-        with _count_requests(cluster) as requests, Writer(cluster.kubeconfig) as writer:
-            _upgrade(cluster)
+    with five_machines(folder) as cluster:
+        with count_requests(cluster) as requests, Writer(cluster.kubeconfig) as writer:
+            upgrade(cluster)
         lost, silence = len(writer.lost()), writer.longest_silence()
     return [
         Ratio("writes lost in an upgrade", lost, "acknowledged", writer.acknowledged, "writes", 0),
-        Ratio("longest silence of the API", silence, "allowed", _MAX_SILENCE_SECONDS, "s", 1),
+        Ratio("longest silence of the API", silence, "allowed", MAX_SILENCE_SECONDS, "s", 1),
         Ratio("failed requests to a Service", requests["failed"], "sent", requests.total(), "requests", 0.01),
     ]
 
@@ -112,7 +108,7 @@ def _time_one_master(folder: Path) -> tuple[float, float]:
     with _old_cluster(folder) as cluster, Writer(cluster.kubeconfig):
         cluster.await_masters(1, JOINED_SECONDS)
         scaled = sum(time_call(_scale, cluster, count) for count in (2, 1))
-        return time_call(_upgrade, cluster), scaled
+        return time_call(upgrade, cluster), scaled
 
 
 @contextmanager
@@ -122,17 +118,28 @@ def _old_cluster(folder: Path) -> Iterator[LiveCluster]:
         yield cluster
 
 
+@contextmanager
+def five_machines(folder: Path) -> Iterator[LiveCluster]:
+    """Run three masters and two worker nodes of the previous minor version."""
+    with _old_cluster(folder) as cluster:
+        cluster.scale_masters(3)
+        cluster.scale_pool(2)
+        cluster.await_masters(3, 2 * JOINED_SECONDS)
+        cluster.await_pool(POOL, 2, JOINED_SECONDS)
+        yield cluster
+
+
 def _scale(cluster: LiveCluster, count: int) -> None:
     cluster.stack.wdrip("scale", NAME, "--target-count", str(count), "--wait", seconds=JOINED_SECONDS)
 
 
-def _upgrade(cluster: LiveCluster) -> None:
+def upgrade(cluster: LiveCluster) -> None:
     flags = ("--kubernetes", NEWEST_VERSION, "--no-rehearsal", "--yes")
     cluster.stack.wdrip("upgrade", NAME, *flags, seconds=3600)
 
 
 @contextmanager
-def _count_requests(cluster: LiveCluster) -> Iterator[Counter[str]]:
+def count_requests(cluster: LiveCluster) -> Iterator[Counter[str]]:
     """Send requests to a Service from a pod during the block, and count them as `ok` or `failed`."""
     dns = cluster.get("--namespace", "kube-system", "deployment", "coredns")
     image = dns["spec"]["template"]["spec"]["containers"][0]["image"]

@@ -111,6 +111,19 @@ PARTS = {
     "proxy-mode": Part(
         "a change of kube-proxy's mode, its rollback, and recoveries", 15, _e2e("proxy_mode"), _BOTH
     ),
+    "rotation": Part(
+        "new CAs and keys despite crashes, and a recovery to before them",
+        25,
+        _e2e("rotation"),
+        _BOTH,
+        ("metrics-server",),
+    ),
+    "rotation-wait": Part(
+        "a recovery, joins and a drill during a rotation, and its stop",
+        25,
+        _e2e("rotation_wait"),
+        (OLDEST_VERSION, "1.36.8"),
+    ),
     "change-actions": Part(
         "what a change writes to objects and machines", 10, _e2e("change_actions", "change_scripts"), _BOTH
     ),
@@ -145,7 +158,7 @@ PARTS = {
         (NEWEST_VERSION,),
     ),
     "tutorial": Part("the commands of docs/get-started/tutorial.md", 15, _e2e("tutorial"), (NEWEST_VERSION,)),
-    "tasks": Part("the commands and output of the task pages", 30, _e2e("task_pages"), (*_BOTH, "1.36.8")),
+    "tasks": Part("the commands and output of the task pages", 35, _e2e("task_pages"), (*_BOTH, "1.36.8")),
     "site": Part("the documentation site in a browser", 3, ("tests/docs",), versions=()),
     "examples": Part(
         "the programs in examples/, the dashboard", 15, (*_e2e("examples"), "tests/examples"), _BOTH

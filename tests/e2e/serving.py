@@ -62,18 +62,19 @@ def serving_cluster(
     kubernetes: str = "",
     addons: str = "",
     iaas: str = "",
+    settings: str = "",
 ) -> Iterator[LiveCluster]:
     """One master and one worker, until the block ends; their files are in `folder`.
 
     version: of Kubernetes. kubernetes: further lines of that section of the configuration. addons: the
-    optional ones. iaas: further lines of that section.
+    optional ones. iaas: further lines of that section. settings: further sections.
     """
     kubectl, kubeconfig = folder / "kubectl", folder / "config.txt"
     build = ("build", "--kubernetes", version, "--upload", "--extract", "kubectl", str(kubectl))
     stack.wdrip(*build, seconds=1800)
     config = ExampleConfig(stack, folder).write(name)
     text = with_version(config.read_text(), version, kubernetes).replace("iaas:\n", f"iaas:\n{iaas}", 1)
-    config.write_text(f"{text}addons: {{{addons}manifests: [web.yaml]}}\n")
+    config.write_text(f"{text}{settings}addons: {{{addons}manifests: [web.yaml]}}\n")
     (folder / "web.yaml").write_text(WEB.replace("{version}", version))
     stack.wdrip("create", "--wait", "--config", str(config))
     stack.wdrip("get", "-r", "kubeconfig", "-n", name, "-w", str(kubeconfig))

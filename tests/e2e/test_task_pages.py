@@ -10,6 +10,7 @@ import pytest
 
 from tests.docs.task_pages import TASKS, read_steps, run_steps
 from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
+from tests.e2e.rotating import read_ca, read_record, request_with_certificate, write_kubeconfig
 from tests.e2e.serving import back_up, reach_by_name, serving_cluster
 from tests.e2e.stack import Stack
 from wdrip.store.second_copies import second_bucket
@@ -115,6 +116,17 @@ def test_a_cluster_without_a_workflow_is_adopted(cluster: LiveCluster) -> None:
     differences = follow(cluster, "adopt")
 
     cluster.await_healthy(1)
+    assert differences == []
+
+
+def test_a_leaked_kubeconfig_is_revoked(cluster: LiveCluster) -> None:
+    if read_record(cluster).way_back:
+        cluster.stack.wdrip("upgrade", NAME, "--finalize", "--yes")
+    leaked = write_kubeconfig(cluster, cluster.kubeconfig.with_name("leaked.txt"))
+    differences = follow(cluster, "after-a-leak", "Rotate", write=str(cluster.kubeconfig))
+    differences += follow(cluster, "after-a-leak", "Clean up")
+
+    assert request_with_certificate(leaked, read_ca(cluster.kubeconfig.read_text())) == 401
     assert differences == []
 
 

@@ -227,6 +227,10 @@ def test_ready_node_with_a_crashing_kubelet_is_unhealthy(
     assert (found.name, found.is_ready, is_node_healthy(found, now)) == (node, True, False)
     assert any("unready" in item for item in refresh_memory(Memory(), seen).first_seen)
 
+    for updated, is_crashing in ((f"{now:%Y-%m-%dT%H:%M:%SZ}", False), ("yesterday", True)):
+        cloud.api.change_node(node, {"metadata": {"annotations": {"wdrip/credentials-updated": updated}}})
+        assert any(item.crashing for item in observe_once(Memory()).nodes or ()) == is_crashing
+
 
 def test_oom_killed_etcd_is_reported_although_it_is_running_again(
     cloud: ScriptedCloud, observe_once: ObserveOnce

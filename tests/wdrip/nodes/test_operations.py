@@ -16,6 +16,7 @@ from tests.wdrip.nodes.node_ready import wait_node_ready
 from tests.wdrip.nodes.sandbox import Sandbox
 from wdrip.nodes import etcd_operations, operations, secret_files
 from wdrip.nodes.launcher import MAX_COMMAND_BYTES, ExitCode, NodeOperation, launch
+from wdrip.nodes.rotation_operations import update_credentials
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import encrypt_for_machine, master_archive, worker_archive
 
@@ -55,6 +56,7 @@ def every_operation() -> list[NodeOperation]:
         operations.collect_diagnostics(),
         operations.restart_services(),
         operations.renew_certificates(),
+        update_credentials(NODE, 1),
         operations.leave_cluster(),
     ]
 

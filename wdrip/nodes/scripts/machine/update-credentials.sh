@@ -163,6 +163,10 @@ if is_master; then
     wait_until 180 "etcd to be healthy" etcd_at "$LOCAL_ETCD" endpoint health || give_up_on_etcd "it is not healthy"
     wait_until 180 "the API server to be ready" api_server_is_ready ||
         fail "$NOT_IN_TIME" "the API server is not ready: $(last_line kube-apiserver .)"
+    for component in kube-controller-manager kube-scheduler; do
+        wait_until 60 "$component to run" running $component ||
+            fail "$NOT_IN_TIME" "$component does not start: $(last_line $component .)"
+    done
 fi
 systemctl try-restart wdrip-pod-network 2>/dev/null || true
 wait_until 60 "the kubelet to renew its lease" has_renewed_lease ||

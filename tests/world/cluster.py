@@ -85,9 +85,9 @@ class SimulatedCluster(Machines):
     """The step that always fails on a machine, by a master's spec or by either part of a worker node's."""
     ticked: datetime = datetime(2000, 1, 1, tzinfo=UTC)
     """When a test last called `tick`."""
-    bundle: Trust = FIRST_TRUST
+    bundle: Trust = field(default_factory=lambda: FIRST_TRUST)
     """The credentials in the bucket, with which machines join."""
-    published: Trust = FIRST_TRUST
+    published: Trust = field(default_factory=lambda: FIRST_TRUST)
     """The credentials in the cluster's objects and add-ons."""
     interruptions: list[Interruption | None] = field(default_factory=list)
     """Where the next updates of a machine's credentials fail; None: that one does not."""

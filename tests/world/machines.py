@@ -76,7 +76,7 @@ class Host:
     """True once ECS has announced that it reclaims the machine."""
     ends: datetime | None = None
     subscribed_until: datetime | None = None
-    trust: Trust = FIRST_TRUST
+    trust: Trust = field(default_factory=lambda: FIRST_TRUST)
     half_updated: bool = False
     """Its certificates do not match its keys. Only another update or a new disk repairs that."""
     rejected: bool = False

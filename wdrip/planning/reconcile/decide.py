@@ -38,7 +38,7 @@ from wdrip.planning.masters.scale import plan_masters
 from wdrip.planning.masters.space import plan_defragmentation, plan_full
 from wdrip.planning.pools.autoscaler.plan import plan_autoscaling
 from wdrip.planning.pools.scale import plan_pools
-from wdrip.planning.rotation.machines import plan_credentials
+from wdrip.planning.rotation.machines import plan_credentials, update_before_harm
 
 
 @dataclass(frozen=True)
@@ -219,9 +219,14 @@ def _heal(plane: ControlPlane, gate: Gate) -> tuple[Decision, tuple[Decision, ..
 
 
 def _make_gate(pacer: Pacer) -> Gate:
-    """Return a function that delays a step for paused Nodes, failed API reads or a backoff."""
+    """Return a function that delays a step for new credentials, paused Nodes, failed reads or a backoff."""
     plane = pacer.plane
-    return lambda decision: pacer.pace(require_reads(plane, spare_paused_nodes(plane.memory, decision)))
+
+    def gate(decision: Decision) -> Decision:
+        spared = spare_paused_nodes(plane.memory, update_before_harm(plane, decision))
+        return pacer.pace(require_reads(plane, spared))
+
+    return gate
 
 
 def settle_notice(decision: Decision) -> Decision:

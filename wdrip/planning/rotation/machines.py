@@ -15,14 +15,14 @@ from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change.change import StageKind
 from wdrip.models.change.rotation import Rotation
 from wdrip.models.observation.cluster import MachineState, NodeState
-from wdrip.models.reconcile.decision import Act, Settled, Target, Wait
+from wdrip.models.reconcile.decision import Act, Decision, Settled, Target, Wait
 from wdrip.models.reconcile.memory import MASTERS, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.facts.control_plane import ControlPlane
-from wdrip.planning.facts.retries import MAX_TRIES
-from wdrip.planning.facts.topology import Master, describe_masters
+from wdrip.planning.facts.topology import Master, describe_machines, describe_masters, is_node_healthy
 from wdrip.planning.gates.backoff import RETRY_GAP
+from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
 from wdrip.planning.gates.pause import wait_for_annotation
 
 MAX_PARALLEL = 20
@@ -31,9 +31,12 @@ _BATCHES = 10
 pods unready until their next probe."""
 _CLOCK_MARGIN = timedelta(minutes=2)
 """ECS dates a machine's creation by its own clock, and only to the minute."""
+_FRESH_ATTEMPT = timedelta(minutes=2)
+"""For this long, a failed update shows that a machine needs more than new credentials."""
 
 _STEP = StepKind.UPDATE_CREDENTIALS
 _REMEDIATIONS = (StepKind.START_MACHINE, StepKind.RESTART_SERVICES, StepKind.REBOOT)
+_WAS_UNREACHABLE = "the CAs and keys were rotated while it was unreachable"
 
 
 def is_behind(rotation: Rotation, machine: MachineState, node: NodeState | None) -> bool:
@@ -49,7 +52,7 @@ class CredentialUpdates:
 
     broken_master: Act | Settled = Settled()  # noqa: RUF009 - it is frozen
     """Repeats the update that has left a master unhealthy. No remediation would repair its files."""
-    cut_off: Act | Settled = Settled()  # noqa: RUF009
+    cut_off: Act | Wait | Settled = Settled()  # noqa: RUF009
     """Updates worker nodes that may be NotReady only because their credentials are outdated."""
     rollout: Act | Wait | Settled = Settled()  # noqa: RUF009
     """Updates the masters and the Ready worker nodes. The rotation advances only when this is settled."""
@@ -65,8 +68,20 @@ def plan_credentials(plane: ControlPlane) -> CredentialUpdates:
     machines = _Machines(plane, rotation)
     if not plane.nodes_readable:
         return CredentialUpdates(machines.repair_master())
-    cut_off, unreachable = machines.catch_up()
-    return CredentialUpdates(machines.repair_master(), cut_off, machines.roll_out(), unreachable)
+    cut_off = machines.reconnect_workers() or Settled()
+    return CredentialUpdates(machines.repair_master(), cut_off, machines.roll_out(), machines.retry_skipped())
+
+
+def update_before_harm(plane: ControlPlane, decision: Decision) -> Decision:
+    """Return an update instead of a step that drains, reboots or replaces a machine which may only need that.
+
+    Healing would otherwise overtake an update that waits for its backoff or for the bucket.
+    """
+    rotation = plane.record.rotation if plane.record else None
+    if rotation is None or not isinstance(decision, Act) or not decision.step.traits.destructive:
+        return decision
+    update = _Machines(plane, rotation).update_suspect(decision.target.instance_id)
+    return guard_step(plane, update) if update else decision
 
 
 def count_updates_left(plane: ControlPlane) -> int:
@@ -111,9 +126,9 @@ class _Machines:
             last = plane.memory.last(master.id, _STEP, StepKind.REPLACE_SYSTEM_DISK)
             if last is None or last.step is not _STEP or last.outcome is not Outcome.FAILED:
                 continue
-            is_broken = master not in plane.healthy_masters and (master.is_voter or not plane.members)
-            may_retry = not self._has_given_up(master.id) and plane.pause_until(master.id, _STEP) is None
-            if is_broken and self._is_usable(master.machine) and (may_retry or self._was_revived(master.id)):
+            may_retry = not plane.has_given_up(master.id, _STEP) and not plane.pause_until(master.id, _STEP)
+            is_due = may_retry or self._was_revived(master.id)
+            if is_due and self._is_broken(master) and self._is_usable(master.machine):
                 return self._update([master.machine], "its last update was interrupted")
         return Settled()
 
@@ -124,39 +139,44 @@ class _Machines:
             return self._next_workers() or self._next_master() or Settled()
         return self._next_master() or self._next_workers() or Settled()
 
-    def catch_up(self) -> tuple[Act | Settled, Act | Settled]:
-        """Return the first attempt on NotReady worker nodes, and the retry on unreachable ones."""
+    def reconnect_workers(self) -> Act | Wait | None:
+        """Make one attempt on each NotReady worker node, and another one after each of its remediations."""
         plane = self.plane
-        if self.masters and self.rotation.settled is None and self.rotation.trust.other is not None:
-            return Settled(), Settled()
-        skipped = [one for one in self.workers if self._is_usable(one) and not self._is_awaited(one)]
-        untried = [
-            one
-            for one in self.workers
-            if self._is_usable(one)
-            and not plane.nodes[one.node_name].is_ready
-            and (not plane.count_failures(one.instance_id, _STEP) or self._was_revived(one.instance_id))
-        ]
-        last = plane.memory.attempts[-1] if plane.memory.attempts else None
-        if (
-            last
-            and last.step is _STEP
-            and last.outcome is Outcome.FAILED
-            and plane.at - last.finished < RETRY_GAP
-        ):
-            # During an outage of hundreds of machines, these attempts must leave time for healing.
-            untried = []
-        due = [one for one in skipped if plane.pause_until(one.instance_id, _STEP) is None]
-        why = "the CAs and keys were rotated while it was unreachable"
-        return (
-            self._update(untried[:MAX_PARALLEL], why) if untried else Settled(),
-            self._update(due[: self._batch_size], why) if due else Settled(),
-        )
+        unready = (one for one in self.workers if self._is_usable(one) and not self._is_ready(one))
+        untried = [one for one in unready if not self._has_just_failed(one.instance_id)]
+        if not untried:
+            return None
+        # During an outage of hundreds of machines, these attempts must leave time for healing.
+        for last in plane.memory.attempts[-1:]:
+            if last.step is _STEP and last.outcome is Outcome.FAILED and plane.at < last.finished + RETRY_GAP:
+                message = f"the credentials of {describe_machines(untried)} are updated next"
+                return Wait(message=message, until=last.finished + RETRY_GAP)
+        return self._update(untried[:MAX_PARALLEL], _WAS_UNREACHABLE)
+
+    def retry_skipped(self) -> Act | Settled:
+        skipped = (one for one in self.workers if self._is_usable(one) and not self._is_awaited(one))
+        due = [one for one in skipped if self.plane.pause_until(one.instance_id, _STEP) is None]
+        return self._update(due[: self._batch_size], _WAS_UNREACHABLE) if due else Settled()
+
+    def update_suspect(self, instance_id: str) -> Act | None:
+        """Return the machine's update if its credentials may be its only fault, and none has just run."""
+        plane = self.plane
+        last = plane.memory.last(instance_id, _STEP)
+        # A slow attempt counts for longer, or it could alternate forever with the backup before a reboot.
+        if last and plane.at - last.finished < max(_FRESH_ATTEMPT, 3 * (last.finished - last.started)):
+            return None
+        suspects = [one for one in self.workers if one.instance_id == instance_id and not self._is_ready(one)]
+        if self.rotation.settled is None and instance_id in plane.observation.responding_masters:
+            suspects += [
+                one.machine for one in self.masters if one.id == instance_id and self._is_broken(one)
+            ]
+        usable = list(filter(self._is_usable, suspects))
+        return self._update(usable, "outdated credentials may be why it is unhealthy") if usable else None
 
     def _next_master(self) -> Act | Wait | None:
         plane = self.plane
         if not self.masters:
-            return None
+            return self._await_unlisted_master()
         paused = [one.id for one in plane.masters if plane.is_paused(one.id)]
         unhealthy = [one for one in plane.masters if one not in plane.healthy_masters]
         if held := [one.id for one in (*self.masters, *unhealthy) if one.id in paused]:
@@ -173,6 +193,15 @@ class _Machines:
                 return _wait(f"only master {master.id} may be behind the load balancer", Reason.LAST_BACKEND)
         return self._update_or_wait([master.machine])
 
+    def _await_unlisted_master(self) -> Wait | None:
+        """Wait for a master that ECS may only fail to list. It could not rejoin etcd after the next stage."""
+        plane = self.plane
+        if self.rotation.settled is not None or (plane.members and not plane.orphaned_members):
+            return None
+        if not plane.members:
+            return _wait("etcd's members cannot be read", Reason.ETCD_UNKNOWN)
+        return _wait("an etcd member has no machine", Reason.MASTER_UNHEALTHY)
+
     def _next_workers(self) -> Act | Wait | None:
         plane = self.plane
         awaited = [machine for machine in self.workers if self._is_awaited(machine)]
@@ -182,16 +211,33 @@ class _Machines:
             return self._update_or_wait(usable)
         if paused := [machine.node_name for machine in awaited if plane.is_paused(machine.instance_id)]:
             return wait_for_annotation(f"the rotation of credentials on {abbreviate_list(paused)} is held")
-        return None
+        # A Node may be NotReady only for a moment, for example after the restart of an only master.
+        unready = self.reconnect_workers() if self.rotation.settled is None else None
+        return wait_for_uncertain(plane, awaited) or unready
 
     def _is_awaited(self, machine: MachineState) -> bool:
         """True if the rotation waits for the worker node: it works, or it did until its update."""
-        is_ready = self.plane.nodes[machine.node_name].is_ready
-        if machine.status != "Running" or not machine.is_confirmed:
+        plane, instance_id = self.plane, machine.instance_id
+        if plane.is_paused(instance_id) or not machine.is_confirmed:
+            is_working = machine.status != "Stopped" and (self._is_ready(machine) or self._has_begun(machine))
+            return is_working and self.rotation.settled is None
+        if machine.status != "Running":
             return False
-        if self.plane.is_paused(machine.instance_id):
-            return is_ready and self.rotation.settled is None
-        return self._has_begun(machine) or (is_ready and not self._has_given_up(machine.instance_id))
+        is_unreachable = plane.has_given_up(instance_id, _STEP) and self._has_just_failed(instance_id)
+        may_skip = is_unreachable and not self._would_be_cut_off(machine)
+        return self._has_begun(machine) or (self._is_ready(machine) and not may_skip)
+
+    def _would_be_cut_off(self, machine: MachineState) -> bool:
+        """True if the masters are about to drop a CA, and the worker node's certificate may be from it."""
+        trust, node = self.rotation.trust, self.plane.nodes[machine.node_name]
+        is_dropping = trust.other is None and self.rotation.settled is None and bool(self.masters)
+        return is_dropping and node.credentials != str(trust.serial - 1)
+
+    def _is_ready(self, machine: MachineState) -> bool:
+        return is_node_healthy(self.plane.nodes[machine.node_name], self.plane.at)
+
+    def _is_broken(self, master: Master) -> bool:
+        return master not in self.plane.healthy_masters and (master.is_voter or not self.plane.members)
 
     def _has_begun(self, machine: MachineState) -> bool:
         """True if the worker node was Ready before its update, which has not succeeded."""
@@ -203,9 +249,13 @@ class _Machines:
         is_paused = self.plane.is_paused(machine.instance_id)
         return machine.status == "Running" and machine.is_confirmed and not is_paused
 
-    def _has_given_up(self, instance_id: str) -> bool:
-        refused = self.plane.last_refusal(instance_id, _STEP) is not None
-        return self.plane.count_failures(instance_id, _STEP) >= MAX_TRIES and not refused
+    def _has_just_failed(self, instance_id: str) -> bool:
+        """True if an update has failed since the machine's last remediation, and in the running stage."""
+        plane, record = self.plane, self.plane.record
+        if not plane.count_failures(instance_id, _STEP) or self._was_revived(instance_id):
+            return False
+        change = record.change if record and record.stage_kind is StageKind.UPDATE_CREDENTIALS else None
+        return change is None or bool(plane.memory.tried(instance_id, (_STEP,), change.stage_started))
 
     def _was_revived(self, instance_id: str) -> bool:
         """True if a remediation has succeeded since the last attempt, so the machine may respond again."""

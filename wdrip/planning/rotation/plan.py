@@ -60,7 +60,8 @@ def _list_stages(record: ClusterRecord, action: RotationAction, now: datetime) -
     if action is _START:
         return [*_start(record, now), PUBLISH_CREDENTIALS, *last]
     if rotation is None or not rotation.is_open:
-        if action is _STOP and change and change.is_active and change.is_rotation and change.index == 0:
+        is_starting = change and change.is_rotation and change.index == 0 and change.stage == _BACK_UP
+        if action is _STOP and is_starting:
             # No machine has been changed yet. This plan only takes the place of the running one.
             return [_BACK_UP]
         problem = f"no rotation of {record.name} is in progress"
@@ -157,7 +158,8 @@ def _in_progress_error(name: str, action: RotationAction, rotation: Rotation) ->
 def _list_notes(
     record: ClusterRecord, action: RotationAction, stages: Sequence[ChangeStage], masters: int
 ) -> Iterator[str]:
-    restarts = sum(stage.trust is not None for stage in stages)
+    reached = record.rotation.trust if record.rotation and record.rotation.settled else None
+    restarts = sum(stage.trust not in (None, reached) for stage in stages)
     if not restarts:
         return
     times = "once" if restarts == 1 else "twice"

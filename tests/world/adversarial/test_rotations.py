@@ -1,0 +1,178 @@
+"""The CAs and keys are rotated: chosen histories, then random ones with every fault of the world."""
+
+from collections.abc import Callable
+from datetime import timedelta
+from functools import partial
+
+import pytest
+from hypothesis import HealthCheck, Phase, given, seed, settings
+from hypothesis import strategies as st
+
+from tests.world.adversarial.changes import Applies, StopsChange
+from tests.world.adversarial.history import POOL, Event, Fails, PausesNode, Workers
+from tests.world.adversarial.rotations import Rotates, RotationWorld, SwitchedOff, UpdateFails
+from tests.world.adversarial.rules import RuleBroken
+from tests.world.adversarial.settings import AFTER, LASTS, MACHINES, SEEDS, SOURCES, USERS, WHICH, WORKERS
+from tests.world.adversarial.sources import Lie, Source
+from tests.world.credentials import FIRST_TRUST, Interruption, accepted
+from wdrip.models.change.change import ChangePhase
+from wdrip.models.change.rotation import RotationPhase
+from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.rotation import machines
+
+HISTORIES = 20
+"""Of one seed."""
+
+
+def run_until(world: RotationWorld, holds: Callable[[], object]) -> None:
+    for _ in range(200):
+        world.loop.turn(patience=60)
+        if holds():
+            return
+    pytest.fail("\n".join(world.loop.judge.log))
+
+
+def rotate(world: RotationWorld, *actions: str) -> None:
+    for action in actions:
+        Rotates(0, action).happen(world)
+        run_until(world, lambda: world.change.phase is ChangePhase.DONE)
+
+
+def updated(world: RotationWorld) -> list[str]:
+    acts = (act for act in world.loop.acts if act.step is StepKind.UPDATE_CREDENTIALS)
+    return [instance_id for act in acts for instance_id in act.target.instance_ids]
+
+
+def is_unharmed(world: RotationWorld) -> bool:
+    return not any(act.step.traits.destructive for act in world.loop.acts)
+
+
+def test_each_machine_is_updated_once_in_each_state_and_the_wait_is_no_stall() -> None:
+    world = RotationWorld(3, 2)
+    leader, second, third, *workers = world.cluster.hosts
+    rotate(world, "start")
+    assert (updated(world), world.cluster.backups) == ([second, third, leader, *workers] * 2, 3)
+    world.play([Workers(3000, 3)])
+    assert (world.rotation.phase, world.loop.exit_code()) == (RotationPhase.WAITING, 0)
+    assert not world.loop.stalls.events
+    rotate(world, "complete")
+    assert updated(world)[10:] == [*list(world.cluster.hosts)[3:], second, third, leader]
+    assert all(accepted(host.trust) == {2} for host in world.cluster.hosts.values())
+
+
+@pytest.mark.parametrize("updates", [1, 5, 8])
+def test_stop_returns_to_the_old_credentials(updates: int) -> None:
+    world = RotationWorld(3, 1)
+    Rotates(0).happen(world)
+    run_until(world, lambda: len(updated(world)) == updates)
+    rotate(world, "stop")
+    assert all(accepted(host.trust) == {1} for host in world.cluster.hosts.values())
+
+
+@pytest.mark.parametrize("where", Interruption)
+@pytest.mark.parametrize(("masters", "spared"), [(1, 0), (3, 1), (1, 1)], ids=["only", "master", "worker"])
+def test_failed_update_is_repeated_before_any_other(masters: int, spared: int, where: Interruption) -> None:
+    world = RotationWorld(masters, 2)
+    UpdateFails(0, where, spared).happen(world)
+    rotate(world, "start")
+    assert updated(world)[spared] == updated(world)[spared + 1]
+    assert is_unharmed(world)
+
+
+@pytest.mark.parametrize(
+    "faults", [[], [Fails(0, Source.BUCKET, Lie.SILENT, 1, 1500)]], ids=["", "no bucket"]
+)
+def test_switched_off_worker_catches_up_after_the_old_credentials_are_retired(faults: list[Event]) -> None:
+    world = RotationWorld(1, 3)
+    SwitchedOff(0, 0, 600).happen(world)
+    rotate(world, "start", "complete")
+    away = world.cluster.workers(POOL)[0]
+    assert away.trust == FIRST_TRUST and away.rejected
+    world.play(faults)
+    assert is_unharmed(world)
+
+
+def test_worker_that_returns_catches_up_while_a_paused_master_holds_the_next_rotation() -> None:
+    world = RotationWorld(1, 3)
+    SwitchedOff(0, 0, 600).happen(world)
+    rotate(world, "start", "complete")
+    world.play([PausesNode(0, 0, 1500), Rotates(0)])
+    assert is_unharmed(world)
+
+
+def test_ready_worker_without_cloud_assistant_holds_only_the_completion_and_users_are_told() -> None:
+    world = RotationWorld(1, 1)
+    (worker,) = world.cluster.workers(POOL)
+    world.cluster.lie(Source.ASSISTANT, Lie.LOSES, int(worker.id[-1]))
+    rotate(world, "start")
+    Rotates(0, "complete").happen(world)
+    run_until(world, lambda: world.cluster.now() - world.change.started > timedelta(minutes=35))
+    assert world.loop.exit_code() == 1 and world.cluster.is_ready(worker)
+    world.cluster.tell_truth(Source.ASSISTANT)
+    world.play([])
+    assert world.rotation.phase is RotationPhase.COMPLETED
+
+
+def test_the_rules_notice_a_planner_that_forgets_the_workers(monkeypatch) -> None:
+    monkeypatch.setattr(machines._Machines, "workers", [])
+    with pytest.raises(RuleBroken, match="behind"):
+        rotate(RotationWorld(1, 1), "start")
+
+
+SOON = st.sampled_from([0, 15, 30, 45, 70, 100, 150, 400])
+"""An undisturbed request takes two or three minutes."""
+REQUESTS = st.one_of(
+    st.builds(Rotates, AFTER),
+    st.builds(Rotates, st.sampled_from([400, 1500])),
+    st.builds(Rotates, SOON, st.sampled_from(["stop", "stop", "start", "complete"])),
+    st.builds(StopsChange, SOON),
+)
+OF_ROTATIONS = st.one_of(
+    st.builds(UpdateFails, SOON, st.sampled_from(Interruption), WHICH, st.integers(1, 4)),
+    st.builds(SwitchedOff, SOON, WHICH, LASTS),
+    st.builds(Applies, AFTER, st.integers(0, 1)),
+)
+KINDS = [OF_ROTATIONS, *map(st.one_of, (MACHINES, USERS, WORKERS, SOURCES))]
+FAULTS = st.lists(st.sampled_from(KINDS).flatmap(lambda kind: kind), min_size=1, max_size=3)
+ROUNDS = st.lists(st.tuples(REQUESTS, FAULTS | st.just([])), min_size=1, max_size=4)
+
+
+def play(masters: int, workers: int, paused: int | None, rounds: list[tuple[Event, list[Event]]]) -> None:
+    """Play requests, each with the faults that follow it. Then a user completes or continues the rotation."""
+    world, when = RotationWorld(masters, workers), 0
+    if paused is not None:
+        # The pause comes first, because wdrip cannot honour one that a lying source hides.
+        PausesNode(0, paused, 1000).happen(world)
+    world.loop.turn()
+    for request, faults in rounds:
+        when += request.after
+        world.later(when, partial(request.happen, world))
+        for fault in faults:
+            world.later(when + fault.after, partial(fault.happen, world))
+    world.play([])
+    Rotates(0).happen(world)
+    world.play([])
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("number", SEEDS)
+@pytest.mark.slow
+def test_rotation_harms_nothing_and_reaches_every_machine(number: int) -> None:
+    @seed(number)
+    @settings(
+        max_examples=HISTORIES,
+        database=None,
+        phases=[Phase.generate, Phase.shrink],
+        suppress_health_check=[HealthCheck.too_slow],
+    )
+    @given(
+        masters=st.sampled_from([3, 1]),
+        workers=st.integers(1, 3),
+        paused=st.sampled_from([None] * 6 + [0, 3]),
+        faults=FAULTS,
+        rounds=ROUNDS,
+    )
+    def check(masters: int, workers: int, paused: int | None, faults: list[Event], rounds: list) -> None:
+        play(masters, workers, paused, [(Rotates(0), faults), *rounds])
+
+    check()

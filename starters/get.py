@@ -16,6 +16,7 @@ from starters.runtime.run import DONE, make_main
 from starters.shared.options import Duration, backup_option, context_option, name_argument, output_option
 from starters.view.documents import TABLES, format_document, format_list
 from starters.view.resources import addon_table, cluster_item, cluster_table, package_table
+from wdrip import names
 from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.models.config.provider import Provider, WdripConfig
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from starters.client.management import ManagementState
     from wdrip.clients.oss import Bucket
     from wdrip.models.backup.index import BackupIndex
+    from wdrip.security.public_facts import Authority
 
 _ALIASES = {
     "clusters": "cluster",
@@ -299,20 +301,52 @@ def _show_certificates(provider: Provider, name: str | None, output: str) -> Non
         raise InvalidInput("--name", "certificates belong to one cluster", "add `-n NAME`")
     from starters.client.last_seen import read_memory
     from starters.view.resources import certificate_rows, certificate_table
+    from starters.view.rotation import authority_item, describe_authority, describe_phase
+    from wdrip.models.cluster.rotation_advice import describe_interruption, describe_waiting
 
-    bucket = open_bucket(provider)
-    stored = read_memory(bucket, require_record(bucket, name))
+    bucket, now = open_bucket(provider), datetime.now(UTC)
+    record = require_record(bucket, name)
+    stored, authorities = read_memory(bucket, record), _read_authorities(provider, bucket, name)
     certificates = stored.memory.certificates if stored else {}
     rows = certificate_rows(certificates)
     if output in TABLES:
-        print(certificate_table(rows, datetime.now(UTC), output))
+        print(certificate_table(rows, now, output), flush=True)
+        # These lines go to stderr, because scripts read the table's rows.
+        for authority in authorities or ():
+            log(describe_authority(authority, now))
+        if record.rotation:
+            next_step = describe_interruption(record) or describe_waiting(record)
+            log(describe_phase(record.rotation.phase, record.rotation.since, next_step))
     else:
-        print(format_list("Certificate", rows, output))
+        fields = {
+            "authorities": authorities and [authority_item(authority, now) for authority in authorities],
+            "rotation": record.rotation
+            and record.rotation.model_dump(mode="json", include={"phase", "since"}),
+        }
+        print(format_list("Certificate", rows, output, fields))
     if not rows:
         log(f"the masters of {name} have not reported their certificates yet; they do so once a day")
     else:
         read = min(report.read for report in certificates.values())
         log(f"the masters reported these certificates at {read.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ} or later")
+
+
+def _read_authorities(provider: Provider, bucket: "Bucket", name: str) -> "list[Authority] | None":
+    """Return the trusted CAs, or warn and return None: the other certificates need no encryption key."""
+    from wdrip.security.bundle import SecretsBundle
+    from wdrip.security.encryption import decrypt_object, load_key
+    from wdrip.security.public_facts import list_authorities
+
+    key = names.secrets_key(name)
+    problem = f"the bucket has no {key}"
+    try:
+        if encrypted := bucket.get(key):
+            bundle = SecretsBundle.from_bytes(decrypt_object(encrypted, load_key(provider), key))
+            return list_authorities(bundle)
+    except (WdripError, ValueError) as error:
+        problem = str(error)
+    log(f"warning: the CAs cannot be shown: {problem}")
+    return None
 
 
 def _show_etcd(config: WdripConfig, provider: Provider, name: str | None, output: str) -> None:

@@ -11,6 +11,7 @@ from activities.api.session import cluster_api, report_pods
 from activities.machine.etcd_members import MasterReports, Membership, compare_members, query_masters
 from activities.machine.lookup import list_by_tags, look_up
 from activities.observation.cache import WorkloadCache
+from activities.observation.dependents import observe_dependents
 from activities.observation.load import check_loads
 from activities.observation.mounts import Mounts, with_mounts
 from activities.observation.network_check import with_network_check
@@ -139,6 +140,7 @@ def _observe(clients: Clients, record: ClusterRecord, memory: Memory, mounts: Mo
         unreadable=dict(view.unreadable) if view else {},
         backends=get_backends(stack) if stack else None,
         system_events=read_system_events(ecs, machines, memory, at) if api is Health.HEALTHY else None,
+        dependents=observe_dependents(clients, record, memory, at) if view and not is_slow else None,
         stack_failed=find_incomplete_update(stack) if stack else "",
     )
     observation = with_held_data(clients, record, with_retired(observation, looked_up.retired))

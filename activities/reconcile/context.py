@@ -38,6 +38,7 @@ from wdrip.planning.facts.system_events import cloud_blockers
 from wdrip.planning.gates.pause import pause_blockers, record_pauses
 from wdrip.planning.healing.workers import record_held
 from wdrip.planning.pools.autoscaler.plan import record_scaling
+from wdrip.planning.rotation.dependents import rotation_blockers, update_dependents
 
 Task = PassTask | StepWatchTask
 
@@ -252,7 +253,9 @@ def _update_memory(previous: Memory, observed: Observed, record: ClusterRecord, 
     blockers = (*find_problems(observation, memory), *observed_blockers(observation), *failed_writes)
     blockers += (*recovery_blockers(task.addons), *pause_blockers(memory, observation))
     blockers += tuple(cloud_blockers(memory, observation))
-    return memory.model_copy(update={"obstacles": blockers})
+    plane = ControlPlane(observation, memory, record.config, record)
+    blockers += tuple(rotation_blockers(plane))
+    return memory.model_copy(update={"obstacles": blockers, "dependents": update_dependents(plane)})
 
 
 def _store_objects(

@@ -5,15 +5,25 @@ from datetime import datetime
 
 from starters.client.last_seen import STALE_AFTER, LastSeen, assess_freshness
 from starters.client.management import ManagementState
-from starters.client.status_models import BackupStatus, ClusterHealth, ClusterStatus, MasterStatus, PoolStatus
+from starters.client.status_models import (
+    BackupStatus,
+    ClusterHealth,
+    ClusterStatus,
+    MasterStatus,
+    PoolStatus,
+    RotationStatus,
+)
 from wdrip import names
 from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
 from wdrip.models.change.change import ChangePhase, StageKind
+from wdrip.models.change.rotation import RotationPhase
 from wdrip.models.cluster.digests import DesiredSpecs, runs_package
 from wdrip.models.cluster.progress import ChangeProgress, Progress, StepStatus, describe_wait
 from wdrip.models.cluster.record import ClusterRecord, Phase, Versions
+from wdrip.models.cluster.rotation_advice import describe_interruption, describe_waiting
+from wdrip.models.reconcile.dependents import Dependent, NameList
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.recovery.plan import Offer
@@ -106,7 +116,8 @@ def build_status(
         stale=seen.stale,
         api_server_down_since=seen.api_down_since,
         database=describe_database_size(facts.memory.last_members),
-        certificates=describe_expiry(facts.memory.certificates, now),
+        certificates=describe_expiry(facts.memory.certificates, now, record),
+        rotation=_build_rotation(facts),
         deleted_addons=list(facts.memory.deleted_addons),
         pools=_build_pools(facts),
         objects_seen=facts.objects.seen if facts.objects else None,
@@ -117,7 +128,7 @@ def build_status(
         full_drill=facts.full_drills,
         sandboxes=facts.sandboxes,
         offer=_describe_offer(facts.offer),
-        warnings=[blocker.message for blocker in facts.memory.obstacles if not blocker.serious],
+        warnings=_list_warnings(facts),
         notes=[*record.notes, *facts.problems],
     )
 
@@ -142,7 +153,7 @@ def _find_problems(
         problems += [f"{stall.message}; {stall.detail}" for stall in list_stalls(memory)]
     problems += _find_etcd_problems(memory, record.name)
     if any(report.ends <= now for report in memory.certificates.values()):
-        problems.append(f"certificates have expired: {describe_expiry(memory.certificates, now)}")
+        problems.append(f"certificates have expired: {describe_expiry(memory.certificates, now, record)}")
     if phase is Phase.RUNNING and facts.backups is not None:
         health = evaluate_backup_health(facts.backups, record.config.backup, now, record.created)
         if not health.ok:
@@ -235,6 +246,30 @@ def _build_change(facts: Facts) -> ChangeProgress | None:
     if change is None and facts.record.change:
         change = ChangeProgress.of(facts.record.change)
     return change if change and change.phase is not ChangePhase.DONE else None
+
+
+def _list_warnings(facts: Facts) -> list[str]:
+    blockers = [blocker.message for blocker in facts.memory.obstacles if not blocker.serious]
+    return list(filter(None, (describe_interruption(facts.record), *blockers)))
+
+
+def _build_rotation(facts: Facts) -> RotationStatus | None:
+    rotation, known = facts.record.rotation, facts.memory.dependents
+    if rotation is None:
+        return None
+    status = RotationStatus(
+        phase=rotation.phase,
+        since=rotation.since,
+        interrupted=bool(describe_interruption(facts.record)),
+        message=describe_waiting(facts.record),
+    )
+    if rotation.phase is RotationPhase.WAITING:
+        keys = Dependent.MACHINES, Dependent.UNMANAGED_NODES, Dependent.TOKEN_SECRETS, Dependent.PODS
+        status.dependents = dict.fromkeys(keys, NameList(error="not read yet"))
+        if known and known.serial == rotation.trust.serial:
+            status.dependents |= known.lists
+            status.objects_read = known.read
+    return status
 
 
 def _desired_masters(facts: Facts) -> int | None:

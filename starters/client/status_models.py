@@ -7,8 +7,10 @@ from pydantic import AwareDatetime, BaseModel, Field
 
 from wdrip.models.backup.index import Quality
 from wdrip.models.backup.timeline import Recording
+from wdrip.models.change.rotation import RotationPhase
 from wdrip.models.cluster.progress import ChangeProgress
 from wdrip.models.cluster.record import Phase, Versions
+from wdrip.models.reconcile.dependents import NameList
 from wdrip.models.reconcile.members import Health
 from wdrip.models.reconcile.pause import Pause
 from wdrip.models.sandbox.drill import FullDrills
@@ -62,6 +64,19 @@ class BackupStatus(BaseModel):
     quality: Quality
 
 
+class RotationStatus(BaseModel):
+    phase: RotationPhase
+    since: AwareDatetime
+    interrupted: bool = False
+    """True if a user must continue it. A warning has the command."""
+    message: str = ""
+    """How to complete it; empty unless it waits for that."""
+    dependents: dict[str, NameList] = Field(default_factory=dict)
+    """What still needs the old credentials, by `Dependent`; empty unless the phase is Waiting."""
+    objects_read: AwareDatetime | None = None
+    """When the token Secrets and the pods were read."""
+
+
 class ClusterStatus(BaseModel):
     name: str
     context: str
@@ -106,6 +121,8 @@ class ClusterStatus(BaseModel):
     """Size of etcd's database, as text; empty if unknown."""
     certificates: str = ""
     """When the first master certificate expires, as text; empty if unknown."""
+    rotation: RotationStatus | None = Field(default=None, exclude_if=lambda rotation: rotation is None)
+    """The current or last rotation of the CAs and keys."""
     deleted_addons: list[str] = Field(default_factory=list)
     """Add-ons that a user deleted, e.g. `DaemonSet kube-proxy`; wdrip does not create them again."""
     pools: list[PoolStatus] = Field(default_factory=list)

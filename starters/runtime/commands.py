@@ -12,7 +12,7 @@ COMMANDS = {
     "backup": "take a backup of a cluster now, or verify that one restores",
     "bootstrap": "check, prepare and create a Kubernetes cluster in one command",
     "build": "build the software package that machines install",
-    "certificates": "renew the certificates of a cluster's masters now",
+    "certificates": "renew a cluster's certificates, or rotate its CAs and keys",
     "completion": "print the shell completion script for bash, zsh or fish",
     "config": "list the contexts, or make another one current",
     "create": "create a Kubernetes cluster",

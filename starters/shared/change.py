@@ -14,6 +14,7 @@ from temporalio.service import RPCError
 from starters.client.backup import read_rehearsals, request_rehearsal
 from starters.client.cluster import query_record, request_apply, request_plan, request_stop
 from starters.client.create import EncryptedUpload
+from starters.client.last_seen import read_memory
 from starters.client.node_setup import separate_setups
 from starters.client.session import cluster_ref, find_record, load_config, open_bucket, require_running
 from starters.client.temporal import connect_with_worker
@@ -26,13 +27,14 @@ from starters.view.change import describe_upgraded, format_plan, format_report
 from starters.view.documents import TABLES, format_document
 from starters.view.follow import follow
 from wdrip.errors import InvalidInput, SeveralInvalid, WdripError
+from wdrip.models.api.conditions import Reason
 from wdrip.models.apply.plan import ChangePlan, ChangeRequest
 from wdrip.models.apply.rehearsal import RehearsalRequest
 from wdrip.models.change.change import StageKind
-from wdrip.models.change.rotation import RotationAction
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.cluster.requests import StopRequest
+from wdrip.models.cluster.rotation_advice import describe_interruption, describe_waiting
 from wdrip.models.config.provider import Provider
 from wdrip.models.recovery.plan import RecoverRequest
 from wdrip.planning.change.price import HourlyPrice
@@ -101,12 +103,7 @@ async def change_cluster(name: str, request: ChangeRequest, options: ChangeOptio
             return DONE
         if (code := await _follow(target, plan, options.output)) != DONE:
             return code
-        if request.rotate is RotationAction.START:
-            log(
-                f"old and new credentials both work now; `wdrip get kubeconfig {name}` gives new ones, and "
-                f"`{RotationAction.COMPLETE.command(name)} --plan` shows what still needs the old ones"
-            )
-        elif not request.back:
+        if not request.back:
             await _log_new_version(target)
     if rollback_backup:
         return await _offer_control_plane_rollback(
@@ -120,6 +117,10 @@ async def stop_change(name: str) -> int:
     request = StopRequest(requested_by=getpass.getuser(), **dict(target.ref))
     for note in (await request_stop(target.client, request, target.record)).notes:
         log(f"note: {note}")
+    if target.record.change and target.record.change.is_rotation:
+        log(
+            f"note: this interrupts the rotation and undoes nothing; `wdrip status {name}` shows what is left"
+        )
     log(f"the change of {name} is stopping; watch it with command:  [ wdrip watch --name {name} ]")
     return DONE
 
@@ -197,6 +198,7 @@ async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
     name, on_stderr = plan.cluster, output not in TABLES
     rehearsal_count = sum(stage.kind is StageKind.REHEARSE for stage in plan.stages)
     old_reports = await read_rehearsals(target.client, name, target.record.uid, rehearsal_count)
+    is_rotation = any(stage.trust for stage in plan.stages)
     code = await follow(
         target.client,
         name,
@@ -205,11 +207,32 @@ async def _follow(target: _Target, plan: ChangePlan, output: str) -> int:
         on_stderr=on_stderr,
         printed_notes=target.record.notes,
         change=True,
+        rotation=is_rotation,
     )
     for report in await read_rehearsals(target.client, name, target.record.uid, rehearsal_count):
         if report not in old_reports:
             print(format_report(report), file=sys.stderr if on_stderr else sys.stdout)
+    if target.record.rotation or is_rotation:
+        await _log_rotation(target)
     return code
+
+
+async def _log_rotation(target: _Target) -> None:
+    """Name the worker nodes that lack the current credentials, and what the user must do next."""
+    name = target.record.name
+    try:
+        record = await query_record(target.client, name)
+        stored = await asyncio.to_thread(read_memory, open_bucket(target.provider), record)
+    except (RPCError, WdripError) as error:
+        log(f"warning: the state of the rotation cannot be read ({error}); see `wdrip status {name}`")
+        return
+    for blocker in stored.memory.obstacles if stored else ():
+        if blocker.reason == Reason.CREDENTIALS_OUTDATED:
+            log(f"warning: {blocker.message}")
+    if interruption := describe_interruption(record):
+        log(f"warning: {interruption}")
+    elif waiting := describe_waiting(record):
+        log(f"{waiting}; `wdrip get kubeconfig {name} -w FILE` gives new credentials")
 
 
 async def _log_new_version(target: _Target) -> None:

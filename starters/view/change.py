@@ -6,6 +6,7 @@ from dataclasses import asdict
 
 from starters.runtime.terminal import wrap_for_terminal
 from starters.view.documents import TABLES, format_document
+from starters.view.rotation import describe_dependents
 from starters.view.tables import table
 from wdrip.models.apply.plan import ChangePlan, Effect
 from wdrip.models.apply.rehearsal import RehearsalReport
@@ -45,11 +46,13 @@ def format_plan(plan: ChangePlan, output: str, price: HourlyPrice | None = None)
         (row.field, row.present, row.desired, _EFFECT_CELLS.get(row.effect, row.effect))
         for row in plan.differences
     ]
+    affected = {key: names for key, names in plan.affected.items() if names.count != 0}
     parts = (
         _wrap(f"{plan.cluster}: {plan.summary}"),
         table(("FIELD", "PRESENT", "DESIRED", "TAKES"), rows, output, below="TAKES") if rows else "",
         _wrap(*(f"{number}. {stage.title}" for number, stage in enumerate(plan.stages, 1))),
         _wrap(*_describe_machines(plan)),
+        _wrap(*describe_dependents(affected, wide=output == "wide")),
         _wrap(*_describe_price(price)) if price else "",
         _wrap(
             # Blocking findings are printed separately, as the command's errors.

@@ -75,6 +75,7 @@ async def follow(
     printed_notes: Sequence[str] = (),
     change: bool = False,
     scale: bool = False,
+    rotation: bool = False,
 ) -> int:
     """Show progress until nothing is left to do. Return exit code 0, or 1 with the reason on stderr.
 
@@ -84,6 +85,7 @@ async def follow(
     printed_notes: notes not to repeat at the end.
     change: this command has just requested a change, whose outcome counts even if it has already ended.
     scale: this command has just requested scaling, so steps that have already ended are not shown.
+    rotation: the change is a rotation, which succeeds although it skips paused worker nodes that are down.
 
     Raises InvalidInput if Temporal has no such cluster, or another one of that name. Raises PermanentError
     after ten minutes without an answer, or if the workflow ends and leaves the cluster unmanaged.
@@ -121,6 +123,15 @@ async def follow(
     if follows_change and progress.change and progress.change.phase is ChangePhase.STOPPED:
         print_error(f"the change of {cluster} did not complete: {progress.change.description}")
         return FAILED
+    if (
+        rotation
+        and progress.condition == Reason.NODE_PAUSED
+        and progress.change
+        and not progress.change.is_active
+    ):
+        log(f"cluster {cluster}: {progress.change.description}")
+        log(f"warning: {progress.waiting_for}")
+        return DONE
     code = _report_outcome(cluster, progress, operation)
     if operation == "recover" and code == DONE:
         # Print the notes last, so that the user notices a webhook that blocks the cluster.

@@ -10,11 +10,19 @@ from rich.text import Text
 from rich.tree import Tree
 
 from starters.client.last_seen import GONE
-from starters.client.status_models import BackupStatus, ClusterHealth, ClusterStatus, MasterStatus, PoolStatus
+from starters.client.status_models import (
+    BackupStatus,
+    ClusterHealth,
+    ClusterStatus,
+    MasterStatus,
+    PoolStatus,
+    RotationStatus,
+)
 from starters.runtime.advice import add_context
 from starters.runtime.terminal import escape_controls
 from starters.view.backups import describe_recording
 from starters.view.progress import step_mark
+from starters.view.rotation import describe_dependents, describe_phase
 from starters.view.status_table import describe_age
 from wdrip.models.cluster.progress import ChangeProgress, describe_wait
 from wdrip.models.reconcile.members import Health
@@ -97,6 +105,7 @@ def tree(status: ClusterStatus, output: str = "table") -> Tree:
     age = f" ({describe_age(status.members_seen, now)})" if is_size_stale else ""
     root.add(f"etcd's database: {status.database or 'not known'}{age}")
     root.add(f"certificates: {status.certificates or 'not known'}")
+    _add_rotation(root, status.rotation, now, wide=wide)
     if status.maintenance:
         root.add(f"maintenance window: {status.maintenance}")
     if status.deleted_addons:
@@ -133,6 +142,17 @@ def _add_change(root: Tree, change: ChangeProgress | None) -> None:
     for stage in change.stages:
         mark, style = step_mark(stage.status)
         branch.add(Text.assemble((f"{mark} ", style), stage.title))
+
+
+def _add_rotation(root: Tree, rotation: RotationStatus | None, now: datetime, *, wide: bool) -> None:
+    if rotation is None:
+        return
+    headline = describe_phase(rotation.phase, rotation.since, rotation.message)
+    branch = root.add(Text(headline, "yellow" if rotation.message else ""))
+    for line in describe_dependents(rotation.dependents, wide=wide):
+        branch.add(line)
+    if rotation.objects_read:
+        branch.add(f"Secrets and pods were {describe_age(rotation.objects_read, now)}")
 
 
 def _describe_wait(status: ClusterStatus, text: str) -> str:

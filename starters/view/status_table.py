@@ -30,7 +30,8 @@ def status_table(overview: Overview, output: str, current: str = "") -> str:
         workers = sum(pool.machines or 0 for pool in status.pools)
         desired_workers = sum(pool.desired or 0 for pool in status.pools)
         age = format_duration(now - status.last_backup.taken_at) if status.last_backup else "none"
-        why = [add_own_context(text, status, current) for text in (*status.reasons, *status.warnings)]
+        texts = (*status.reasons, *status.warnings, status.rotation.message if status.rotation else "")
+        why = [add_own_context(text, status, current) for text in texts if text]
         pause = [status.pause.describe()] if status.pause else []
         rows.append(
             (

@@ -45,6 +45,7 @@ class ScriptedApi(MemoryApi):
     crds: dict[str, Json] = field(default_factory=lambda: {name: crd_item(name, "1") for name in DEFINITIONS})
     """wdrip's CRDs that exist, by name."""
     pods: list[Json] = field(default_factory=list)
+    token_secrets: list[Json] = field(default_factory=list)
     replicas: dict[str, int] = field(default_factory=dict)
     """`spec.replicas` by the name of the workload."""
     pods_read: list[str] = field(default_factory=list)
@@ -126,6 +127,12 @@ class ScriptedApi(MemoryApi):
     def nodes(self) -> list[NodeState]:
         self._answer()
         return [node_state(item) for item in list(self.node_items.values())]
+
+    def pod_pages(self) -> list[Json]:
+        return [{"items": self.pods}]
+
+    def token_secret_pages(self) -> list[Json]:
+        return [{"items": self.token_secrets}]
 
     def list_pods(self, node: str = "", *, cached: bool = False) -> list[Json]:
         self.pods_read.append(node)

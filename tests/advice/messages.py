@@ -80,7 +80,7 @@ def collect() -> tuple[Advice, ...]:
 
 
 def find(path: str, source: str) -> Iterator[Advice]:
-    if not re.search('wdrip[ "]|ctl |helm |temporal |`|--[a-z]|ALLOW_|e2fsck', source):
+    if not re.search('wdrip[ "]|ctl |helm |temporal |`|--[a-z]|ALLOW_|e2fsck|RotationAction', source):
         return
     for line, text in _list_texts(ast.parse(source)) if path.endswith(".py") else _list_quoted(source):
         prose = text
@@ -114,11 +114,21 @@ def _list_texts(node: ast.AST) -> Iterator[tuple[int, str]]:
                 yield from _list_texts(value)
     elif isinstance(node, ast.List) and node.elts and _get_text(node.elts[0]) in ("wdrip", "kubectl"):
         yield node.lineno, " ".join(map(_get_text, node.elts))
+    elif _builds_rotation_command(node):
+        yield node.lineno, "wdrip certificates rotate {}"
     elif isinstance(node, ast.Constant) and isinstance(node.value, str):
         yield node.lineno, node.value
     else:
         for child in ast.iter_child_nodes(node):
             yield from _list_texts(child)
+
+
+def _builds_rotation_command(node: ast.AST) -> bool:
+    """True for a call of `RotationAction.command`."""
+    match node:
+        case ast.Call(func=ast.Attribute(attr="command"), args=[ast.Name() | ast.Attribute()], keywords=[]):
+            return True
+    return False
 
 
 def _get_text(node: ast.expr) -> str:

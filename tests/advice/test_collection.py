@@ -52,6 +52,7 @@ def test_every_advised_wdrip_command_and_option_exists():
         ('x = "see `wdrip status`, `wdrip rollout status` and `kubectl get pods`"', []),
         ('def f():\n    """Like `wdrip delete`."""', []),
         ("x = f\"it waits{'; run `wdrip resume c`' if paused else ''}\"", ["wdrip resume"]),
+        ('x = f"continue with `{action.command(name)}`"', ["wdrip certificates"]),
         ('words = ["wdrip", "restore", name]', ["wdrip restore"]),
         ('x = "run `kubectl -n shop delete pod web`"', ["kubectl -n shop delete"]),
         ('x = "see `kubectl -n shop get pods`, and `journalctl --unit etcd`"', []),

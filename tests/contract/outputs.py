@@ -32,6 +32,7 @@ PRINTING = (
     "create --config tests/contract/config.yaml --dry-run",
     "apply --config tests/contract/config.yaml --plan",
     f"upgrade {CLUSTER} --kubernetes 1.37.3 --plan",
+    f"certificates rotate {CLUSTER} --complete --plan",
     "get",
     f"get -n {CLUSTER}",
     f"get -r backup -n {CLUSTER}",
@@ -71,6 +72,7 @@ PLAN = {
     "pools": [{"name": "pool-1", "machines": 2, "max_surge": "1", "max_unavailable": "0"}],
     "findings": [{"check": "budgets", "severity": "Warning", "problem": "a problem", "remedy": "a remedy"}],
     "notes": ["a note"],
+    "affected": {"pods": {"count": 1, "names": ["shop/web"]}},
 }
 """The answer to `plan_change`, with an item in every list."""
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 
 from wdrip import names
@@ -16,6 +17,7 @@ from wdrip.models.keys import KeyIndex
 from wdrip.models.reconcile.memory import Memory
 from wdrip.models.reconcile.stored_memory import StoredMemory
 from wdrip.planning.worker_versions.features import StoredCluster
+from wdrip.store.backups import BackupStore
 from wdrip.store.keys.index import read_index
 
 _PARALLEL_READS = 10
@@ -64,12 +66,18 @@ def _read_cluster(bucket: Bucket, keys: KeyIndex | None, name: str) -> StoredClu
         return str(error)
     # Ignore what an earlier cluster of the same name has left.
     objects = objects if objects and objects.cluster_uid == record.uid else None
+    stored = StoredCluster(record, objects, keys, has_rotated_backups=_has_rotated_backups(bucket, name))
     if (memory := _read_memory(bucket, record)) is None:
-        return StoredCluster(record, objects, keys, has_paused_nodes=None, has_held_machines=None)
+        return replace(stored, has_paused_nodes=None, has_held_machines=None)
     held = any(action.reason == Reason.MACHINE_HELD for action in memory.actions_needed)
-    return StoredCluster(
-        record, objects, keys, has_paused_nodes=bool(memory.paused_machines), has_held_machines=held
-    )
+    return replace(stored, has_paused_nodes=bool(memory.paused_machines), has_held_machines=held)
+
+
+def _has_rotated_backups(bucket: Bucket, name: str) -> bool | None:
+    try:
+        return any(entry.trust_serial for entry in BackupStore(bucket, name).index().entries)
+    except WdripError:
+        return None
 
 
 def _read_memory(bucket: Bucket, record: ClusterRecord) -> Memory | None:

@@ -71,6 +71,9 @@ def validate_request(cluster: ManagedCluster, request: ChangeRequest) -> None:
         return
     if not (request.rotate is RotationAction.STOP if change.is_rotation else request.back):
         remedy = f"follow it with `wdrip watch {name}`, or end it with `wdrip upgrade {name} --stop`"
+        if change.is_rotation:
+            # That command would leave the rotation unfinished.
+            remedy = f"wait for its end, and follow it with `wdrip watch {name}`"
         if _is_stopping(change):
             resume = f"end the pause with `wdrip resume {name}`, and " if cluster.record.pause else ""
             remedy = f"the change is being stopped; {resume}follow it with `wdrip watch {name}`"

@@ -18,6 +18,7 @@ with workflow.unsafe.imports_passed_through():
     from wdrip.models.cluster.record import ClusterRecord, Phase
     from wdrip.models.cluster.reference import ClusterRef
     from wdrip.models.cluster.requests import Accepted
+    from wdrip.models.cluster.rotation_advice import describe_interruption, describe_waiting
     from wdrip.models.reconcile.memory import Outcome
 from workflows.cluster.events import EventPublisher
 from workflows.cluster.state import ClusterState, RunState
@@ -210,6 +211,8 @@ def _show_details(state: ClusterState, run: RunState, tracker: ProgressTracker) 
     change = ChangeProgress.recent(last_change, workflow.now())
     if change is None and last_change is not None and last_change.phase is ChangePhase.STOPPED:
         warnings.append(f"the last change did not complete: {last_change.describe()}")
+    if state.record and (next_step := describe_interruption(state.record) or describe_waiting(state.record)):
+        warnings.append(next_step)
     workflow.set_current_details(render_details(tracker, status, warnings, change))
 
 

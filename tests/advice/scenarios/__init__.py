@@ -7,9 +7,9 @@ tests that produce such a message, run the command, and check that it helps.
 that is no advice.
 """
 
-from tests.advice.scenarios import changes, creates, flags, keys, nodes, recoveries
+from tests.advice.scenarios import changes, creates, flags, keys, nodes, recoveries, rotations
 
-_SUBJECTS = (changes, creates, flags, keys, nodes, recoveries)
+_SUBJECTS = (changes, creates, flags, keys, nodes, recoveries, rotations)
 
 SCENARIOS = [scenario for subject in _SUBJECTS for scenario in subject.SCENARIOS.items()]
 MENTIONS = [mention for subject in _SUBJECTS for mention in getattr(subject, "MENTIONS", {}).items()]

@@ -3,7 +3,7 @@
 import json
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 from typing import Any
@@ -255,6 +255,16 @@ class ClusterApi(ApiTransport):
         """List the pods without a Node from the server's cache, with the cache's resourceVersion."""
         selector = "fieldSelector=spec.nodeName%3D&resourceVersion=0"
         return self._list_with_version(PODS, "list the unscheduled pods", selector)
+
+    def pod_pages(self) -> Iterator[Json]:
+        """List the pods that have not ended. Each page is requested only when it is needed."""
+        selector = "fieldSelector=status.phase!%3DSucceeded,status.phase!%3DFailed"
+        return self._pages(PODS, "list the pods", selector)
+
+    def token_secret_pages(self) -> Iterator[Json]:
+        """List the Secrets of service accounts page by page, with their tokens."""
+        selector = "fieldSelector=type%3Dkubernetes.io/service-account-token"
+        return self._pages("/api/v1/secrets", "list the token Secrets", selector)
 
     def list_namespace_pods(self, namespace: str) -> list[Json]:
         return self._list(f"/api/v1/namespaces/{quote(namespace)}/pods", f"list the pods of {namespace}")

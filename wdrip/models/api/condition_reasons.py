@@ -154,5 +154,8 @@ CLUSTER_REASONS = (
     Reason.RECORD_NOT_WRITTEN,
     Reason.NOT_SEEN,
     Reason.STALLED,
+    Reason.ROTATION_WAITING,
+    Reason.ROTATION_INTERRUPTED,
+    Reason.CREDENTIALS_OUTDATED,
 )
 """Reported only by the workflow: they concern no object, or occur while no status can be written."""

@@ -342,6 +342,12 @@ class Reason(StrEnum):
     STALLED = "Stalled"
     """The masters, a node pool or other work has been short of its declared state for 30 minutes without
     progress. The message names the cause."""
+    ROTATION_WAITING = "RotationWaiting"
+    """A rotation of the CAs and keys has waited a week for its completion. The old credentials still work."""
+    ROTATION_INTERRUPTED = "RotationInterrupted"
+    """A rotation of the CAs and keys has stopped halfway. The message has the command that continues it."""
+    CREDENTIALS_OUTDATED = "CredentialsOutdated"
+    """A worker node has missed a rotation of the CAs and keys. `wdrip status` shows this as a warning."""
     FAULT = "Fault"
     """A bug in wdrip prevented a decision. The Temporal worker's log has the traceback."""
 

@@ -15,6 +15,7 @@ from wdrip.models.change.template import Template
 from wdrip.models.cluster.record import ClusterKey
 from wdrip.models.cluster.reference import ClusterRef
 from wdrip.models.config.cluster import ClusterConfig
+from wdrip.models.reconcile.dependents import NameList
 
 MAX_VERSION_LENGTH = 64
 
@@ -124,6 +125,8 @@ class ChangePlan(BaseModel):
     pools: list[PlannedPool] = []
     findings: list[PreflightFinding] = []
     notes: list[Text] = []
+    affected: dict[str, NameList] = Field(default_factory=dict, exclude_if=lambda lists: not lists)
+    """What a rotation skips or cuts off, by `Dependent`. The digest omits it, since pods come and go."""
     premises: str = ""
     """The plan digest, of the cluster's state and the plan. It omits the findings, which `apply` rechecks."""
 

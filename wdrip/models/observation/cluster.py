@@ -18,6 +18,7 @@ from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.change.findings import Finding
 from wdrip.models.cluster.record import MachineRecord
 from wdrip.models.observation.workload import EvictedWorkloads, NodeData, PoolObservation, Workload
+from wdrip.models.reconcile.dependents import Dependents
 from wdrip.models.reconcile.load import LoadCheck
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.reconcile.memory import CertificateEnd
@@ -320,6 +321,8 @@ class ClusterObservation(WorkflowState):
     """Names the missing or damaged objects that `kubeadm join` needs; empty if none, or unknown."""
     system_events: SystemEvents | None = Field(None, exclude_if=lambda events: events is None)
     """None if this observation did not query ECS for system events."""
+    dependents: Dependents | None = Field(None, exclude_if=lambda dependents: dependents is None)
+    """The token Secrets and pods that need a rotation's old credentials; None if they were not read."""
     node_data: dict[str, NodeData] = Field(default_factory=dict, exclude_if=lambda data: not data)
     """The local volumes and other ties to workloads, by Node name. Only machines that may be removed soon are
     read, so a missing entry proves nothing: the step that destroys a machine checks again."""

@@ -13,6 +13,7 @@ from wdrip.models.base.refusal import Refusal
 from wdrip.models.base.text import Text
 from wdrip.models.base.workflow_state import WorkflowState
 from wdrip.models.reconcile.cause import Cause
+from wdrip.models.reconcile.dependents import Dependents
 from wdrip.models.reconcile.load import MasterLoad
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.models.reconcile.network_check import NetworkCheck
@@ -355,6 +356,8 @@ class Memory(WorkflowState):
     credentials: str = Field("", exclude_if=lambda digest: not digest)
     """A digest of the access key's id and the source of credentials, to notice when they are replaced."""
     credentials_changed: AwareDatetime | None = Field(None, exclude_if=lambda changed: changed is None)
+    dependents: Dependents | None = Field(None, exclude_if=lambda dependents: dependents is None)
+    """None unless a rotation of the CAs and keys waits for the user."""
 
     def not_before_resume(self, moment: datetime, instance_id: str = "") -> datetime:
         """Return `moment`, or the end of the cluster's or the machine's pause if that is later."""

@@ -135,7 +135,7 @@ def with_plan_digest(plan: ChangePlan, record: ClusterRecord) -> ChangePlan:
         record.uid,
         record.change.id if record.change else "",
         record.template.model_dump_json(),
-        approved.model_dump_json(exclude={"findings", "notes", "premises"}),
+        approved.model_dump_json(exclude={"findings", "notes", "affected", "premises"}),
     )
     # The digest is stored as `premises`.
     return plan.model_copy(update={"premises": hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]})

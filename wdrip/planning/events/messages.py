@@ -24,6 +24,8 @@ _WITH_REMEDY = (
     Reason.STALLED,
     Reason.MASTER_OVERLOADED,
     Reason.POD_NETWORK_BLOCKED,
+    Reason.ROTATION_WAITING,
+    Reason.ROTATION_INTERRUPTED,
 )
 
 Translated = Mapping[Language, str]
@@ -234,8 +236,9 @@ _BEGUN = {
     EventKind.CERTIFICATES_EXPIRING: Wording(
         _both("certificates expire soon", "证书即将过期"),
         _both(
-            "wdrip renews the masters' certificates 30 days before they expire. It cannot renew a CA.",
-            "wdrip 会在过期前 30 天续签 Master 证书，但无法续签 CA。",
+            "wdrip renews the masters' certificates 30 days before they expire. "
+            "You must replace an expiring CA as described.",
+            "wdrip 会在过期前 30 天续签 Master 证书。即将过期的 CA 需要您按上述说明更换。",
         ),
         _CERTIFICATES,
     ),
@@ -364,6 +367,28 @@ _NO_LONGER_EXPIRING = Wording(
     _WATCHING,
     _STATUS,
 )
+_ROTATION_WAITING = Wording(
+    _both("the rotation of the CAs and keys has waited for a week", "CA 和密钥的轮换已等待一周，尚未完成"),
+    _both(
+        "wdrip does not complete it by itself. Until you do, the old credentials work, even leaked ones.",
+        "wdrip 不会自动完成轮换。在您完成之前，旧凭证（包括已泄露的凭证）仍然有效。",
+    ),
+    _STATUS,
+)
+_ROTATION_NOT_WAITING = Wording(
+    _both("the rotation of the CAs and keys no longer waits", "CA 和密钥的轮换已不再等待"), _WATCHING, _STATUS
+)
+_ROTATION_INTERRUPTED = Wording(
+    _both("the rotation of the CAs and keys was interrupted", "CA 和密钥的轮换已中断"),
+    _both(
+        "wdrip does not finish it by itself. Remove the cause, and continue it as described.",
+        "wdrip 不会自动完成轮换。请排除原因，然后按上述说明继续。",
+    ),
+    _STATUS,
+)
+_ROTATION_CONTINUED = Wording(
+    _both("the rotation of the CAs and keys continues", "CA 和密钥的轮换已继续"), _WATCHING, _STATUS
+)
 _OF_REASON: dict[str, tuple[Wording, Wording]] = {
     Reason.MACHINE_HELD: (_HELD, _NO_LONGER_HELD),
     Reason.LOCAL_VOLUME_LOST: (_VOLUME_LOST, _VOLUME_UNUSED),
@@ -371,6 +396,8 @@ _OF_REASON: dict[str, tuple[Wording, Wording]] = {
     Reason.MASTER_OVERLOADED: (_OVERLOADED, _NO_LONGER_OVERLOADED),
     Reason.POD_NETWORK_BLOCKED: (_NETWORK_BLOCKED, _NETWORK_NOT_BLOCKED),
     Reason.SUBSCRIPTION_EXPIRING: (_EXPIRING, _NO_LONGER_EXPIRING),
+    Reason.ROTATION_WAITING: (_ROTATION_WAITING, _ROTATION_NOT_WAITING),
+    Reason.ROTATION_INTERRUPTED: (_ROTATION_INTERRUPTED, _ROTATION_CONTINUED),
 }
 """The wordings for the beginning and the end of a problem."""
 _NOT_REPEATED = _both("Nothing: wdrip does not try again by itself.", "wdrip 不会自动重试。")

@@ -6,6 +6,7 @@ from datetime import timedelta
 from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.backup.health import BackupHealth
 from wdrip.models.base.event_kind import EventKind
+from wdrip.models.cluster.rotation_advice import describe_interruption, describe_waiting
 from wdrip.models.events.alerts import MAX_ALERTS, Problem, rate_severity
 from wdrip.models.reconcile.decision import Act, Decision, QuorumLost, Wait
 from wdrip.models.reconcile.members import Health
@@ -28,6 +29,8 @@ MAX_ACTIONS = 10
 
 _RENEWED_BY = RENEW_BEFORE_EXPIRY - timedelta(days=10)
 """A certificate with less time left should have been renewed, even with a weekly maintenance window."""
+
+_REMIND_OF_ROTATION = timedelta(days=7)
 
 _BREAKERS = (Reason.CIRCUIT_BREAKER, Reason.THROTTLED)
 _ABOUT_ONE_MACHINE = (Reason.MACHINE_HELD, Reason.LOCAL_VOLUME_LOST)
@@ -68,6 +71,7 @@ def list_problems(plane: ControlPlane, plan: Plan, backups: BackupHealth | None)
         _find_failing_backups(backups),
         _find_circuit_breaker(decisions),
         _find_expiring_certificates(plane),
+        _find_unfinished_rotation(plane),
         *list_stalls(plane.memory),
         *_find_held(actions),
         *_find_maintenance(plane),
@@ -219,6 +223,20 @@ def _find_maintenance(plane: ControlPlane) -> list[Problem]:
     return list(by_instance.values())[:MAX_ALERTS]
 
 
+def _find_unfinished_rotation(plane: ControlPlane) -> Problem | None:
+    """Return a problem if a rotation was interrupted, or has waited for a week."""
+    record = plane.record
+    if record is None or record.rotation is None:
+        return None
+    if message := describe_interruption(record):
+        kind, reason = EventKind.UNHEALTHY, Reason.ROTATION_INTERRUPTED
+    elif plane.at - record.rotation.since >= _REMIND_OF_ROTATION and (message := describe_waiting(record)):
+        kind, reason = EventKind.CERTIFICATES_EXPIRING, Reason.ROTATION_WAITING
+    else:
+        return None
+    return Problem(kind=kind, reason=reason, subject="rotation", message=message, urgent=True)
+
+
 def _find_expiring_certificates(plane: ControlPlane) -> Problem | None:
     certificates = plane.memory.certificates
     if not expires_soon(certificates, plane.at):
@@ -227,6 +245,6 @@ def _find_expiring_certificates(plane: ControlPlane) -> Problem | None:
     return Problem(
         kind=EventKind.CERTIFICATES_EXPIRING,
         reason=RENEWAL_OVERDUE if overdue else Reason.EXPIRING,
-        message=describe_expiry(certificates, plane.at),
+        message=describe_expiry(certificates, plane.at, plane.record),
         urgent=True,
     )

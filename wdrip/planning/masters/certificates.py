@@ -10,9 +10,13 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from wdrip import names
+from wdrip.models.base.version import minor
+from wdrip.models.change.rotation import RotationAction
+from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act, Settled
 from wdrip.models.reconcile.memory import CertificateEnd, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
+from wdrip.planning.rotation.plan import OLDEST_MINOR
 
 if TYPE_CHECKING:
     # `wdrip status` imports this module, and starts faster without the planners.
@@ -26,7 +30,7 @@ RENEW_OUTSIDE_WINDOW = timedelta(days=7)
 """A certificate that expires within this time no longer waits for a maintenance window."""
 
 WARN_BEFORE_CA_EXPIRY = timedelta(days=180)
-"""For certificates that cannot be renewed: moving to another cluster takes time."""
+"""For certificates that cannot be renewed: giving every client a new CA takes time."""
 
 _NOT_RENEWABLE = re.compile(
     r"/etc/(kubernetes/pki/((front-proxy-)?ca|apiserver-etcd-client)|etcd/pki/\w+)\.crt"
@@ -149,7 +153,9 @@ def expires_soon(certificates: Mapping[str, CertificateEnd], now: datetime) -> b
     return expiring or bool(_describe_ca_expiry(certificates, now))
 
 
-def describe_expiry(certificates: Mapping[str, CertificateEnd], now: datetime) -> str:
+def describe_expiry(
+    certificates: Mapping[str, CertificateEnd], now: datetime, record: ClusterRecord | None = None
+) -> str:
     """Say until when all certificates are valid; empty if none is known. certificates: by instance id."""
     if not certificates:
         return ""
@@ -158,7 +164,17 @@ def describe_expiry(certificates: Mapping[str, CertificateEnd], now: datetime) -
     if first.ends - now < WARN_BEFORE_EXPIRY:
         renewal = f"wdrip starts renewing them on {first.ends - RENEW_BEFORE_EXPIRY:%Y-%m-%d}"
         message += f", when {first.file} on {machine} expires; {renewal}"
-    return "; ".join(filter(None, (message, _describe_ca_expiry(certificates, now))))
+    if ca_expiry := _describe_ca_expiry(certificates, now):
+        message += f"; {ca_expiry}; {_advise_on_ca(record)}"
+    return message
+
+
+def _advise_on_ca(record: ClusterRecord | None) -> str:
+    if record is None or minor(record.kubernetes_version) < OLDEST_MINOR:
+        return "create another cluster and move your workloads to it before then"
+    if record.rotation and record.rotation.is_open:
+        return "finish the rotation of the CAs before then"
+    return f"replace the CAs with `{RotationAction.START.command(record.name)}`"
 
 
 def find_ca_expiry(certificates: Mapping[str, CertificateEnd]) -> datetime | None:
@@ -178,7 +194,4 @@ def _describe_ca_expiry(certificates: Mapping[str, CertificateEnd], now: datetim
     if not expiring:
         return ""
     ends, path, machine = min(expiring)
-    return (
-        f"{path} on {machine} expires on {ends:%Y-%m-%d} and cannot be renewed; create another cluster and "
-        "move your workloads to it before then"
-    )
+    return f"{path} on {machine} expires on {ends:%Y-%m-%d} and cannot be renewed"

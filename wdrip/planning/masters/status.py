@@ -124,7 +124,9 @@ def _master_conditions(plane: ControlPlane) -> Iterator[Condition]:
     if certificates := plane.memory.certificates:
         valid = not expires_soon(certificates, plane.at)
         reason = Reason.VALID if valid else Reason.EXPIRING
-        yield _condition(Type.CERTIFICATES_VALID, valid, reason, describe_expiry(certificates, plane.at))
+        yield _condition(
+            Type.CERTIFICATES_VALID, valid, reason, describe_expiry(certificates, plane.at, plane.record)
+        )
     if deleted := plane.memory.deleted_addons:
         message = f"deleted, and not recreated: {', '.join(deleted)}"
         yield _condition(Type.ADDONS_PRESENT, False, Reason.DELETED, message)

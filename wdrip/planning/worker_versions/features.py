@@ -25,6 +25,8 @@ class StoredCluster:
     has_paused_nodes: bool | None = False
     has_held_machines: bool | None = False
     """This field and the previous one are from the last reconcile pass; None if its memory is unreadable."""
+    has_rotated_backups: bool | None = False
+    """They may be from an earlier cluster of its name. None if the backup index is unreadable."""
 
 
 @dataclass(frozen=True)
@@ -73,6 +75,17 @@ def _changes_proxy_mode(cluster: StoredCluster) -> bool:
     change = cluster.record.change
     is_planned = change is not None and change.is_active and any(s.kind.changes_proxy for s in change.stages)
     return is_planned or cluster.record.proxy_switch is not None
+
+
+def _rotates_credentials(cluster: StoredCluster) -> bool | None:
+    """True from the request of the first rotation on. Even a stopped one leaves backups with other keys."""
+    record = cluster.record
+    if record.rotation or (record.change and record.change.is_active and record.change.is_rotation):
+        return True
+    if record.phase is Phase.RECOVERING and not cluster.has_rotated_backups:
+        # A recovery may take a rotated cluster's backup, and the record shows that only at the end.
+        return None
+    return cluster.has_rotated_backups
 
 
 def _has_added_zones(cluster: StoredCluster) -> bool:
@@ -179,6 +192,11 @@ FEATURES: Mapping[str, Feature] = {
         # Earlier versions do not know its stages, and their recovery would leave the rules of two modes.
         "a change of network.mode",
         _changes_proxy_mode,
+    ),
+    "credential-rotation": Feature(
+        # Earlier versions trust only one CA, and their recovery would restore retired keys.
+        "a rotation of CAs and keys, or backups taken after one",
+        _rotates_credentials,
     ),
     "pause": Feature("a pause", lambda cluster: cluster.record.pause is not None),
     "paused-nodes": Feature(

@@ -43,12 +43,12 @@ def test_an_unreachable_worker_is_told_apart_from_one_whose_update_failed(cloud,
     nodes = [worker(cloud, record, instance_id) for instance_id in ("i-hung", "i-broken")]
     cloud.machines.hung.add("i-hung")
     cloud.machines.failing.add("update-credentials")
-    assert [update(id_).attempt.outcome for id_ in ("i-hung", "i-broken")] == [Outcome.FAILED] * 2
+    assert [update(id_).attempts[0].outcome for id_ in ("i-hung", "i-broken")] == [Outcome.FAILED] * 2
     assert [cloud.api.node(node).credentials for node in nodes] == ["", names.CREDENTIALS_UPDATING]
 
 
 def test_no_kubelet_restarts_if_a_webhook_removes_the_annotation(cloud, record, update, monkeypatch):
     worker(cloud, record)
     monkeypatch.setattr(cloud.api, "change_node", lambda *_: None)
-    assert "removes wdrip/credentials" in update("i-w").attempt.detail
+    assert "removes wdrip/credentials" in update("i-w").attempts[0].detail
     assert "update-credentials" not in [name for _, name, _ in cloud.machines.commands]

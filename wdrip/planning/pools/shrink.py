@@ -5,6 +5,7 @@ a machine that could not be deleted: the cause, e.g. a missing permission, mostl
 too, and each would be drained for nothing.
 """
 
+from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 
@@ -66,7 +67,8 @@ def plan_shrinking(context: PoolContext) -> Decision:
             return _keep_extra_machine(context)
         removal = with_target(remove_some(context, spare, excess, reason), spare=True)
     else:
-        removal = remove_some(context, removable, excess, reason)
+        fallbacks = _list_fallbacks(plane, removable, excess)
+        removal = remove_some(context, [*removable[: max(excess, 0)], *fallbacks], excess, reason)
     # Wait for evicted pods between drains only if it is certain that no user asked for the removal.
     return watch_workloads(context, removal) if requested_removals == 0 else removal
 
@@ -130,12 +132,32 @@ def _remove_requested(
         return wait
     fallbacks = [
         machine
-        for machine in candidates[count:]
+        for machine in _list_fallbacks(plane, candidates, count)
         if not (plane.node_data(machine).volumes and plane.why_held(machine))
     ]
     removal = remove_some(context, [*candidates[:count], *fallbacks], count, reason)
     # `ordered` tells the step that a user asked for the removal, so that it may delete local volumes.
     return with_target(removal, ordered=True)
+
+
+def _list_fallbacks(
+    plane: ControlPlane, candidates: Sequence[MachineState], count: int
+) -> list[MachineState]:
+    """Return the candidates that may be removed instead of the first `count`, if their drains are blocked.
+
+    One machine stays in each zone with cloud disks, because their pods could run nowhere else.
+    """
+    if count <= 0:
+        return list(candidates)
+    last_in_zone = {machine.zone_id: machine for machine in candidates}
+    sizes = Counter(machine.zone_id for machine in candidates)
+    return [
+        machine
+        for machine in candidates[count:]
+        if not plane.node_data(machine).zonal
+        or sizes[machine.zone_id] > count
+        or machine is not last_in_zone[machine.zone_id]
+    ]
 
 
 def _wait_for_volumes(context: PoolContext, machines: Sequence[MachineState]) -> Wait | None:

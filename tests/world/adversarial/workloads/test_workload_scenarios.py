@@ -256,3 +256,11 @@ def test_a_held_surge_machine_does_not_hide_that_the_rollout_has_stopped(start) 
     stage.run(HOUR)
     reasons = {action.reason for action in stage.loop.memory.actions_needed}
     assert (len(stage.cluster.workers(POOL)), {"MachineHeld", "Stalled"} - reasons) == (5, set())
+
+
+def test_a_blocked_scale_down_does_not_take_the_last_machine_in_a_disks_zone_instead():
+    large = Workload("large", POOL, 2, millicores=2500, max_unavailable=0)
+    database = Workload("db", POOL, 3, storage=Storage.ZONAL)
+    with WorkloadStage(1, 3, workloads=(large, database)) as stage:
+        stage.play([Workers(400, 1)])
+        assert not [line for line in stage.loop.judge.log if "evicts db" in line]

@@ -15,6 +15,7 @@ from wdrip.models.recovery.plan import MAY_TRUST_RETIRED, RecoveryPlan
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
 from wdrip.security.generations import follow_trust, with_keys_to_read
+from wdrip.store.backup_secrets import BackupSecrets
 from wdrip.store.backups import BackupStore
 
 
@@ -53,9 +54,10 @@ def choose_credentials(
         return Credentials(at_backup, "" if plan.in_place else chosen.note)
     if plan.point:
         # The deltas may span a rotation of credentials that a recovery has replaced since.
-        backups = reader.list_backups(plan.backup.name, plan.backup.cluster_uid)
-        last = reader.read_first(entry for entry in backups if entry.history == plan.backup.history)
-        bundle = with_keys_to_read(bundle, last or at_backup)
+        stored = BackupSecrets(
+            clients.provider(record.provider), clients.bucket(record.provider), plan.source
+        )
+        bundle = with_keys_to_read(bundle, stored.newest(plan.backup.date, at_backup))
     bundle = replace(with_keys_to_read(bundle, at_backup), setups={**at_backup.setups, **bundle.setups})
     return replace(chosen, bundle=bundle)
 
@@ -105,7 +107,7 @@ class _Reader:
         if record.rotation is None or (live and live.serial >= record.rotation.trust.serial):
             return live
         trust = record.rotation.trust
-        copies = filter(None, (live, self.read_first(self.list_backups(record.name, record.uid))))
+        copies = filter(None, (live, self._read_first(self._list_backups(record.name, record.uid))))
         newest = max(copies, key=lambda bundle: bundle.serial, default=None)
         if newest is None or newest.serial >= trust.serial:
             return newest
@@ -126,18 +128,18 @@ class _Reader:
         if record and (current := self.read_current(record)) and current.serial >= at_backup.serial:
             note = f"the recovered cluster gets the current CAs and keys of {name}"
             return Credentials(current, note) if current.serial else Credentials(at_backup)
-        later = [entry for entry in self.list_backups(name, backup.cluster_uid) if entry.date > backup.date]
-        newest = max(at_backup, self.read_first(later) or at_backup, key=lambda bundle: bundle.serial)
+        later = [entry for entry in self._list_backups(name, backup.cluster_uid) if entry.date > backup.date]
+        newest = max(at_backup, self._read_first(later) or at_backup, key=lambda bundle: bundle.serial)
         if record is None and later:
             record = self._read_record(names.backup_config_key(name, later[0].date))
         was_rotated = newest.serial or (record and record.rotation)
         return Credentials(newest, MAY_TRUST_RETIRED if was_rotated else "")
 
-    def list_backups(self, name: str, uid: str) -> tuple[BackupEntry, ...]:
+    def _list_backups(self, name: str, uid: str) -> tuple[BackupEntry, ...]:
         """List the cluster's backups, newest first. Even a bad backup has usable secrets."""
         return tuple(BackupStore(self.clients.bucket(self.provider), name).index().of_cluster(uid).entries)
 
-    def read_first(self, backups: Iterable[BackupEntry]) -> SecretsBundle | None:
+    def _read_first(self, backups: Iterable[BackupEntry]) -> SecretsBundle | None:
         """Return the secrets of the first backup whose secrets can be read."""
         for entry in backups:
             if bundle := self._read_secrets(entry.name, names.backup_secrets_key(entry.name, entry.date)):

@@ -28,6 +28,7 @@ from activities.machine.run_command import run_operation
 from activities.recovery.deltas import falling_back
 from activities.runtime.stage_activity import StageCall, stage_activity
 from activities.store.records import find_backup_bucket
+from activities.store.secrets import read_bundle
 from activities.support.clients import ActivityGroup
 from activities.support.parallel import run_both
 from activities.tasks import InitTask, NodeTask
@@ -121,12 +122,14 @@ class RecoveryMasters(ActivityGroup):
             return self._run(task, restore)
         # The deltas are in the provider's bucket, even if the snapshot came from its second copy.
         bucket = self._clients.bucket(task.record.provider)
+        staged = names.staged_secrets_key(task.record.name, task.attempt_id)
+        key = read_bundle(self._clients, task.record, staged).backup_key
         with ExitStack() as published:
 
             def publish() -> ReplayFile:
                 """Upload the merged deltas as one file, which is deleted when `published` closes."""
                 with falling_back(bucket, task.plan, point):
-                    return published.enter_context(publish_changes(bucket, task.backup, point.revision))
+                    return published.enter_context(publish_changes(bucket, task.backup, point.revision, key))
 
             output, changes = run_both(partial(self._run, task, restore), publish)
             if not changes.transactions:

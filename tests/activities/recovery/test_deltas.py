@@ -13,6 +13,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.backup.drills import Drills
 from activities.backup.snapshots import Snapshots
 from activities.recovery import deltas
+from activities.recovery.identity import RecoveryIdentity
 from activities.recovery.masters import RecoveryMasters
 from activities.tasks import VerifyTask
 from starters.view.offers import describe_plan
@@ -22,6 +23,7 @@ from tests.activities.recovery.edits import after, record_edits
 from tests.activities.recovery.offers import make_offer
 from tests.activities.recovery.recoveries import ATTEMPT, NEWEST, OLD, OLDER, secrets_of
 from tests.deltas import HISTORY, put, write_delta
+from tests.wdrip.security.generations import bundle_when
 from wdrip import names
 from wdrip.clients.oss import ObjectInfo
 from wdrip.errors import InvalidInput, PermanentError, TemporaryError
@@ -57,12 +59,21 @@ def restore(recovery, plan):
         recovery.cloud.machines.outputs[operation] = 'wdrip-result {"revision":100,"live_keys":1}'
     task = recovery.task(plan.backup, recovery.add("i-new", names.ROLE_COMING, recovery=ATTEMPT))
     task = task.model_copy(update={"plan": RecoveryPlan.model_validate_json(plan.model_dump_json())})
+    recovery.run(RecoveryIdentity(recovery.cloud.clients()).stage_identity, task)
     recovery.run(RecoveryMasters(recovery.cloud.clients()).restore_backup, task)
 
 
-def replayed_values(content):
-    transaction = json.loads(gzip.decompress(b"".join(decrypt_bytes(content, secrets_of("c1").backup_key))))
+def replayed_values(content, key=""):
+    key = key or secrets_of("c1").backup_key
+    transaction = json.loads(gzip.decompress(b"".join(decrypt_bytes(content, key))))
     return [b64decode(operation["request_put"]["value"]) for operation in transaction["success"]]
+
+
+def test_changes_are_encrypted_with_the_key_that_the_new_master_has(recovery, keys, uploads):
+    current, key = bundle_when("completed"), names.secrets_key("c1")
+    recovery.objects[key] = recovery.sealed(current, key)
+    restore(recovery, make_offer(recovery))
+    assert replayed_values(*uploads, current.backup_key) == [b"edit 3"]
 
 
 @pytest.mark.parametrize(("at", "edit"), [(None, 3), (after(25), 2)], ids=["newest", "between two edits"])

@@ -19,6 +19,11 @@ echo "kubectl $*" >>/run/calls
 case "$*" in
     *"{.spec.podCIDR}{"*) printf '%s\n' 172.16.0.0/25 '' 172.16.0.128/25 172.16.1.128/25 ;;
     *deletionTimestamp*) printf '%s\n' old-1 worker ;;
+    *"get namespaces"*) printf 'namespace/%s\n' default shop ;;
+    *"patch --filename -"*) cat >/run/patched ;;
+    *"patch configmap"*) [[ ! -e /run/immutable ]] ;;
+    *"get certificatesigning"*) printf '%s\t%s\t%s\n' kubernetes.io/a '' unsigned \
+        kubernetes.io/a LS0t signed example.com/a '' foreign ;;
     *"get nodes"*) printf 'node/%s\n' old-1 old-2 new ;;
     *"get volumeattachments"*) printf '%s\n' 'old-1 csi-1' 'new csi-2' ;;
     *"get persistentvolumes"*) cat /run/volumes ;;
@@ -87,6 +92,21 @@ def test_named_nodes_are_deleted_with_their_dependents(machine):
     expected = {"node old-1", "lease old-1", "pods spec.nodeName=old-1", "volumeattachment csi-1"}
     assert deleted(machine, clean("old-1")) == ALWAYS | expected
     assert not machine.path("/run/proxy.json").exists()
+
+
+def test_restored_objects_get_the_current_cas_after_a_rotation(machine):
+    machine.run("mkdir -p /etc/wdrip/rotation /etc/kubernetes/pki && touch /etc/wdrip/rotation/serial")
+    machine.run("cd /etc/kubernetes/pki && printf '%s\\n' new old >ca.crt && echo proxy >front-proxy-ca.crt")
+    made = calls(machine, clean())
+    assert [json.loads(call.partition(" --patch ")[2])["data"] for call in made if '"data"' in call] == [
+        {"client-ca-file": "new\nold\n", "requestheader-client-ca-file": "proxy\n"},
+        {"ca.crt": "new\nold\n"},
+    ]
+    patched = map(json.loads, machine.path("/run/patched").read_text().splitlines())
+    assert [item["metadata"]["namespace"] for item in patched] == ["default", "shop"]
+    assert [call.partition(" -- ")[2] for call in made if "delete certificate" in call] == ["unsigned"]
+    machine.path("/run/immutable").touch()
+    assert "configmap extension-apiserver-authentication" in deleted(machine, clean())
 
 
 def test_stopped_node_stays_with_its_claims_unless_the_cluster_is_known_to_have_no_volumes(machine):

@@ -96,13 +96,14 @@ publish_cas() {
 
 # The current CA would sign a request that was made with retired credentials. A kubelet repeats its request.
 delete_unsigned_requests() {
-    local requests
+    local requests unsigned
     requests=$(kubectl get certificatesigningrequests \
         --output 'jsonpath={range .items[*]}{.spec.signerName}{"\t"}{.status.certificate}{"\t"}{.metadata.name}{"\n"}{end}')
-    # Their names may contain any character.
-    awk -F'\t' '$1 ~ /^kubernetes\.io\// && $2 == "" { print $3 }' <<<"$requests" |
-        xargs --delimiter='\n' --no-run-if-empty kubectl --request-timeout=30s delete certificatesigningrequests \
-            --ignore-not-found --wait=false -- || say "note: not all unsigned certificate requests were deleted"
+    # Their names may contain spaces, or begin with a hyphen.
+    mapfile -t unsigned < <(awk -F'\t' '$1 ~ /^kubernetes\.io\// && $2 == "" { print $3 }' <<<"$requests")
+    ((${#unsigned[@]} == 0)) ||
+        kubectl delete certificatesigningrequests --ignore-not-found --wait=false -- "${unsigned[@]}" ||
+        say "note: not all unsigned certificate requests were deleted"
 }
 
 start_private_api

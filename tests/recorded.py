@@ -99,7 +99,7 @@ class RecordedCluster:
         )
 
     def store(self, bucket=None):
-        return TimelineStore(bucket or self.bucket, self.name, self.uid, password=lambda _: self.password)
+        return TimelineStore(bucket or self.bucket, self.name, self.uid, keys=lambda *_: [self.password])
 
     def record_hashes(self):
         record_hashes(self.store(), seconds=600)

@@ -144,6 +144,7 @@ class Backups(ActivityGroup):
                 etags=etags,
                 spec=machine.spec,
                 lineage=snapshot.lineage,
+                trust_serial=claim.trust_serial,
             )
             claim = claim.model_copy(update={"sent": uploaded})
             store.update_claim(date, claim)
@@ -207,6 +208,7 @@ class Backups(ActivityGroup):
             member=sent.member,
             ciphertext=sent.ciphertext,
             key_id=key_id,
+            trust_serial=sent.trust_serial,
             uploaded_at=now,
             # Hash and structure were checked before the upload, and the upload was checked by MD5.
             verdicts=(Verification(verified_at=now, kind=VerificationKind.STRUCTURE, ok=True),),
@@ -419,7 +421,9 @@ def _assign_machine(
     # Parts uploaded from another machine belong to a different snapshot.
     if claim.upload_id:
         snapshots.abort_upload(date, claim.upload_id)
-    update = {"instance_id": machine.instance_id, "taken_at": clock.now()}
+    rotation = snapshots.record.rotation
+    serial = rotation.trust.serial if rotation else 0
+    update = {"instance_id": machine.instance_id, "taken_at": clock.now(), "trust_serial": serial}
     claim = claim.model_copy(update={**update, "upload_id": snapshots.begin_upload(date)})
     store.update_claim(date, claim)
     return claim

@@ -23,21 +23,26 @@ from wdrip.store.timeline import TimelineStore
 
 
 @contextmanager
-def publish_changes(bucket: Bucket, base: BackupEntry, revision: int) -> Iterator[ReplayFile]:
+def publish_changes(
+    bucket: Bucket, base: BackupEntry, revision: int, password: str = ""
+) -> Iterator[ReplayFile]:
     """Put the changes from the snapshot up to `revision` into the bucket, until the context ends.
 
+    password: a backup key that the machine has. By default it is the cluster's present one, because the
+    snapshot's own may be retired, and must not open later changes.
     Raises PermanentError at a gap, or DamagedDeltaError after it has marked the delta as damaged.
     """
     if revision <= base.revision:
         yield NO_CHANGES
         return
     store = TimelineStore(bucket, base.name, base.cluster_uid)
+    password = password or store.secrets.newest(base.date).backup_key
     key = names.backup_dump_key(base.name, base.date, f"replay-{uuid4().hex[:12]}")
     with TemporaryDirectory(prefix="wdrip-replay-") as folder:
         path = Path(folder, "changes")
         try:
             events = _until_cancelled(store.events(base.history, base.revision, revision))
-            changes = write_replay_file(merge_events(events), path, store.password(base.history))
+            changes = write_replay_file(merge_events(events), path, password)
         except DamagedDeltaError as error:
             if is_unusable(error, base):
                 store.mark_damaged(error)

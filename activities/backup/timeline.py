@@ -3,7 +3,6 @@
 import hashlib
 from collections.abc import Collection
 from contextlib import suppress
-from functools import partial
 
 from temporalio import activity
 
@@ -18,9 +17,9 @@ from wdrip.models.backup.timeline import Recording
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.planning.backup.lineage import is_other_branch, list_ends
 from wdrip.planning.backup.timeline import Timeline
+from wdrip.store.backup_secrets import BackupSecrets
 from wdrip.store.backups import BackupStore
 from wdrip.store.delta_maintenance import MANIFEST_DELTAS, record_hashes
-from wdrip.store.delta_reader import read_backup_key
 from wdrip.store.timeline import TimelineStore
 
 _BACKUP_SECONDS = 180
@@ -146,8 +145,8 @@ def record_range_metrics(cluster: str, recording: Recording) -> None:
 
 def _open(clients: Clients, record: ClusterRecord, index: BackupIndex | None = None) -> TimelineStore:
     bucket = clients.bucket(record.provider)
-    password = partial(read_backup_key, clients.provider(record.provider), bucket)
-    return TimelineStore(bucket, record.name, record.uid, index, password)
+    secrets = BackupSecrets(clients.provider(record.provider), bucket, record.name)
+    return TimelineStore(bucket, record.name, record.uid, index, secrets.list_delta_keys)
 
 
 def _try_recording(store: TimelineStore, seconds: float) -> None:

@@ -19,8 +19,7 @@ from activities.change.actions.control_plane import (
 )
 from activities.machine.bootstrap import image_repository
 from activities.machine.run_command import run_operation, with_package_remedy
-from activities.recovery.offers import read_backup_secrets
-from activities.sandbox.dumps import read_node, send_keys
+from activities.sandbox.dumps import read_node, read_sandbox_secrets, send_keys
 from activities.sandbox.machines import connect
 from activities.sandbox.tasks import RehearsalTask
 from activities.store.packages import read_pinned_hashes
@@ -84,7 +83,7 @@ class Rehearsals(ActivityGroup):
 
     def _send_settings(self, task: RehearsalTask) -> None:
         """Send the settings in an encrypted archive: they may hold secrets, or not fit into a command."""
-        secrets = read_backup_secrets(self._clients, task.cluster.provider, task.backup.entry)
+        secrets = read_sandbox_secrets(self._clients, task)
         record = read_record(self._clients, task.cluster, fresh=True)
         with cluster_api(self._clients, record) as api:
             archive = sandbox_archive(secrets, read_settings(api, record, task))

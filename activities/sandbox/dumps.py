@@ -28,7 +28,9 @@ from wdrip.nodes import sandbox_operations as operations
 from wdrip.nodes.backup_operations import parse_ciphertext_facts, parse_uploaded_parts
 from wdrip.nodes.launcher import NodeOperation
 from wdrip.planning.sandbox.backups import bad_backup_error
+from wdrip.security.bundle import SecretsBundle
 from wdrip.security.machine_files import sandbox_archive
+from wdrip.store.backup_secrets import BackupSecrets
 from wdrip.store.backups import BackupStore
 
 
@@ -63,16 +65,16 @@ class SandboxDumps(ActivityGroup):
             url, package.sha256, versions.kubernetes, versions.etcd, rehearsal=task.rehearsal
         )
         install = with_package_remedy(install, bucket.name, package)
-        keys = sandbox_archive(read_backup_secrets(self._clients, provider, entry))
+        secrets = read_sandbox_secrets(self._clients, task)
         run_both(
             lambda: run_operation(ecs, task.machine.instance_id, install),
-            lambda: send_keys(self._clients, node, keys),
+            lambda: send_keys(self._clients, node, sandbox_archive(secrets)),
         )
         url = find_backup_bucket(self._clients, provider, entry).presigned_get(entry.path, URL_SECONDS)
         arguments = operations.sandbox_arguments(
             node.record.config, task.machine.private_ip, node.record.transition
         )
-        with publish_changes(bucket, entry, task.backup.revision) as changes:
+        with publish_changes(bucket, entry, task.backup.revision, secrets.backup_key) as changes:
             operation = operations.open_backup(entry, url, package.sha256, arguments, changes)
             output = run_operation(ecs, task.machine.instance_id, operation)
         if reason := operations.find_rejection(output):
@@ -107,6 +109,13 @@ def read_node(clients: Clients, task: OpenTask) -> NodeTask:
     # The provider may have been renamed since the backup.
     update = {"provider": task.cluster.provider, "software": task.backup.package}
     return NodeTask(record=record.model_copy(update=update), machine=task.machine)
+
+
+def read_sandbox_secrets(clients: Clients, task: OpenTask) -> SecretsBundle:
+    """Return secrets that read the backup and its deltas, and that encrypt dumps with no retired key."""
+    provider, entry = task.cluster.provider, task.backup.entry
+    stored = BackupSecrets(clients.provider(provider), clients.bucket(provider), entry.name)
+    return stored.for_reading(entry.date, read_backup_secrets(clients, provider, entry))
 
 
 def send_keys(clients: Clients, node: NodeTask, archive: bytes) -> None:

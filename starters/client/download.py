@@ -2,21 +2,19 @@
 
 import hashlib
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from starters.runtime.logging import log, log_verbose
-from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.errors import InvalidInput, PermanentError, WdripError
 from wdrip.models.backup.index import BackupEntry, ObjectFacts, SecondCopy
 from wdrip.models.backup.timeline import PointInTime
 from wdrip.models.config.provider import Provider
-from wdrip.security.bundle import SecretsBundle
-from wdrip.security.encryption import decrypt_object, load_key
-from wdrip.security.snapshot_cipher import decrypt
+from wdrip.security.snapshot_cipher import decrypt, find_password
+from wdrip.store.backup_secrets import BackupSecrets
 from wdrip.store.replay import KeyChange, merge_events
 from wdrip.store.second_copies import second_bucket, select_source_bucket
 from wdrip.store.snapshot_file import append_changes
@@ -55,24 +53,27 @@ def download(
         timeline = TimelineStore(bucket, entry.name, entry.cluster_uid)
         changes = merge_events(timeline.events(point.history, entry.revision, point.revision))
     try:
-        secrets = _read_secrets(provider, source, entry)
+        secrets = BackupSecrets(provider, source, entry.name).of_backup(entry.date)
+        if point is not None:
+            # The changes may have Secrets whose key is newer than the snapshot.
+            secrets = BackupSecrets(provider, bucket, entry.name).for_reading(entry.date, secrets)
     except WdripError as error:
         if entry.encrypted or config_target is not None:
             raise
         # An unencrypted snapshot can be written without the cluster's secrets.
-        _write_snapshot(source, entry, target, password="", changes=changes)
+        _write_snapshot(source, entry, target, passwords=(), changes=changes)
         log(f"warning: it is unknown whether the backup's Secrets are encrypted at rest: {error}")
         return
     if config_target is not None and secrets.secretbox_key:
         _write_config(config_target, secrets.encryption_configuration())
         try:
-            _write_snapshot(source, entry, target, secrets.backup_key, changes)
+            _write_snapshot(source, entry, target, secrets.backup_keys, changes)
         except BaseException:
             config_target.unlink()
             raise
         log(f"write the key of its Secrets to file [{config_target}], for --encryption-provider-config")
         return
-    _write_snapshot(source, entry, target, secrets.backup_key, changes)
+    _write_snapshot(source, entry, target, secrets.backup_keys, changes)
     if secrets.secretbox_key:
         log(
             "note: its Secrets are encrypted at rest, and an API server cannot read them without their key: "
@@ -102,7 +103,11 @@ def _write_config(path: Path, text: str) -> None:
 
 
 def _write_snapshot(
-    bucket: Bucket, entry: BackupEntry, target: Path, password: str, changes: Iterable[KeyChange] | None
+    bucket: Bucket,
+    entry: BackupEntry,
+    target: Path,
+    passwords: Sequence[str],
+    changes: Iterable[KeyChange] | None,
 ) -> None:
     """Download, verify and decrypt the snapshot, append `changes` to it, and move it to `target`."""
     try:
@@ -112,7 +117,7 @@ def _write_snapshot(
             bucket.download(entry.path, fetched)
             _require_checksum(fetched, entry, expected=entry.stored)
             if entry.encrypted:
-                decrypt(fetched, decrypted, password)
+                decrypt(fetched, decrypted, find_password(fetched, passwords) or passwords[0])
                 # The entry's own checksum is that of the plain snapshot.
                 _require_checksum(decrypted, entry, expected=entry)
                 fetched = decrypted
@@ -126,16 +131,6 @@ def _write_snapshot(
 
 def _second_bucket(provider: Provider, copy: SecondCopy) -> Bucket:
     return second_bucket(provider, copy.bucket, copy.region)
-
-
-def _read_secrets(provider: Provider, bucket: Bucket, entry: BackupEntry) -> SecretsBundle:
-    key = names.backup_secrets_key(entry.name, entry.date)
-    encrypted = bucket.get(key)
-    if encrypted is None:
-        raise PermanentError(f"{key} is missing from the bucket; it held the key of the snapshot")
-    # The ciphertext is bound to the object key that it was copied from.
-    content = decrypt_object(encrypted, load_key(provider), names.secrets_key(entry.name))
-    return SecretsBundle.from_bytes(content)
 
 
 def _require_checksum(path: Path, entry: BackupEntry, *, expected: ObjectFacts) -> None:

@@ -134,7 +134,7 @@ class Cluster:
         return datetime.now(UTC) + timedelta(seconds=self.worker_clock_error)
 
     def open_timeline(self):
-        return TimelineStore(self.bucket, "c1", self.record.uid, password=lambda _: self.password)
+        return TimelineStore(self.bucket, "c1", self.record.uid, keys=lambda *_: [self.password])
 
     def find_holder(self):
         return next((master for master in self.masters if master.is_recording), self.masters[0])

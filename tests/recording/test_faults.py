@@ -6,10 +6,19 @@ from contextlib import ExitStack
 
 import pytest
 
+from activities.backup.drills import Drills
+from activities.tasks import VerifyTask
 from tests.localcloud.running import wait_until
 from tests.recording import rules
 from tests.recording.cluster import recorded_cluster
 from tests.recording.master import DATA, send
+from tests.wdrip.nodes.backup_keys import give_keys
+from tests.wdrip.security.generations import bundle_when
+from wdrip import names
+from wdrip.models.backup.index import ProofOutcome
+from wdrip.models.change.rotation import Trust, with_trust
+from wdrip.security.encryption import encrypt_object, load_key
+from wdrip.store.timeline import TimelineStore
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -185,3 +194,44 @@ def test_a_time_at_which_the_recorder_was_frozen_has_a_warning(start):
         "no recorder ran"
         in rules.check_time(cluster, cluster.open_timeline(), missed.acknowledged + 3).warning
     )
+
+
+def advance_rotation(cluster, state):
+    """Change the record, the bucket's secrets and then each master, with a backup in the middle."""
+    bundle, key = bundle_when(state), names.secrets_key("c1")
+    other = bundle.other and bundle.other.generation
+    trust = Trust(serial=bundle.serial, issuer=bundle.generation, other=other)
+    rotation = with_trust(cluster.record.rotation, trust, cluster.now())
+    cluster.record = cluster.record.model_copy(update={"rotation": rotation})
+    cluster.bucket.put(names.cluster_key("c1"), cluster.record.model_dump_json(by_alias=True).encode())
+    cluster.bucket.put(key, encrypt_object(bundle.to_bytes(), load_key(cluster.bucket.provider), key))
+    for master in cluster.masters:
+        master.stop_recorder()
+        master.stop_etcd()
+        give_keys(master, state)
+        master.restart_etcd()
+        master.start_recorder()
+        assert wait_until(lambda: all(one.is_healthy for one in cluster.masters))
+        if master is cluster.masters[0]:
+            assert cluster.back_up().encrypted
+    cluster.password = bundle.backup_key
+    return rules.await_recording(cluster)
+
+
+def test_a_history_is_exact_from_every_snapshot_of_a_rotation(tmp_path, programs):
+    with recorded_cluster(tmp_path, programs, bundle_when("original")) as cluster:
+        cluster.back_up()
+        rules.await_recording(cluster)
+        *_, last = (advance_rotation(cluster, state) for state in ("trusting", "issuing", "completed"))
+
+        store = TimelineStore(cluster.bucket, "c1", cluster.record.uid)
+        assert [entry.trust_serial for entry in store.index.entries] == [3, 2, 1, 0]
+        for base in store.index.entries:
+            point = store.resolve_newest(base)
+            assert point.revision >= last.revision
+            rules.check_state(cluster, store, point)
+        assert not store.load().damaged
+
+        task = VerifyTask(cluster=cluster.record.key, date="")
+        drilled = cluster._run(Drills(cluster.cloud).verify_backup, task).entry
+        assert drilled.delta_proof.outcome is ProofOutcome.MATCH, drilled.delta_proof

@@ -218,9 +218,7 @@ def test_the_log_lists_changes_without_values_and_names_what_it_lacks(lab, clust
 
 
 def test_the_log_skips_damaged_manifests(lab, cluster, etcd, secrets):
-    store = TimelineStore(
-        etcd.bucket, cluster.name, cluster.record.uid, password=lambda _: secrets.backup_key
-    )
+    store = TimelineStore(etcd.bucket, cluster.name, cluster.record.uid, keys=lambda *_: [secrets.backup_key])
     for _ in range(5):
         etcd.put(OLD)
         record_hashes(store, seconds=600)

@@ -6,6 +6,7 @@ import hashlib
 import io
 import os
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
@@ -15,6 +16,19 @@ from wdrip.errors import PermanentError
 
 _MAGIC = b"Salted__"
 _CHUNK = 1 << 20
+_PLAIN_STARTS = (bytes(4), b"\x1f\x8b\x08\0")
+"""The first bytes of an etcd snapshot, and of gzip. `find_key` in snapshot.sh has the same."""
+
+
+def find_password(source: Path, passwords: Iterable[str]) -> str:
+    """Return the password that decrypts the start of this snapshot or gzip file; empty if none does."""
+    with source.open("rb") as encrypted:
+        start = encrypted.read(48)
+    for password in passwords:
+        with suppress(PermanentError):
+            if next(decrypt_bytes(start, password)).startswith(_PLAIN_STARTS):
+                return password
+    return ""
 
 
 def decrypt(source: Path, target: Path, password: str) -> None:

@@ -24,7 +24,7 @@ from wdrip.planning.backup.continuous import DeltaRetention
 from wdrip.planning.backup.lineage import find_fork, is_checkpointed
 from wdrip.planning.backup.timeline import group_consecutive, place_deltas
 from wdrip.store.delta_reader import PARALLEL_REQUESTS, Unrecorded, require_unchanged
-from wdrip.store.deltas import DamagedDeltaError, ForkedDeltaError, decode_delta, decode_lineage
+from wdrip.store.deltas import DamagedDeltaError, ForkedDeltaError, open_delta
 from wdrip.store.timeline import TimelineStore
 
 _log = getLogger(__name__)
@@ -49,11 +49,11 @@ def record_hashes(store: TimelineStore, seconds: float) -> None:
         if not unrecorded.deltas:
             continue
         try:
-            password = store.password(unrecorded.deltas[0].history)
+            next(store.list_keys(unrecorded.deltas[0]))
         except PermanentError as error:
             _log.warning("the deltas in %s cannot be verified: %s", store.deltas_folder, error)
             continue
-        _record_in_batches(store, unrecorded, _verify(store, unrecorded.deltas, password, deadline))
+        _record_in_batches(store, unrecorded, _verify(store, unrecorded.deltas, deadline))
         store.refresh()
 
 
@@ -96,22 +96,21 @@ def _read_snapshot_lineages(store: TimelineStore, history: str, previous: Span |
     }
 
 
-def _verify(
-    store: TimelineStore, deltas: Sequence[Delta], password: str, deadline: float
-) -> Iterator[_Verified]:
+def _verify(store: TimelineStore, deltas: Sequence[Delta], deadline: float) -> Iterator[_Verified]:
     """Yield the good deltas until the deadline, and mark the damaged ones."""
     for delta, content in store.download(deltas):
         if content is None:
             continue
         try:
+            events, lineage = open_delta(delta, content, store.list_keys(delta))
             # Damage shows only when every event is parsed.
-            for _ in decode_delta(delta, content, password):
+            for _ in events:
                 pass
         except DamagedDeltaError as error:
             _log.warning("%s: %s", delta.key, error)
             store.mark_damaged(error)
         else:
-            yield _Verified(delta, hashlib.sha256(content).hexdigest(), decode_lineage(content, password))
+            yield _Verified(delta, hashlib.sha256(content).hexdigest(), lineage)
         if time.monotonic() >= deadline:
             return
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from functools import cached_property
 from typing import TypeVar
 
 from wdrip import names
@@ -18,17 +19,15 @@ from wdrip.models.backup.deltas import Delta, DeltaEvent, deltas_folder
 from wdrip.models.backup.index import BackupEntry, BackupIndex
 from wdrip.models.backup.timeline import DeltaManifest, Span, timeline_folder
 from wdrip.models.base.stored import NotUnderstoodError, read_stored
-from wdrip.models.config.provider import Provider
 from wdrip.planning.backup.lineage import as_base, is_checkpointed, is_same_branch
 from wdrip.planning.backup.timeline import (
     Timeline,
     group_consecutive,
     place_deltas,
 )
-from wdrip.security.bundle import SecretsBundle
-from wdrip.security.encryption import decrypt_object, load_key
+from wdrip.store.backup_secrets import BackupSecrets
 from wdrip.store.backups import BackupStore
-from wdrip.store.deltas import DamagedDeltaError, ForkedDeltaError, decode_delta, decode_lineage
+from wdrip.store.deltas import DamagedDeltaError, ForkedDeltaError, open_delta
 
 PARALLEL_REQUESTS = 8
 _READ_AHEAD_DELTAS = 32
@@ -64,20 +63,19 @@ class DeltaReader:
         cluster: str,
         uid: str,
         index: BackupIndex | None = None,
-        password: Callable[[BackupEntry], str] | None = None,
+        keys: Callable[[Sequence[BackupEntry], Delta], Iterable[str]] | None = None,
     ) -> None:
         """Open the timeline.
 
         index: the snapshots that may be bases.
-        password: returns a snapshot's `backup_key`.
-        By default both are read from the bucket, the password with the key file of the bucket's provider.
+        keys: see `BackupSecrets.list_delta_keys`.
+        By default both are read from the bucket, the keys with the key file of the bucket's provider.
         """
         self.bucket = bucket
         self.folder = timeline_folder(cluster, uid)
         self.deltas_folder = deltas_folder(cluster, uid)
         self.index = (BackupStore(bucket, cluster).index() if index is None else index).of_cluster(uid)
-        self._read_password = password or (lambda entry: read_backup_key(bucket.provider, bucket, entry))
-        self._passwords: dict[str, str] = {}
+        self._cluster, self._keys = cluster, keys
         self._damaged: dict[str, Span] = {}
         self._snapshot_lineages: dict[str, str] = {}
         self._forked: set[str] = set()
@@ -85,6 +83,10 @@ class DeltaReader:
         """The lineage of each delta that was found intact, by key."""
         self._manifests: list[Span] | None = None
         self._unrecorded: list[Unrecorded] | None = None
+
+    @cached_property
+    def secrets(self) -> BackupSecrets:
+        return BackupSecrets(self.bucket.provider, self.bucket, self._cluster)
 
     def refresh(self) -> None:
         self._manifests = self._unrecorded = None
@@ -213,20 +215,9 @@ class DeltaReader:
                     request = ahead.get(delta.key)
                     yield delta, request.result() if request else self.bucket.get(delta.key)
 
-    def password(self, history: str) -> str:
-        """Return the key of a history's deltas. Raises PermanentError if none of its snapshots has it."""
-        if history in self._passwords:
-            return self._passwords[history]
-        problem = PermanentError(f"no snapshot of history {history} is retained")
-        for entry in self.index.entries:
-            if entry.history == history:
-                try:
-                    self._passwords[history] = self._read_password(entry)
-                except PermanentError as error:
-                    problem = error
-                else:
-                    return self._passwords[history]
-        raise problem
+    def list_keys(self, delta: Delta) -> Iterator[str]:
+        """Yield the keys that the delta may have. Raises PermanentError if no snapshot has its secrets."""
+        yield from (self._keys or self.secrets.list_delta_keys)(self.index.entries, delta)
 
     def mark_damaged(self, error: DamagedDeltaError) -> None:
         """Record in the bucket that a delta is damaged, so that no recovery is offered from it."""
@@ -272,8 +263,8 @@ class DeltaReader:
 
     def _decode(self, span: Span, content: bytes | None) -> tuple[Iterator[DeltaEvent], str]:
         """Authenticate a delta, and return all its events and its lineage. Raises DamagedDeltaError."""
-        content, password = require_unchanged(span, content), self.password(span.history)
-        return decode_delta(to_delta(span), content, password), decode_lineage(content, password)
+        delta = to_delta(span)
+        return open_delta(delta, require_unchanged(span, content), self.list_keys(delta))
 
     def _list_in_gaps(self, history: str, groups: list[list[Span]]) -> Iterator[Unrecorded]:
         """Yield the deltas in the newest gaps between groups of consecutive manifests, and after the last."""
@@ -333,16 +324,6 @@ class DeltaReader:
 
     def _list_snapshots(self) -> tuple[BackupEntry, ...]:
         return tuple(entry for entry in self.index.entries if entry.good)
-
-
-def read_backup_key(provider: Provider, bucket: Bucket, entry: BackupEntry) -> str:
-    """Return the key of a snapshot and of its history's deltas. Raises PermanentError."""
-    key = names.backup_secrets_key(entry.name, entry.date)
-    encrypted = bucket.get(key)
-    if encrypted is None:
-        raise PermanentError(f"{key} is missing from the bucket")
-    secrets = decrypt_object(encrypted, load_key(provider), names.secrets_key(entry.name))
-    return SecretsBundle.from_bytes(secrets).backup_key
 
 
 def require_unchanged(delta: Span, content: bytes | None) -> bytes:

@@ -12,6 +12,7 @@ import hmac
 import re
 import zlib
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from itertools import islice
 
 from pydantic_core import from_json
@@ -23,6 +24,7 @@ from wdrip.planning.backup.timeline import describe_fork
 from wdrip.security.snapshot_cipher import decrypt_bytes
 
 _SIGNATURE_BYTES = 64
+_NOT_AUTHENTIC = "it is truncated, changed, renamed or from another cluster"
 _CHUNK_BYTES = 1 << 20
 _GZIP_COMMENT = re.compile(rb"\x1f\x8b\x08\x10.{6}([ -~]*)\0", re.DOTALL)
 
@@ -53,15 +55,22 @@ def list_deltas(bucket: Bucket, cluster: str, uid: str, history: str = "") -> li
     return [delta for delta in parsed if delta and delta.key.removeprefix(folder).count("/") == 1]
 
 
+def open_delta(delta: Delta, content: bytes, passwords: Iterable[str]) -> tuple[Iterator[DeltaEvent], str]:
+    """Return the events and the lineage of a delta that has one of these keys. Raises like `decode_delta`."""
+    for password in passwords:
+        with suppress(DamagedDeltaError):
+            return decode_delta(delta, content, password), decode_lineage(content, password)
+    raise DamagedDeltaError(delta, _NOT_AUTHENTIC)
+
+
 def decode_delta(delta: Delta, content: bytes, password: str) -> Iterator[DeltaEvent]:
     """Authenticate a delta now, and return an iterator over its events in the order of their revisions.
 
-    password: the `backup_key` in the secrets of a snapshot of the same history. Both the call and the
-    iterator raise DamagedDeltaError.
+    password: the `backup_key` that its master had. Both the call and the iterator raise DamagedDeltaError.
     """
     ciphertext, signature = content[:-_SIGNATURE_BYTES], content[-_SIGNATURE_BYTES:]
     if not hmac.compare_digest(signature, sign_delta(delta.key, ciphertext, password)):
-        raise DamagedDeltaError(delta, "it is truncated, changed, renamed or from another cluster")
+        raise DamagedDeltaError(delta, _NOT_AUTHENTIC)
     return _read_events(delta, ciphertext, password)
 
 

@@ -28,9 +28,8 @@ from wdrip.errors import PermanentError
 from wdrip.models.base.text import truncate
 from wdrip.models.config.provider import Provider
 from wdrip.models.sandbox.dump import ApiResource, ObjectDump
-from wdrip.security.bundle import SecretsBundle
-from wdrip.security.encryption import decrypt_object, load_key
-from wdrip.security.snapshot_cipher import read_decrypted
+from wdrip.security.snapshot_cipher import find_password, read_decrypted
+from wdrip.store.backup_secrets import BackupSecrets
 
 
 class DumpReader:
@@ -110,10 +109,10 @@ def open_dump(provider: Provider, bucket: Bucket, dump: ObjectDump) -> Iterator[
     """Download the dump. Raises PermanentError if it has expired or is damaged."""
     subject = f"the dump of backup {dump.date} of {dump.source}"
     expired = PermanentError(f"{subject} has expired; repeat the command")
-    encrypted = bucket.get(names.backup_secrets_key(dump.source, dump.date))
-    if encrypted is None:
+    if bucket.head(names.backup_secrets_key(dump.source, dump.date)) is None:
         raise expired
-    secrets = decrypt_object(encrypted, load_key(provider), names.secrets_key(dump.source))
+    secrets = BackupSecrets(provider, bucket, dump.source)
+    own = secrets.of_backup(dump.date)
     with TemporaryDirectory(prefix="wdrip-dump-") as folder:
         path = Path(folder, "dump")
         try:
@@ -123,7 +122,10 @@ def open_dump(provider: Provider, bucket: Bucket, dump: ObjectDump) -> Iterator[
         with path.open("rb") as file:
             if hashlib.file_digest(file, "sha256").hexdigest() != dump.sha256:
                 raise PermanentError(f"{subject} was changed in the bucket: its sha256 differs")
-        yield DumpReader(path, SecretsBundle.from_bytes(secrets).backup_key, subject)
+        # A sandbox encrypts with the key that the cluster had when the backup was opened.
+        password = find_password(path, own.backup_keys)
+        password = password or find_password(path, secrets.newest(dump.date).backup_keys)
+        yield DumpReader(path, password or own.backup_key, subject)
 
 
 class _ChunkReader(io.RawIOBase):

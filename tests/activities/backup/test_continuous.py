@@ -330,7 +330,7 @@ def test_a_survivor_that_missed_the_beginning_of_a_history_hides_none_of_its_del
         harness.take("survivor", from_survivor=True)
 
     assert commands(cloud).count("take-snapshot") == 3
-    store = TimelineStore(cloud.oss, record.name, record.uid, password=lambda _: secrets.backup_key)
+    store = TimelineStore(cloud.oss, record.name, record.uid, keys=lambda *_: [secrets.backup_key])
     newest = store.index.entries[0]
     assert (store.resolve_newest(newest) or newest).revision == offered
 

@@ -20,6 +20,7 @@ from activities.sandbox.tasks import ChooseTask, DrillStageTask, Leftovers, Open
 from tests.activities.indexed import add_to_index
 from tests.activities.recovery.recoveries import NEWEST, OLD, OLDER, Recovery, secrets_of
 from tests.activities.scripted import ZONES
+from tests.wdrip.security.generations import bundle_when
 from tests.world.stocked import PACKAGE
 from wdrip import names
 from wdrip.clients.errors import QuotaExceededError
@@ -30,6 +31,8 @@ from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.recovery.plan import Stage
 from wdrip.models.sandbox.dump import DumpRequest
 from wdrip.models.sandbox.machine import MACHINE_LIFETIME, Purpose
+from wdrip.nodes.api_server import ENCRYPTION_FILE
+from wdrip.nodes.secret_files import BACKUP_KEY_FILE, BACKUP_KEYS_FILE
 from wdrip.security.machine_files import sandbox_archive
 from wdrip.store.sandboxes import SandboxStore
 
@@ -194,3 +197,20 @@ def test_a_failed_script_is_a_drills_finding_and_a_refusal_of_the_cloud_is_not(r
     monkeypatch.setattr(recovery.cloud.machines, "run_command", Mock(side_effect=QuotaExceededError("quota")))
     with pytest.raises(QuotaExceededError):
         recovery.run(run_stage, stage)
+
+
+def test_a_sandbox_reads_with_all_keys_and_encrypts_with_the_present_one(recovery, monkeypatch):
+    old, new, own = bundle_when("original"), bundle_when("completed"), names.secrets_key("c1")
+    recovery.back_up()
+    recovery.objects[names.backup_secrets_key("c1", NEWEST)] = recovery.sealed(old, own)
+    recovery.objects[own] = recovery.sealed(new, own)
+    monkeypatch.setattr("activities.sandbox.dumps.send_keys", send := Mock())
+    opening = OpenTask(cluster=task(recovery).cluster, machine=launch(recovery), backup=choose(recovery))
+
+    recovery.run(SandboxDumps(recovery.cloud.clients()).open_backup, opening)
+
+    with tarfile.open(fileobj=io.BytesIO(send.call_args.args[-1])) as archive:
+        files = {member.name: archive.extractfile(member).read().decode() for member in archive}
+    assert files[BACKUP_KEY_FILE].strip() == new.backup_key
+    assert old.backup_key in files[BACKUP_KEYS_FILE]
+    assert all(keys.secretbox_key in files[ENCRYPTION_FILE] for keys in (old, new))

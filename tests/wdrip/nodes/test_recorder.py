@@ -9,10 +9,13 @@ import pytest
 
 from tests.localcloud.running import running_cloud, wait_until
 from tests.wdrip.clients.conftest import provider_of
+from tests.wdrip.nodes.backup_keys import OPENSSL, assert_no_key_in_arguments, give_keys
 from tests.wdrip.nodes.recording import PLAIN, Recording, await_log, read_log, start_recorder, stop_recorder
+from tests.wdrip.security.generations import bundle_when
 from wdrip.clients.oss import Bucket
 from wdrip.models.backup.deltas import RECORDER_PREFIX
 from wdrip.nodes.recorder_operations import renew_recorder
+from wdrip.store.deltas import decode_delta
 
 __all__ = ["provider_of"]
 
@@ -180,3 +183,37 @@ def test_the_credential_of_another_history_is_ignored_until_it_is_renewed(record
 
     assert master.launch(renew_recorder(recording.credential())).code == 0
     recording.assert_complete(snapshot.revision, recording.write("put", "/a", "1"))
+
+
+def test_a_recorder_continues_without_a_gap_when_its_key_changes(recording, cloud):
+    def read_key(revision, state):
+        recording.await_revision(revision)
+        delta = next(one for one in recording.deltas() if one.first_revision <= revision <= one.last_revision)
+        events = decode_delta(delta, recording.bucket.get(delta.key), bundle_when(state).backup_key)
+        return next(event.key for event in events if event.revision == revision)
+
+    recording.bundle = bundle_when("original")
+    master = recording.add_master()
+    master.program("openssl", OPENSSL)
+    base, spooled = recording.take_snapshot(), recording.write("put", "/spooled", "1")
+    break_bucket(cloud)
+    start_recorder(master)
+    assert wait_until(lambda: list(master.path("/var/lib/wdrip/recorder/spool").glob("*")))
+
+    # As in update-credentials.sh. The credential in etcd still has the old key.
+    stop_recorder(master)
+    master.run("rm -r /run/wdrip-recorder")
+    missed = recording.write("put", "/missed", "1")
+    give_keys(master, "completed")
+    cloud.admin.clear_faults()
+    start_recorder(master)
+    assert (read_key(spooled, "original"), read_key(missed, "completed")) == (b"/spooled", b"/missed")
+
+    # The key also changes under a running recorder, and the bucket's secrets may have the other one.
+    give_keys(master, "returning")
+    recording.bundle = bundle_when("issuing")
+    assert master.launch(renew_recorder(recording.credential())).code == 0
+    last = recording.write("put", "/last", "1")
+    assert read_key(last, "returning") == b"/last"
+    assert recording.revisions() >= set(range(base.revision + 1, last + 1))
+    assert_no_key_in_arguments(master)

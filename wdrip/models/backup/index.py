@@ -160,6 +160,8 @@ class BackupEntry(SnapshotFacts):
     """True if etcd was split, so that both sides may have written deltas of its history."""
     base_only: bool = Field(False, exclude_if=lambda only: not only)
     """True if the backup is retained only as a base for point-in-time recovery."""
+    trust_serial: int = Field(default=0, exclude_if=lambda serial: not serial)
+    """The cluster's `Trust.serial` before the snapshot began; 0 if it had never been rotated."""
 
     @model_validator(mode="after")
     def _validate_path(self) -> Self:

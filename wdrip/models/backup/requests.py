@@ -101,6 +101,8 @@ class UploadedSnapshot(Stored):
     """The `names.TAG_SPEC` of the member's machine."""
     lineage: str = Field("", exclude_if=lambda lineage: not lineage)
     """etcd's newest checkpoints at the snapshot; empty without continuous backup."""
+    trust_serial: int = Field(default=0, exclude_if=lambda serial: not serial)
+    """The cluster's `Trust.serial` at `taken_at`."""
 
     @property
     def stored(self) -> ObjectFacts:
@@ -120,6 +122,8 @@ class BackupClaim(Stored):
     """When the snapshot was first requested from that machine. The snapshot is not older than this."""
     upload_id: str = ""
     """The multipart upload of that machine's snapshot."""
+    trust_serial: int = Field(default=0, exclude_if=lambda serial: not serial)
+    """The cluster's `Trust.serial` at `taken_at`."""
     sent: UploadedSnapshot | None = None
     """Set when all parts are uploaded. The machine is then no longer needed."""
 

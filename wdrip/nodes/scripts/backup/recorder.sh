@@ -178,7 +178,6 @@ until [[ -s $BACKUP_KEY ]] && read_cluster_id; do pause 5; done
 # The machine has joined another etcd cluster, to which its deltas do not belong.
 [[ ! -s history || $(<history) == "$cluster" ]] || find spool -type f -delete
 echo "$cluster" >history
-derive_keys
 read_uptime
 if [[ ! -s clock-compared || $(<clock-compared) != "$BOOT" ]]; then
     rm -f clock-compared

@@ -68,7 +68,7 @@ facts=$(tool snapshot status "$file" --write-out=json 2>"$file.log") ||
     fail "$SNAPSHOT_CORRUPTED" "the snapshot's structure is damaged: $(tail -1 "$file.log" | cut -c1-300)"
 # A file that cannot be decrypted again is not a backup. Comparing the bytes takes less CPU than another hash.
 [[ $object == "$file" ]] ||
-    openssl enc -d -aes-256-cbc -md sha256 -bufsize 65536 -pass "file:$BACKUP_KEY" -in "$object" 2>/dev/null |
+    aes -d -bufsize 65536 -in "$object" 2>/dev/null |
     cmp -s - "$file" || fail "$SNAPSHOT_CORRUPTED" "the encrypted file does not decrypt to the snapshot"
 wait "$comparing" || fail "$SNAPSHOT_CORRUPTED" "the snapshot does not have the hash that etcd gave it"
 wait "$hashing"

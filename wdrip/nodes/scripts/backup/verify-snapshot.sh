@@ -77,6 +77,7 @@ check_hashes() {
     local intact=yes mismatch="its sha256 is not the one of the index"
     if [[ $WDRIP_ENCRYPTED == yes ]]; then
         has_sha256 "$object" "$WDRIP_OBJECT_SHA256" || report_result false "$mismatch"
+        find_key "$object"
         cipher -d "$object" "$file" || fail_for_wrong_key
         rm "$object"
     fi

@@ -34,10 +34,14 @@ resume { next }
 index($0, "\"Created\":") { write(events, seen); used = position; resume = number("CompactRevision") }
 END { if (partial) write(whole, complete); printf "%.0f %.0f %.0f %.0f\n", from + used, last, ended, resume }'
 
-# Sets HMAC's two padded keys as formats of printf, which is a builtin. openssl takes an HMAC key only as an argument.
+# Reads `delta_key`, which a rotation replaces. Sets HMAC's two padded keys as formats of printf, which is a builtin.
+# openssl takes an HMAC key only as an argument.
 derive_keys() {
     local key index
-    key=$(printf 'wdrip-delta-1 %s' "$(<"$BACKUP_KEY")" | sha256_of)
+    read -r key <"$BACKUP_KEY" || [[ -n $key ]]
+    [[ $key != "${delta_key-}" ]] || return 0
+    delta_key=$key
+    key=$(printf 'wdrip-delta-1 %s' "$delta_key" | sha256_of)
     inner='' outer=''
     for ((index = 0; index < 128; index += 2)); do
         printf -v inner '%s\\x%02x' "$inner" $((0x0${key:index:2} ^ 0x36))
@@ -72,9 +76,10 @@ spool_delta() {
     start=$((started + offset)) end=$((ended + offset))
     [[ $compared == yes ]] || start=0 end=0
     printf -v name '%019d-%019d-%013d-%013d.delta' $((spooled + 1)) "$last" "$start" "$end"
+    derive_keys
     # The lineage is the comment of a gzip header, which replaces gzip's own of ten bytes.
     { printf '\x1f\x8b\x08\x10\0\0\0\0\0\x03%s\0' "$lineage" && gzip -1 <"$PLAIN/events" | tail -c +11; } |
-        crypt -e >delta.new
+        crypt -e "$delta_key" >delta.new
     signature=$({
         printf %b "$outer"
         { printf '%b%s\n' "$inner" "$folder$history/$name" && cat delta.new; } | openssl dgst -sha256 -binary

@@ -3,9 +3,9 @@
 BACKUP_KEY=/etc/wdrip/backup.key
 HISTORY_KEY=${WDRIP_PREFIX}history
 
-# crypt -e|-d [FLAG...]: encrypts or decrypts standard input with the cluster's backup key.
+# crypt -e|-d KEY: encrypts or decrypts standard input. echo is a builtin, so the key appears in no process's arguments.
 crypt() {
-    openssl enc "$@" -aes-256-cbc -md sha256 -pass "file:$BACKUP_KEY" 2>/dev/null
+    openssl enc "$1" -aes-256-cbc -md sha256 -pass fd:9 9< <(echo "$2") 2>/dev/null
 }
 
 # Sets `cluster` to etcd's cluster id.
@@ -25,9 +25,16 @@ read_history() {
     [[ $response =~ \"Revision\"\ :\ ([0-9]+) ]] && revision=${BASH_REMATCH[1]}
 }
 
-# Decrypts the credential on standard input.
+# Decrypts the credential on standard input. During and after a rotation, its key need not be the present one.
 open_credential() {
-    base64 --decode | crypt -d | gzip --decompress
+    local text keys key plain
+    read -r text
+    keys=$(cat "$BACKUP_KEY" /etc/wdrip/rotation/backup.keys 2>/dev/null || true)
+    for key in $keys; do
+        plain=$(base64 --decode <<<"$text" | crypt -d "$key" | gzip --decompress 2>/dev/null) && echo "$plain" && return
+    done
+    echo "no key of this machine decrypts the credential" >&2
+    return 1
 }
 
 # The credential gets into snapshots. So it stays encrypted, and names the cluster id: a restored etcd must not use it.

@@ -15,6 +15,7 @@ fetch_transactions() {
     download "$REPLAY/object" replay-url
     has_sha256 "$REPLAY/object" "$WDRIP_REPLAY_SHA256" ||
         fail "$SNAPSHOT_CORRUPTED" "the changes to replay are not those that were uploaded"
+    find_key "$REPLAY/object"
     cipher -d "$REPLAY/object" "$REPLAY/changes.gz" || fail "$WRONG_KEY" "the changes to replay cannot be decrypted"
     gzip --decompress <"$REPLAY/changes.gz" | split --lines=1 --numeric-suffixes --suffix-length=7 - "$REPLAY/"
     rm "$REPLAY/object" "$REPLAY/changes.gz"

@@ -45,12 +45,32 @@ has_valid_checksum() {
         "$(tail -c 32 "$1" | od -An -v -tx1 | tr -d ' \n')" ]]
 }
 
-# cipher -e|-d FROM TO: uses the cluster's backup key, which its masters have. The key is 256 random bits, so slow key
-# derivation would gain nothing, and every openssl version supports this form.
+# aes FLAG...: uses `file_key`. The key is 256 random bits, so slow key derivation would gain nothing, and every openssl
+# version supports this form. echo is a builtin, so the key appears in no process's arguments.
+aes() {
+    echo "$file_key" | openssl enc "$@" -aes-256-cbc -md sha256 -pass stdin
+}
+
+# find_key FILE: sets `file_key` to the key that turns the file's first bytes into those of a snapshot or of gzip. It is
+# empty if there is none, or if the cluster was never rotated.
+find_key() {
+    local keys
+    keys=$(cat /etc/wdrip/rotation/backup.keys 2>/dev/null || true)
+    for file_key in $keys; do
+        case $(aes -d -in "$1" 2>/dev/null | od -An -tx1 -N4 || true) in
+            ' 00 00 00 00' | ' 1f 8b 08 00') return 0 ;;
+        esac
+    done
+    file_key=''
+}
+
+# cipher -e|-d FROM TO: uses the key of `find_key`, or else the present one. That is read once, because a rotation may
+# replace it while the script runs.
 cipher() {
     local output
     [[ -s $BACKUP_KEY ]] || fail "$WRONG_KEY" "this machine has no key for backups; a master has one"
-    output=$(openssl enc "$1" -aes-256-cbc -md sha256 -pass "file:$BACKUP_KEY" -in "$2" -out "$3" 2>&1) && return
+    file_key=${file_key:-$(<"$BACKUP_KEY")}
+    output=$(aes "$1" -in "$2" -out "$3" 2>&1) && return
     # Something else may have filled the disk since `needs_space`.
     if [[ $output == *'error writing'* || $output == *'No space'* ]]; then
         rm -f "$3"
@@ -62,6 +82,7 @@ cipher() {
 
 # decrypt FROM TO: FROM has been checked against the index, so a wrong result means a wrong key.
 decrypt() {
+    find_key "$1"
     if ! cipher -d "$1" "$2" || ! has_sha256 "$2" "$WDRIP_SHA256"; then
         rm -f "$1" "$2" "$2.log"
         fail_for_wrong_key

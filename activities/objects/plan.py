@@ -33,6 +33,7 @@ from wdrip.models.objects.tasks import PlanTask, StoredPlan
 from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.cascade import NO_CASCADE, Cascade
+from wdrip.planning.objects.credentials import predates_credentials
 from wdrip.planning.objects.kinds import Json, Key, Ref, group_by_rank
 from wdrip.planning.objects.plan import LiveObject, Planner, terminating_error
 from wdrip.planning.objects.rules.base import LiveCluster
@@ -82,7 +83,9 @@ class RestorePlans(ActivityGroup):
             open_dump(provider, bucket, backup) as dump,
             open_dump(provider, bucket, whole) if whole else nullcontext(dump) as whole_dump,
         ):
-            builder = _PlanBuilder(request, cluster, dump, other_cluster=other_cluster)
+            rotation = cluster.record.rotation
+            rotated = predates_credentials(rotation, backup.taken_at, other_cluster=other_cluster)
+            builder = _PlanBuilder(request, cluster, dump, other_cluster=other_cluster, rotated=rotated)
             search = CascadeSearch(bucket, entry, backup.point)
             extended, notes = builder.extend(search, whole_dump) if request.may_cascade else (None, [])
             if extended and request.cascade:
@@ -166,11 +169,12 @@ class _PlanBuilder:
         dump: DumpReader,
         *,
         other_cluster: bool,
+        rotated: bool = False,
         cascade: Cascade = NO_CASCADE,
     ) -> None:
         """Scan the selected objects in the backup, read the cluster's state, and create the planner."""
         self._request, self._cluster, self._dump = request, cluster, dump
-        self._cascade = cascade
+        self._cascade, self._rotated = cascade, rotated
         is_elsewhere = any(ref.namespace not in ("", request.namespace) for ref in cascade.taken)
         self._namespace = "" if is_elsewhere else request.target_namespace
         """The namespace in which live objects are listed; empty for all."""
@@ -204,11 +208,14 @@ class _PlanBuilder:
             notes = describe_unreadable(cascade, dump, is_requested=request.cascade)
             if not cascade.taken:
                 return None, notes or ([_NOTHING_TAKEN] if request.cascade else [])
-            return _PlanBuilder(request, cluster, dump, other_cluster=False, cascade=cascade), notes
+            builder = _PlanBuilder(
+                request, cluster, dump, other_cluster=False, rotated=self._rotated, cascade=cascade
+            )
         except PermanentError as error:
             if request.cascade:
                 raise
             return None, [f"{UNKNOWN_CASCADE}: {error.problem}"]
+        return builder, notes
 
     def store_cascade(self, lists: StoredLists, stored: StoredList) -> PlannedCascade | None:
         """Store and summarize the objects that the deletion took with it. stored: the request's steps.
@@ -280,6 +287,7 @@ class _PlanBuilder:
             autoscaled=self._list_autoscaled(),
             releases=self._list_releases(scan),
             stranded=self._cascade.stranded,
+            rotated=self._rotated,
         )
 
     def _read_related(self, scan: BackupScan) -> Iterator[tuple[Ref, Json | None]]:

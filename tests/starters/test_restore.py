@@ -4,7 +4,7 @@ import base64
 import json
 import re
 import stat
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -19,8 +19,10 @@ from tests.objects.lab import open_lab
 from tests.objects.memory_api import MemoryApi
 from tests.starters.errors import assert_invalid, error_line
 from wdrip import names
+from wdrip.clients.kubernetes.objects.nodes import FIELD_MANAGER
 from wdrip.errors import InvalidInput, UnreachableError
 from wdrip.models.backup.index import Quality
+from wdrip.models.change.rotation import Rotation, RotationPhase, Trust
 from wdrip.models.cluster.record import Phase
 from wdrip.models.objects.requests import RestoreRequest
 from wdrip.security.bundle import SecretsBundle
@@ -521,3 +523,22 @@ def test_a_deleted_cluster_is_exported_on_another_one(lab, cluster):
     assert_invalid(cluster.export("-w", "-", fails=2).error, "--on", "is deleted")
     printed = cluster.export("secret/db", "-w", "-", "--on", lab.add_cluster(MemoryApi().open).name)
     assert yaml.safe_load(printed.out)["data"] == SECRET["data"]
+
+
+@pytest.mark.parametrize(("hours", "is_restored"), [(1, False), (-1, True)], ids=["before", "after"])
+def test_the_certificate_of_metrics_server_is_restored_only_from_after_a_rotation(
+    cluster, api, hours, is_restored
+):
+    managed = {"managedFields": [{"manager": FIELD_MANAGER}]}
+    certificate = item("Secret", "metrics-server", "kube-system", managed, data={"tls.crt": "b2xk"})
+    api.put(item("Namespace", "kube-system"), certificate)
+    cluster.back_up()
+    api.delete(certificate)
+    since, trust = datetime.now(UTC) + timedelta(hours=hours), Trust(serial=3, issuer=2)
+    rotation = Rotation(phase=RotationPhase.COMPLETED, since=since, old=1, new=2, trust=trust)
+    record = cluster.record.model_copy(update={"rotation": rotation}).model_dump_json(by_alias=True)
+    cluster.lab.user.bucket.put(names.cluster_key(cluster.name), record.encode())
+
+    cluster.restore("--namespace", "kube-system", "--yes")
+
+    assert bool(api.find(certificate)) == is_restored

@@ -13,6 +13,7 @@ from wdrip.models.sandbox.dump import ApiResource
 from wdrip.planning.objects import kinds
 from wdrip.planning.objects.comparison import digest
 from wdrip.planning.objects.content import clean, move
+from wdrip.planning.objects.credentials import OUTDATED_CREDENTIALS, holds_credentials
 from wdrip.planning.objects.kinds import Json, Key, Ref
 from wdrip.planning.objects.rules.base import Context, Draft, LiveCluster
 from wdrip.planning.objects.rules.cluster import is_plain_default_account
@@ -259,6 +260,8 @@ class Planner:
     def _describe_exclusion(self, resource: ApiResource, item: Json, live: LiveObject | None) -> str:
         if self._scan.was_namespace_terminating(kinds.key_of(item)[0]):
             return "its namespace was being deleted at the backup"
+        if self._cluster.rotated and holds_credentials(resource.name, item):
+            return OUTDATED_CREDENTIALS
         if reason := self._selection.describe_unnamed(resource.name, item):
             return reason
         if resource.name == kinds.VOLUMES and live is None:

@@ -51,6 +51,8 @@ class LiveCluster:
     """The revisions of each Helm release."""
     stranded: Collection[Ref] = ()
     """The objects whose owners were deleted, but which the garbage collector has not deleted yet."""
+    rotated: bool = False
+    """True if a rotation may have replaced the CAs that the backup has."""
 
     def lacks(self, ref: Ref) -> bool:
         """True if a related object is known not to exist."""

@@ -15,7 +15,6 @@ from pydantic import Field
 from wdrip.models.base.parsing import Document
 from wdrip.models.base.text import Text
 
-
 class ConditionType(StrEnum):
     """The `type` of a condition."""
 
@@ -69,7 +68,7 @@ class ConditionType(StrEnum):
     SUBSCRIPTIONS = "Subscriptions"
     """True: a machine of the cluster was converted to a subscription. Otherwise absent."""
     CHANGING = "Changing"
-    """True: `wdrip apply` or `wdrip upgrade` is running. False: the last one stopped. Otherwise absent."""
+    """True: an apply, upgrade or rotation is running. False: the last one stopped. Otherwise absent."""
 
     # NodePool
     DRAIN_BLOCKED = "DrainBlocked"
@@ -84,7 +83,6 @@ class ConditionType(StrEnum):
     """True: wdrip cannot add its finalizer to the NodePool. Otherwise absent."""
     LOCAL_VOLUMES_AT_RISK = "LocalVolumesAtRisk"
     """True: a spot instance of the pool has a local volume, which a reclaim destroys. Otherwise absent."""
-
 
 class Reason(StrEnum):
     """The `reason` of a condition or a blocker (`Obstacle`), or the `reason_code` of a `Wait`."""
@@ -198,7 +196,7 @@ class Reason(StrEnum):
     VALID = "Valid"
     """The message says when the first certificate expires."""
     EXPIRING = "Ending"
-    """A certificate expires within 60 days, or one that cannot be renewed within 180 days."""
+    """A certificate expires within 60 days, or a CA or etcd's certificate within 180 days."""
     OUT_OF_MEMORY = "OutOfMemory"
     """The kernel killed processes on a master. The message names them."""
     LEASES_RENEWED = "LeasesRenewed"
@@ -351,7 +349,6 @@ class Reason(StrEnum):
     FAULT = "Fault"
     """A bug in wdrip prevented a decision. The Temporal worker's log has the traceback."""
 
-
 class Meanwhile(StrEnum):
     """What wdrip does while it waits for a user."""
 
@@ -361,7 +358,6 @@ class Meanwhile(StrEnum):
     """wdrip retries, which rarely helps until you remove the cause. A command that waits keeps waiting."""
     CONTINUES = "continues"
     """All other work continues. A command that waits is not affected."""
-
 
 NEEDS_USER: Mapping[str, Meanwhile] = {
     Reason.APPROVAL_NEEDED: Meanwhile.STOPS,
@@ -386,7 +382,6 @@ NEEDS_USER: Mapping[str, Meanwhile] = {
 }
 """The reasons of the waits that need a user, in the order in which they are reported. `wdrip status`,
 notifications, metrics, the Web UI and the commands that wait all read this table."""
-
 
 class Condition(Document):
     """One condition of a status, like `metav1.Condition`.

@@ -5,10 +5,10 @@ from types import MappingProxyType
 
 from activities.change.actions.addons import update_addons
 from activities.change.actions.control_plane import finish_control_plane, write_config
+from activities.change.actions.credentials import publish_credentials
 from activities.change.actions.machines import configure_machines, load_images, update_cluster_stack
 from activities.change.actions.proxy_mode import remove_proxy_copy, take_proxy_turn
 from activities.change.actions.secrets import rewrite_secrets
-from activities.rotation.publish import publish_credentials
 from activities.runtime.step_activity import StepCall, run_attempt, step_activity
 from activities.support.clients import ActivityGroup, Clients
 from activities.tasks import StepResult

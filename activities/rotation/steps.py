@@ -4,12 +4,11 @@ from contextlib import suppress
 from functools import partial
 
 from activities.api.session import cluster_api
-from activities.change.actions.secrets import update_bundle
 from activities.machine import bootstrap
 from activities.machine.lookup import find_machine
 from activities.machine.run_command import query_machine
 from activities.runtime.step_activity import StepCall, run_attempt_on, step_activity
-from activities.store.secrets import read_bundle
+from activities.store.secrets import read_bundle, update_bundle
 from activities.support import clock
 from activities.support.clients import ActivityGroup, Clients
 from activities.support.parallel import run_parallel

@@ -1,5 +1,8 @@
-"""Reads a cluster's secrets. They are decrypted only inside activities, and never enter a payload."""
+"""Reads and updates a cluster's secrets. They are decrypted only in activities, and never enter a payload."""
 
+from collections.abc import Callable
+
+from activities.store.index import reject_former_owner
 from activities.store.records import DOCUMENTS
 from activities.support.clients import Clients
 from wdrip import names
@@ -7,7 +10,9 @@ from wdrip.clients.errors import UnreadableError
 from wdrip.errors import PermanentError, TemporaryError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.encryption import decrypt_object, load_key
+from wdrip.security.encryption import decrypt_object, encrypt_object, load_key
+from wdrip.store.keys.master_key import require_key
+from wdrip.store.keys.secrets_lock import lock_secrets
 
 
 def read_bundle(clients: Clients, record: ClusterRecord, key: str = "") -> SecretsBundle:
@@ -33,6 +38,20 @@ def read_encrypted_bundle(clients: Clients, record: ClusterRecord) -> bytes | No
     except TemporaryError as error:
         # Callers would mistake any other temporary error for an unreachable API server.
         raise UnreadableError(str(error), error.retry_after) from error
+
+
+def update_bundle(
+    clients: Clients, record: ClusterRecord, update: Callable[[SecretsBundle], SecretsBundle]
+) -> SecretsBundle:
+    """Apply `update` to the cluster's secrets in the bucket, and return the result."""
+    bucket, key = clients.bucket(record.provider), names.secrets_key(record.name)
+    with lock_secrets(bucket, record.name, "change"):
+        stored = read_bundle(clients, record)
+        if (updated := update(stored)) != stored:
+            reject_former_owner(bucket, record)
+            master_key = require_key(clients.provider(record.provider), bucket)
+            bucket.put(key, encrypt_object(updated.to_bytes(), master_key, key))
+    return updated
 
 
 def _decrypt(clients: Clients, record: ClusterRecord, key: str, encrypted: bytes | None) -> SecretsBundle:

@@ -1,6 +1,5 @@
 """Extends the cluster's secrets bundle for a change, and encrypts existing Secrets."""
 
-from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
@@ -8,21 +7,16 @@ from temporalio import activity
 
 from activities.api.session import cluster_api
 from activities.machine.bootstrap import find_trusted_addons, find_trusted_package
-from activities.store.index import reject_former_owner
-from activities.store.secrets import read_bundle
+from activities.store.secrets import update_bundle
 from activities.support.clients import Clients
 from activities.support.parallel import run_parallel
 from activities.support.waiting import Pending, raise_if_cancelled
-from wdrip import names
 from wdrip.clients.errors import extract_refusal
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi
 from wdrip.errors import PermanentError, TemporaryError, WdripError
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.security.bundle import SecretsBundle
-from wdrip.security.encryption import encrypt_object
-from wdrip.store.keys.master_key import require_key
 from wdrip.store.keys.package_hashes import package_hash
-from wdrip.store.keys.secrets_lock import lock_secrets
 
 PARALLEL_NAMESPACES = 4
 MAX_REFUSALS = 3
@@ -46,20 +40,6 @@ def complete_bundle(clients: Clients, record: ClusterRecord) -> None:
         return replace(bundle, packages=tuple(dict.fromkeys((*bundle.packages, *hashes))))
 
     update_bundle(clients, record, complete)
-
-
-def update_bundle(
-    clients: Clients, record: ClusterRecord, update: Callable[[SecretsBundle], SecretsBundle]
-) -> SecretsBundle:
-    """Apply `update` to the cluster's secrets in the bucket, and return the result."""
-    bucket, key = clients.bucket(record.provider), names.secrets_key(record.name)
-    with lock_secrets(bucket, record.name, "change"):
-        stored = read_bundle(clients, record)
-        if (updated := update(stored)) != stored:
-            reject_former_owner(bucket, record)
-            master_key = require_key(clients.provider(record.provider), bucket)
-            bucket.put(key, encrypt_object(updated.to_bytes(), master_key, key))
-    return updated
 
 
 def rewrite_secrets(clients: Clients, record: ClusterRecord) -> list[str]:

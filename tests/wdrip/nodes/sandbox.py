@@ -99,6 +99,9 @@ class Sandbox:
         path.write_text(text, encoding="utf-8")
         path.chmod(0o755)
 
+    def unpack(self, archive: bytes) -> None:
+        subprocess.run(["tar", "-x", "-C", str(self.path("/"))], input=archive, check=True)
+
     def launch(self, operation: NodeOperation, wait_seconds: int = 30) -> Result:
         """Runs the RunCommand content for `operation`, as Cloud Assistant would."""
         before = self.written()

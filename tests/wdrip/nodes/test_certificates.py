@@ -2,7 +2,6 @@
 OpenSSL."""
 
 import base64
-import subprocess
 from datetime import UTC, datetime, timedelta
 
 from tests.wdrip.nodes.sandbox import Sandbox
@@ -24,10 +23,6 @@ def with_certificate(sandbox: Sandbox, bundle: SecretsBundle, lifetime: timedelt
     sandbox.path(f"{FOLDER}/kubelet-client-1.pem").write_text(pair.certificate + pair.key, encoding="utf-8")
 
 
-def unpack(sandbox: Sandbox, archive: bytes) -> None:
-    subprocess.run(["tar", "-x", "-C", str(sandbox.path("/"))], input=archive, check=True)
-
-
 def test_expired_kubelet_certificate_is_reported_and_replaced(
     sandbox: Sandbox, bundle: SecretsBundle
 ) -> None:
@@ -45,7 +40,7 @@ def test_expired_kubelet_certificate_is_reported_and_replaced(
         assert result.code == 0, result.output
         assert lacks_kubelet_certificate(result.output)
 
-    unpack(sandbox, kubelet_archive(bundle, "n1"))
+    sandbox.unpack(kubelet_archive(bundle, "n1"))
     result = sandbox.launch(restart_services())
     assert result.code == 0 and not lacks_kubelet_certificate(result.output), result.output
     shown = sandbox.run(
@@ -59,7 +54,7 @@ def test_expired_kubelet_certificate_is_reported_and_replaced(
 def test_a_master_lists_every_certificate_that_a_cluster_depends_on(
     sandbox: Sandbox, bundle: SecretsBundle
 ) -> None:
-    unpack(sandbox, master_archive(bundle, "n1", "192.168.0.77"))
+    sandbox.unpack(master_archive(bundle, "n1", "192.168.0.77"))
     with_certificate(sandbox, bundle, timedelta(days=300))
     pair = pki.issue_client(bundle.cluster_ca, "admin", (), timedelta(days=200))
     for name in ("apiserver", "apiserver-kubelet-client", "front-proxy-client"):

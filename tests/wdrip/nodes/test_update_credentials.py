@@ -4,11 +4,11 @@ import base64
 
 import pytest
 
-from tests.wdrip.nodes.test_certificates import CURRENT, unpack
 from tests.wdrip.security.generations import bundle_when
 from wdrip.nodes.rotation_operations import update_credentials
 from wdrip.security.machine_files import master_archive, rotation_archive
 
+CURRENT = "/var/lib/kubelet/pki/kubelet-client-current.pem"
 PKI = "/etc/kubernetes/pki"
 MANIFEST = "/etc/kubernetes/manifests/kube-controller-manager.yaml"
 _PROGRAMS = {
@@ -34,7 +34,7 @@ def archives():
 def master(sandbox, archives):
     """The first of three masters, which has received the new generation's certificates."""
     for archive in archives:
-        unpack(sandbox, archive)
+        sandbox.unpack(archive)
     for name, text in _PROGRAMS.items():
         sandbox.program(name, f"#!/bin/bash\n{text}\n")
     record = 'echo "$1 ${!#}" >>/run/services; [[ $* != start*etcd ]] || touch /etc/etcd/has-run\n'
@@ -75,7 +75,7 @@ def test_a_master_restarts_once_and_then_trusts_both_cas(master, archives):
     assert master.path(f"{PKI}/apiserver.crt").read_text().count("BEGIN") == 2
     assert master.run(f"openssl verify -CAfile {PKI}/signer.pem {CURRENT}").code == 0
 
-    unpack(master, archives[1])
+    master.unpack(archives[1])
     assert (update(master).code, services(master)) == (0, [])
     assert not master.path("/etc/wdrip/rotation/next.tar").exists()
 

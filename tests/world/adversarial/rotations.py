@@ -128,7 +128,8 @@ class RotationLoop(ChangeLoop):
     def _note_pass(self, found: Pass) -> None:
         super()._note_pass(found)
         cluster, change, now = self._cluster, self._record.change, self._cluster.now()
-        is_paused = self.pause or any(node.paused for node in cluster.nodes.values())
+        paused = filter(cluster.is_paused, cluster.hosts.values())
+        is_paused = self.pause or any(not host.node_pool or cluster.is_ready(host) for host in paused)
         is_seen = cluster.serves() and not cluster.lies.keys() & {Source.API, Source.BUCKET}
         state = None
         if change and change.is_active and change.is_rotation and is_seen and not is_paused:

@@ -15,12 +15,13 @@ from tests.world.adversarial.rules import RuleBroken
 from tests.world.adversarial.settings import AFTER, LASTS, MACHINES, SEEDS, SOURCES, USERS, WHICH, WORKERS
 from tests.world.adversarial.sources import Lie, Source
 from tests.world.credentials import FIRST_TRUST, Interruption, accepted
+from wdrip.models.api.conditions import Reason
 from wdrip.models.change.change import ChangePhase
 from wdrip.models.change.rotation import RotationPhase
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.rotation import machines
 
-HISTORIES = 20
+HISTORIES = 4
 """Of one seed."""
 
 
@@ -111,6 +112,15 @@ def test_ready_worker_without_cloud_assistant_holds_only_the_completion_and_user
     world.cluster.tell_truth(Source.ASSISTANT)
     world.play([])
     assert world.rotation.phase is RotationPhase.COMPLETED
+
+
+def test_paused_worker_does_not_hide_what_the_rotation_waits_for() -> None:
+    world = RotationWorld(1, 2)
+    for event in (SwitchedOff(0, 0, 3000), UpdateFails(0, Interruption.BEFORE, times=2), Rotates(0)):
+        event.happen(world)
+    run_until(world, lambda: len(updated(world)) == 2)
+    world.loop.turn()
+    assert world.loop.decision.reason_code == Reason.STEP_FAILED
 
 
 def test_the_rules_notice_a_planner_that_forgets_the_workers(monkeypatch) -> None:

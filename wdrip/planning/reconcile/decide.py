@@ -28,7 +28,12 @@ from wdrip.planning.gates.backoff import Pacer
 from wdrip.planning.gates.crds import plan_crds
 from wdrip.planning.gates.machine_guards import guard_step, plan_tags, require_reads, wait_for_reads
 from wdrip.planning.gates.overload import report_overloads
-from wdrip.planning.gates.pause import hold_if_paused, report_paused_masters, spare_paused_nodes
+from wdrip.planning.gates.pause import (
+    hold_if_paused,
+    is_node_pause,
+    report_paused_masters,
+    spare_paused_nodes,
+)
 from wdrip.planning.healing.masters import heal_masters
 from wdrip.planning.healing.outage import plan_control_plane, plan_corrupt, plan_split
 from wdrip.planning.healing.workers import heal_workers
@@ -176,8 +181,17 @@ def _choose(
         outdated_credentials,
         _only_step(unreachable),
     )
-    # A Node that cannot be deleted may stay for days, so its wait goes last and hides no other.
-    chosen = first_of(sorted(decisions, key=lambda decision: decision in workers and _has_failed(decision)))
+    change = plane.record.change if plane.record else None
+    is_rotating = change is not None and change.is_active and change.is_rotation
+
+    def goes_last(decision: Decision) -> bool:
+        """True for a wait that may last for days, and must hide no other."""
+        # A rotation continues without a paused worker node that is switched off.
+        is_skipped = is_rotating and is_node_pause(decision) and decision not in (control_plane, stage)
+        # For example, a Node cannot be deleted.
+        return is_skipped or (decision in workers and _has_failed(decision))
+
+    chosen = first_of(sorted(decisions, key=goes_last))
     # Problems of worker nodes do not belong in the MasterSet's status.
     masters = first_of(
         (control_plane, wait_for_reads(plane, ApiRead.NODES, ApiRead.MASTER_SET), master_scaling)

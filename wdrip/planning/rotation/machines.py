@@ -126,8 +126,9 @@ class _Machines:
             last = plane.memory.last(master.id, _STEP, StepKind.REPLACE_SYSTEM_DISK)
             if last is None or last.step is not _STEP or last.outcome is not Outcome.FAILED:
                 continue
-            may_retry = not plane.has_given_up(master.id, _STEP) and not plane.pause_until(master.id, _STEP)
-            is_due = may_retry or self._was_revived(master.id)
+            responds = master.id in plane.observation.responding_masters
+            may_retry = responds or not plane.has_given_up(master.id, _STEP)
+            is_due = (may_retry and not plane.pause_until(master.id, _STEP)) or self._was_revived(master.id)
             if is_due and self._is_broken(master) and self._is_usable(master.machine):
                 return self._update([master.machine], "its last update was interrupted")
         return Settled()

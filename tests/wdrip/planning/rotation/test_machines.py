@@ -72,6 +72,17 @@ def test_unreachable_master_holds_the_rotation_even_if_the_others_are_updated(fa
     assert plan(cluster).rollout.reason_code == Reason.MASTER_UNHEALTHY
 
 
+def test_interrupted_update_of_a_master_is_repeated_for_as_long_as_it_responds():
+    cluster = PlannedCluster.of(1)
+    (master,) = cluster.masters()
+    cluster.break_machine(master.id)
+    attempt(cluster, master, times=5)
+    cluster.advance(timedelta(minutes=10))
+    assert plan(cluster).broken_master.target.instance_ids == (master.id,)
+    cluster.hang(master.id)
+    assert plan(cluster).broken_master == Settled()
+
+
 def test_neither_of_two_members_restarts():
     assert plan(PlannedCluster.of(2, 3)).rollout.reason_code == Reason.QUORUM_AT_RISK
 

@@ -15,6 +15,7 @@ from pydantic import Field
 from wdrip.models.base.parsing import Document
 from wdrip.models.base.text import Text
 
+
 class ConditionType(StrEnum):
     """The `type` of a condition."""
 
@@ -83,6 +84,7 @@ class ConditionType(StrEnum):
     """True: wdrip cannot add its finalizer to the NodePool. Otherwise absent."""
     LOCAL_VOLUMES_AT_RISK = "LocalVolumesAtRisk"
     """True: a spot instance of the pool has a local volume, which a reclaim destroys. Otherwise absent."""
+
 
 class Reason(StrEnum):
     """The `reason` of a condition or a blocker (`Obstacle`), or the `reason_code` of a `Wait`."""
@@ -349,6 +351,7 @@ class Reason(StrEnum):
     FAULT = "Fault"
     """A bug in wdrip prevented a decision. The Temporal worker's log has the traceback."""
 
+
 class Meanwhile(StrEnum):
     """What wdrip does while it waits for a user."""
 
@@ -358,6 +361,7 @@ class Meanwhile(StrEnum):
     """wdrip retries, which rarely helps until you remove the cause. A command that waits keeps waiting."""
     CONTINUES = "continues"
     """All other work continues. A command that waits is not affected."""
+
 
 NEEDS_USER: Mapping[str, Meanwhile] = {
     Reason.APPROVAL_NEEDED: Meanwhile.STOPS,
@@ -382,6 +386,7 @@ NEEDS_USER: Mapping[str, Meanwhile] = {
 }
 """The reasons of the waits that need a user, in the order in which they are reported. `wdrip status`,
 notifications, metrics, the Web UI and the commands that wait all read this table."""
+
 
 class Condition(Document):
     """One condition of a status, like `metav1.Condition`.

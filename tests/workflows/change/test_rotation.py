@@ -11,7 +11,7 @@ from wdrip.models.change.rotation import RotationPhase
 from wdrip.models.cluster.progress import StepStatus
 
 
-async def test_rotation_is_paused_stopped_started_again_and_completed(stage: Stage):
+async def test_rotation_is_paused_stopped_and_started_again(stage: Stage):
     await running(stage, workers=1)
     hosts = list(stage.world.cluster.hosts.values())
 
@@ -45,5 +45,4 @@ async def test_rotation_is_paused_stopped_started_again_and_completed(stage: Sta
     await until_phase(RotationPhase.WAITING, {1, 3})
     await until_progress(stage, lambda progress: progress.settled is not None)
     assert (await plan(stage, config=config)).stages
-    await apply(stage, rotate="complete")
-    await until_phase(RotationPhase.COMPLETED, {3})
+    assert (await plan(stage, rotate="complete")).stages

@@ -20,6 +20,7 @@ from wdrip.models.reconcile.memory import MASTERS, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind
 from wdrip.planning.facts.control_plane import ControlPlane
+from wdrip.planning.facts.retries import MAX_TRIES
 from wdrip.planning.facts.topology import Master, describe_machines, describe_masters, is_node_healthy
 from wdrip.planning.gates.backoff import RETRY_GAP
 from wdrip.planning.gates.machine_guards import guard_step, wait_for_uncertain
@@ -160,11 +161,13 @@ class _Machines:
         return self._update(due[: self._batch_size], _WAS_UNREACHABLE) if due else Settled()
 
     def update_suspect(self, instance_id: str) -> Act | None:
-        """Return the machine's update if its credentials may be its only fault, and none has just run."""
+        """Return the machine's update if its credentials may be its only fault, and an attempt is left."""
         plane = self.plane
         last = plane.memory.last(instance_id, _STEP)
         # A slow attempt counts for longer, or it could alternate forever with the backup before a reboot.
-        if last and plane.at - last.finished < max(_FRESH_ATTEMPT, 3 * (last.finished - last.started)):
+        is_fresh = last and plane.at - last.finished < max(_FRESH_ATTEMPT, 3 * (last.finished - last.started))
+        has_tries_left = 0 < plane.count_failures(instance_id, _STEP) < MAX_TRIES
+        if is_fresh and not has_tries_left:
             return None
         suspects = [one for one in self.workers if one.instance_id == instance_id and not self._is_ready(one)]
         if self.rotation.settled is None and instance_id in plane.observation.responding_masters:

@@ -142,12 +142,14 @@ def test_machine_that_certainly_joined_after_the_rotation_is_not_restarted(minut
 
 
 @pytest.mark.parametrize("which", [0, 3], ids=["master", "worker"])
-def test_outdated_machine_is_rebooted_only_right_after_a_failed_update(which):
+def test_outdated_machine_is_rebooted_only_right_after_three_failed_updates(which):
     cluster, _ = with_updated_masters()
     host = list(cluster.hosts.values())[which]
     cluster.break_machine(host.id)
     reboot = Act(step=StepKind.REBOOT, target=Target(instance_id=host.id), reason="it is not Ready")
-    attempt(cluster, host, times=5)
+    attempt(cluster, host, times=2)
+    assert update_before_harm(observe(cluster, RETIRE), reboot).step is UPDATE
+    attempt(cluster, host)
     assert update_before_harm(observe(cluster, RETIRE), reboot) == reboot
     cluster.advance(timedelta(minutes=3))
     assert update_before_harm(observe(cluster, RETIRE), reboot).step is UPDATE

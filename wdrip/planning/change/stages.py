@@ -104,6 +104,11 @@ def has_pending_worker_upgrade(record: ClusterRecord) -> bool:
     )
 
 
+def has_pending_rollout(record: ClusterRecord) -> bool:
+    """True if the last change left work on machines or add-ons, which only its stages still record."""
+    return bool(_find_pending_kinds(record) - {REWRITE_SECRETS.kind}) or has_pending_worker_upgrade(record)
+
+
 def _find_pending_kinds(record: ClusterRecord) -> set[StageKind]:
     """Return the kinds of stages that the last change left unfinished, and that the next one must run.
 

@@ -10,6 +10,7 @@ from wdrip.models.change.change import PUBLISH_CREDENTIALS, ChangePhase, ChangeS
 from wdrip.models.change.rotation import FIRST_GENERATION, Rotation, RotationAction, RotationPhase, Trust
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.members import EtcdMember
+from wdrip.planning.change.stages import has_pending_rollout
 from wdrip.planning.etcd.quorum import has_quorum, voters
 
 OLDEST_MINOR = (1, 34)
@@ -34,7 +35,8 @@ def plan_rotation(
 
     members: etcd's members; None if they could not be read.
     """
-    stages = _list_stages(record, action, now)
+    stages = _list_stages(record, action)
+    _require_no_other_change(record, action, now)
     if members is None or not has_quorum(members):
         state = "cannot be read" if members is None else "has no quorum"
         raise InvalidInput(
@@ -46,7 +48,7 @@ def plan_rotation(
     return ChangePlan(cluster=record.name, summary=_SUMMARIES[action], stages=stages, notes=notes)
 
 
-def _list_stages(record: ClusterRecord, action: RotationAction, now: datetime) -> list[ChangeStage]:
+def _list_stages(record: ClusterRecord, action: RotationAction) -> list[ChangeStage]:
     rotation, change = record.rotation, record.change
     # The rewrite comes late, so that an admission policy which protects a Secret cannot delay a revocation.
     last = [*([_REWRITE] if record.config.kubernetes.encrypt_secrets else []), _BACK_UP]
@@ -58,7 +60,7 @@ def _list_stages(record: ClusterRecord, action: RotationAction, now: datetime) -
     ):
         return [_update(rotation.trust, "Check the credentials of every machine"), *last]
     if action is _START:
-        return [*_start(record, now), PUBLISH_CREDENTIALS, *last]
+        return [*_start(record), PUBLISH_CREDENTIALS, *last]
     if rotation is None or not rotation.is_open:
         is_starting = change and change.is_rotation and change.index == 0 and change.stage == _BACK_UP
         if action is _STOP and is_starting:
@@ -70,10 +72,10 @@ def _list_stages(record: ClusterRecord, action: RotationAction, now: datetime) -
     return [*updates, PUBLISH_CREDENTIALS, *last]
 
 
-def _start(record: ClusterRecord, now: datetime) -> list[ChangeStage]:
+def _start(record: ClusterRecord) -> list[ChangeStage]:
     rotation = record.rotation
     if rotation is None or not rotation.is_open:
-        _require_rotatable(record, now)
+        _require_supported_version(record)
         current = rotation.trust if rotation else Trust(serial=0, issuer=FIRST_GENERATION)
         old, new = current.issuer, max(rotation.new if rotation else 0, current.issuer) + 1
     elif rotation.phase is RotationPhase.STARTING:
@@ -121,9 +123,8 @@ def _update(trust: Trust, title: str) -> ChangeStage:
     return ChangeStage(kind=StageKind.UPDATE_CREDENTIALS, title=title, trust=trust)
 
 
-def _require_rotatable(record: ClusterRecord, now: datetime) -> None:
-    """Raise InvalidInput if the cluster's version or an unfinished change rules a new rotation out."""
-    name, rollback = record.name, record.way_back
+def _require_supported_version(record: ClusterRecord) -> None:
+    name = record.name
     if minor(record.kubernetes_version) < OLDEST_MINOR:
         raise InvalidInput(
             "name",
@@ -131,17 +132,30 @@ def _require_rotatable(record: ClusterRecord, now: datetime) -> None:
             "the pods of 1.20 use token Secrets, which are never issued again",
             "create a cluster with a current version, and move your workloads to it",
         )
-    if record.worker_software or record.transition or (rollback and rollback.until is None):
+
+
+def _require_no_other_change(record: ClusterRecord, action: RotationAction, now: datetime) -> None:
+    """Raise InvalidInput if another change is unfinished, or a new rotation is within a rollback window.
+
+    The record holds only one change. Without the stopped one, its pending stages would be forgotten, and
+    pools would resume their rollouts.
+    """
+    name, rollback = record.name, record.way_back
+    is_new = action is _START and not (record.rotation and record.rotation.is_open)
+    if has_pending_rollout(record) or (is_new and (record.worker_software or record.transition)):
         raise InvalidInput(
-            "name",
+            _FIELDS[action],
             f"an upgrade or another change of {name} is unfinished",
-            f"finish it or roll it back first; `wdrip status {name}` shows where it has stopped",
+            f"repeat its command, or roll it back; `wdrip status {name}` shows where it has stopped",
         )
-    if rollback and rollback.is_open(now):
+    if rollback and (rollback.until is None or (is_new and rollback.is_open(now))):
+        state, remedy = "is unfinished or was rolled back", "repeat it"
+        if rollback.until:
+            state, remedy = f"can be rolled back until {rollback.until:%Y-%m-%d %H:%M} UTC", "wait until then"
         raise InvalidInput(
-            "name",
-            f"the last upgrade of {name} can be rolled back until {rollback.until:%Y-%m-%d %H:%M} UTC",
-            f"wait until then, or give up that rollback with `wdrip upgrade {name} --finalize`",
+            _FIELDS[action],
+            f"the last upgrade of {name} {state}",
+            f"{remedy}, or give up that rollback with `wdrip upgrade {name} --finalize`",
         )
 
 

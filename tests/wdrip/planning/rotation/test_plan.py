@@ -4,13 +4,26 @@ from datetime import timedelta
 
 import pytest
 
-from tests.wdrip.planning.change.clusters import NOW, V34, V37, carry_out, cluster, kinds, package, upgrade
+from tests.wdrip.planning.change.clusters import (
+    NOW,
+    V34,
+    V37,
+    apply,
+    carry_out,
+    cluster,
+    kinds,
+    package,
+    upgrade,
+)
 from wdrip.errors import InvalidInput
+from wdrip.models.apply.plan import ChangeRequest
 from wdrip.models.change.change import Change, StageKind
 from wdrip.models.change.rotation import RotationAction, RotationPhase
 from wdrip.models.change.template import Transition
 from wdrip.models.cluster.changes import begin_change, finish_stage, stop_change
 from wdrip.models.reconcile.members import EtcdMember, Health
+from wdrip.planning.change.plan import plan_request
+from wdrip.planning.change.rollback import plan_finalize
 from wdrip.planning.rotation.plan import plan_rotation
 
 START, COMPLETE, STOP = RotationAction.START, RotationAction.COMPLETE, RotationAction.STOP
@@ -124,6 +137,35 @@ def test_kubernetes_1_20_is_rejected_with_the_reason():
 @pytest.mark.parametrize("stage", [StageKind.ROLL_MASTERS, StageKind.ROLL_POOLS])
 def test_unfinished_upgrade_is_rejected(stage):
     assert "unfinished" in rejection(carry_out(NEW, upgrade(NEW, "1.37.3"), stop_at=stage), START)
+
+
+@pytest.mark.parametrize("action", RotationAction)
+def test_stopped_rollout_must_be_finished_first(action):
+    edits = {"kubernetes.encryptSecrets": True, "iaas.disk.size": "80G"}
+    record = NEW if action is START else after(START)
+    record = carry_out(record, apply(record, edits), stop_at=StageKind.ROLL_POOLS)
+    assert "unfinished" in rejection(record, action)
+    assert plan(carry_out(record, apply(record, edits)), action).stages
+
+
+@pytest.mark.parametrize("stage", [StageKind.UPDATE_ADDONS, StageKind.ROLL_POOLS])
+def test_upgrade_that_stopped_during_the_wait_must_be_finished_first(stage):
+    record = carry_out(after(START), upgrade(NEW, "1.37.3"), stop_at=stage)
+    assert "unfinished" in rejection(record, COMPLETE)
+    rest = plan_request(
+        record, ChangeRequest(kubernetes="1.37.3"), [V37], "nearest", has_outdated_workers=True
+    )
+    assert plan(carry_out(record, rest), COMPLETE).stages
+
+
+def test_upgrade_that_its_stop_has_rolled_back_only_needs_to_be_finalized():
+    record = begin_change(NEW, Change(id="2", summary="", started=NOW, stages=upgrade(NEW, "1.37.3").stages))
+    while record.stage_kind is not StageKind.ROLL_MASTERS:
+        record = finish_stage(record, NOW)
+    record = finish_stage(stop_change(record, "failed", NOW, record.change.previous), NOW)
+    assert "--finalize" in rejection(record, START)
+    assert plan_finalize(record, []).finalize
+    assert plan(record.model_copy(update={"way_back": None}), START).stages
 
 
 def test_unfinished_change_of_the_encryption_is_rejected():

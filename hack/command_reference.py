@@ -67,6 +67,7 @@ EXAMPLES = {
     },
     "scale": {"prod --target-count 3 --wait": ""},
     "certificates renew": {"prod": ""},
+    "certificates rotate": {"prod": "", "prod --complete": ""},
     "pause": {"prod": "for two hours", "prod --for 30m --reason 'replacing a disk' --wait": ""},
     "resume": {"prod": ""},
     "maintenance": {

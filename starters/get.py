@@ -319,7 +319,7 @@ def _show_certificates(provider: Provider, name: str | None, output: str) -> Non
             log(describe_phase(record.rotation.phase, record.rotation.since, next_step))
     else:
         fields = {
-            "authorities": authorities and [authority_item(authority, now) for authority in authorities],
+            "authorities": None if authorities is None else [authority_item(one, now) for one in authorities],
             "rotation": record.rotation
             and record.rotation.model_dump(mode="json", include={"phase", "since"}),
         }

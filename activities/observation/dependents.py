@@ -9,13 +9,17 @@ from activities.store.secrets import read_session_bundle
 from activities.support import clock
 from activities.support.clients import Clients
 from wdrip.clients.kubernetes.api import ClusterApi
+from wdrip.clients.kubernetes.objects.nodes import node_capacity
+from wdrip.clients.kubernetes.objects.pods import pod_state
 from wdrip.clients.kubernetes.objects.tokens import read_ca_before, token_key_id
 from wdrip.clients.kubernetes.transport import Json
 from wdrip.errors import WdripError
 from wdrip.models.cluster.record import ClusterRecord
+from wdrip.models.observation.workload import NodeCapacity
 from wdrip.models.reconcile.dependents import Dependent, Dependents, NameList
 from wdrip.models.reconcile.memory import Memory
 from wdrip.planning.rotation.dependents import must_read_objects
+from wdrip.planning.workloads.scheduling import matches_node
 from wdrip.security.public_facts import service_account_key_id
 
 _PASS_LIMIT = timedelta(seconds=10)
@@ -66,6 +70,22 @@ class DependentSearch:
     def pods(self, published: datetime) -> NameList:
         """List the pods that have read their CA before the new one was published."""
         return self._find(lambda api: api.pod_pages(), lambda pod: read_ca_before(pod, published))
+
+    def mismatched_pods(self) -> NameList:
+        """List the pods on Ready Nodes that a kubelet would reject when it admits them again."""
+        nodes: dict[str, NodeCapacity] = {}
+
+        def read(api: ClusterApi) -> Iterator[Json]:
+            capacities = (node_capacity(node, "") for node in api.list_node_summaries())
+            nodes.update({node.name: node for node in capacities if node.ready})
+            return api.pod_pages()
+
+        def is_mismatched(pod: Json) -> bool:
+            node = nodes.get(pod["spec"].get("nodeName", ""))
+            is_staying = not pod["metadata"].get("deletionTimestamp")
+            return node is not None and is_staying and not matches_node(pod_state(pod), node)
+
+        return self._find(read, is_mismatched)
 
     def _find(
         self, read: Callable[[ClusterApi], Iterator[Json]], matches: Callable[[Json], bool]

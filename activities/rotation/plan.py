@@ -16,12 +16,12 @@ from wdrip.models.change.rotation import RotationAction
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.dependents import Dependent, NameList
-from wdrip.planning.rotation.dependents import list_affected_nodes, list_remedies
+from wdrip.planning.rotation.dependents import list_affected_nodes, list_remedies, require_matching_pods
 from wdrip.planning.rotation.plan import plan_rotation
 from wdrip.store.keys.master_key import require_key
 
-_LIST_LIMIT = timedelta(seconds=40)
-"""For the Secrets, and again for the pods. The workflow allows a plan three minutes."""
+_LIST_LIMIT = timedelta(seconds=30)
+"""For each of the three lists of objects. The workflow allows a plan three minutes."""
 
 
 def plan_rotation_request(
@@ -35,8 +35,9 @@ def plan_rotation_request(
     plan = plan_rotation(record, action, members, clock.now())
     if not any(stage.trust for stage in plan.stages):
         return plan
+    unchecked = require_matching_pods(DependentSearch(clients, record, _LIST_LIMIT).mismatched_pods())
     affected = _read_nodes(clients, record, action, machines) | _read_objects(clients, record, action)
-    notes = [*plan.notes, *list_remedies(record.rotation, action, affected)]
+    notes = [*plan.notes, *unchecked, *list_remedies(record.rotation, action, affected)]
     return plan.model_copy(update={"affected": affected, "notes": notes})
 
 

@@ -59,17 +59,17 @@ def require_matching_record(record: ClusterRecord, bundle: SecretsBundle) -> Non
         raise PermanentError(f"the record of {record.name} is older than the last rotation of its secrets")
 
 
-def _update_machine(clients: Clients, record: ClusterRecord, bundle: SecretsBundle, instance_id: str) -> str:
+def _update_machine(clients: Clients, record: ClusterRecord, bundle: SecretsBundle, instance_id: str) -> None:
     machine = find_machine(clients.ecs(record.provider), record, instance_id)
     if machine is None:
-        return "the machine is gone"
+        raise PermanentError(f"machine {instance_id} is gone")
     task, name = NodeTask(record=record, machine=machine.record), machine.node_name
     is_master = machine.role == names.ROLE_MASTER
     with cluster_api(clients, record) as api:
         # A master is updated without the API server, which an interrupted update may have left stopped.
         node = None if is_master else api.node(name)
         if node is not None and node.credentials == str(bundle.serial):
-            return ""
+            return
         certificate = _read_identity(clients, task)
         only_decrypts = not record.config.kubernetes.encrypt_secrets
         archive = rotation_archive(
@@ -80,7 +80,6 @@ def _update_machine(clients: Clients, record: ClusterRecord, bundle: SecretsBund
             _annotate(api, name, names.CREDENTIALS_UPDATING)
         bootstrap.run(clients, task, update_credentials(name, bundle.serial))
         _annotate(api, name, str(bundle.serial))
-    return ""
 
 
 def _read_identity(clients: Clients, task: NodeTask) -> str:

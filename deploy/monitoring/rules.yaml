@@ -233,7 +233,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: A CA of cluster {{ $labels.cluster }} expires within 180 days, and cannot be renewed.
+          summary: A CA of cluster {{ $labels.cluster }} expires within 180 days, and must be rotated.
           runbook_url: docs/operations/runbook.md#wdripcaexpiring
 
       - alert: WdripEtcdNearlyFull

@@ -119,7 +119,8 @@ async def stop_change(name: str) -> int:
         log(f"note: {note}")
     if target.record.change and target.record.change.is_rotation:
         log(
-            f"note: this interrupts the rotation and undoes nothing; `wdrip status {name}` shows what is left"
+            "note: this interrupts the rotation and undoes nothing. The machines still finish the current "
+            f"update unless the cluster is paused; `wdrip status {name}` shows what is left"
         )
     log(f"the change of {name} is stopping; watch it with command:  [ wdrip watch --name {name} ]")
     return DONE

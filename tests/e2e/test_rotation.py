@@ -96,11 +96,12 @@ spec:
   volumes: [{name: once, emptyDir: {}}, {name: usr, hostPath: {path: /usr}}]
 """
 
-_SAVE_ETCD_CLIENT = "cp /etc/kubernetes/pki/apiserver-etcd-client.{crt,key} /root"
+_SAVE_ETCD_CLIENT = "cp /etc/kubernetes/pki/{apiserver-etcd-client.{crt,key},etcd/ca.crt} /root"
 _TRY_SAVED_ETCD_CLIENT = """
 etcdctl endpoint health
 export ETCDCTL_CERT=/root/apiserver-etcd-client.crt ETCDCTL_KEY=/root/apiserver-etcd-client.key
 etcdctl endpoint health >/dev/null 2>&1 && echo "saved: accepted" || echo "saved: rejected"
+ETCDCTL_CACERT=/root/ca.crt etcdctl endpoint health >/dev/null 2>&1 && echo "old CA: verifies" || true
 """
 
 
@@ -163,6 +164,7 @@ class Run:
         assert request_with_certificate(self.old_kubeconfig, read_ca(cluster.kubeconfig.read_text())) == 401
         tokens = [*self.old_tokens, cluster.kubectl("create", "token", "default").strip()]
         assert [request_with_token(cluster, token) for token in tokens] == [401, 401, 200]
+        assert request_with_token(cluster, self.old_keys.kubeadm_token) == 401
 
     def assert_only_new_cas_are_published(self):
         cluster, keys = self.cluster, read_keys(self.cluster)
@@ -308,7 +310,7 @@ def test_old_and_new_credentials_work_in_the_wait(waiting):
     for kubeconfig in (waiting.old_kubeconfig, cluster.kubeconfig):
         cluster.stack.kubectl(kubeconfig, "get", "nodes", program=cluster.program)
     assert [request_with_token(cluster, token) for token in waiting.old_tokens] == [200, 200]
-    assert "saved: accepted" in cluster.with_etcdctl(_TRY_SAVED_ETCD_CLIENT)
+    assert "saved: accepted\nold CA: verifies" in cluster.with_etcdctl(_TRY_SAVED_ETCD_CLIENT)
 
 
 def test_pod_that_read_the_ca_once_verifies_the_api_server_until_the_completion(waiting):

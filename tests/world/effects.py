@@ -240,7 +240,7 @@ class Effects:
     def _update_credentials(self, instance_id: str) -> None:
         cluster, host = self._cluster, self._find(instance_id)
         if host is None:
-            return
+            raise PermanentError(f"machine {instance_id} is gone")
         serial, node = str(cluster.bundle.serial), cluster.nodes.get(host.node_name)
         is_worker = host.role == names.ROLE_WORKER
         if is_worker:

@@ -32,8 +32,6 @@ class RetiredKeys:
     backup_key: str
     secretbox_name: str
     secretbox_key: str
-    token_id: str
-    """The public part of that generation's bootstrap token, which names its Secret."""
 
 
 @dataclass(frozen=True, repr=False)
@@ -168,7 +166,7 @@ class SecretsBundle:
     @classmethod
     def _parse_rotation(cls, stored: Mapping[str, Any]) -> dict[str, Any]:
         retired = (
-            RetiredKeys(keys["backup_key"], keys["secretbox_name"], keys["secretbox_key"], keys["token_id"])
+            RetiredKeys(keys["backup_key"], keys["secretbox_name"], keys["secretbox_key"])
             for keys in stored["retired"]
         )
         return {

@@ -59,13 +59,15 @@ def with_keys_to_read(bundle: SecretsBundle, source: SecretsBundle) -> SecretsBu
     return replace(bundle, retired=tuple(keys for keys in dict.fromkeys(needed) if keys not in trusted))
 
 
-def cross_certificate(bundle: SecretsBundle) -> str:
+def cross_certificate(bundle: SecretsBundle, *, for_etcd: bool = False) -> str:
     """Return the certificate that servers present after their own, for clients that know only the old CA.
 
     It is empty unless the new CA issues while the old one is still trusted.
     """
     if bundle.other is None or bundle.other.generation > bundle.generation:
         return ""
+    if for_etcd:
+        return pki.cross_sign(bundle.etcd_ca, bundle.other.etcd_ca)
     return pki.cross_sign(bundle.cluster_ca, bundle.other.cluster_ca)
 
 
@@ -80,8 +82,7 @@ def _only_credentials(bundle: SecretsBundle) -> SecretsBundle:
 
 
 def _retire(bundle: SecretsBundle) -> RetiredKeys:
-    token_id = bundle.kubeadm_token.partition(".")[0]
-    return RetiredKeys(bundle.backup_key, bundle.secretbox_name, bundle.secretbox_key, token_id)
+    return RetiredKeys(bundle.backup_key, bundle.secretbox_name, bundle.secretbox_key)
 
 
 def _limit(retired: Iterable[RetiredKeys]) -> tuple[RetiredKeys, ...]:

@@ -77,7 +77,7 @@ def _master_files(
         "etc/kubernetes/pki/apiserver-etcd-client.crt": client.certificate,
         "etc/kubernetes/pki/apiserver-etcd-client.key": client.key,
         "etc/etcd/pki/ca.crt": "".join(keys.etcd_ca.certificate for keys in trusted),
-        "etc/etcd/pki/server.crt": server.certificate,
+        "etc/etcd/pki/server.crt": server.certificate + cross_certificate(bundle, for_etcd=True),
         "etc/etcd/pki/server.key": server.key,
         "etc/etcd/pki/peer.crt": peer.certificate,
         "etc/etcd/pki/peer.key": peer.key,

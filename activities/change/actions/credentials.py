@@ -14,6 +14,7 @@ from wdrip.clients.kubernetes.api import SYSTEM, ClusterApi
 from wdrip.clients.kubernetes.objects.fields import get_map
 from wdrip.clients.kubernetes.own_objects import OwnObjectsApi, is_ours
 from wdrip.errors import PermanentError
+from wdrip.models.change.rotation import RotationPhase
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.optional_addon import METRICS_SERVER, addons_of_packages
 from wdrip.planning.create.addons import DNS
@@ -28,6 +29,9 @@ def publish_credentials(clients: Clients, record: ClusterRecord) -> list[str]:
     bundle = read_current_bundle(clients, record)
     with cluster_api(clients, record) as api:
         _write_objects(OwnObjectsApi.sharing(api), bundle)
+        if record.rotation and record.rotation.phase is RotationPhase.COMPLETING:
+            # With any of them, the new CA would sign a kubelet's certificate. wdrip's machines need none.
+            OwnObjectsApi.sharing(api).delete_bootstrap_tokens()
         _await_root_ca(api, bundle)
         deployments = [DNS, *_renew_metrics_server(clients, record, api)]
         restart = {"metadata": {"annotations": {names.ANNOTATION_CREDENTIALS: str(bundle.serial)}}}
@@ -50,10 +54,6 @@ def _write_objects(objects: OwnObjectsApi, bundle: SecretsBundle) -> None:
         encoded = base64.b64encode(bundle.ca_bundle.encode()).decode()
         kubeconfig = re.sub(r"(?<=certificate-authority-data: ).*", encoded, kubeconfig)
         objects.merge(_CLUSTER_INFO, {"data": {"kubeconfig": kubeconfig}})
-    current = {keys.kubeadm_token.partition(".")[0] for keys in bundle.trusted}
-    for token_id in sorted({keys.token_id for keys in bundle.retired} - current):
-        metadata = {"namespace": SYSTEM, "name": f"bootstrap-token-{token_id}"}
-        objects.delete({"apiVersion": "v1", "kind": "Secret", "metadata": metadata})
 
 
 def _await_root_ca(api: ClusterApi, bundle: SecretsBundle) -> None:

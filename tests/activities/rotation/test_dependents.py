@@ -18,7 +18,7 @@ from tests.activities.step_helpers import worker
 from tests.wdrip.security.generations import bundle_when
 from wdrip import names
 from wdrip.clients.kubernetes.objects.tokens import read_ca_before, token_key_id
-from wdrip.errors import TemporaryError
+from wdrip.errors import InvalidInput, TemporaryError
 from wdrip.models.change.rotation import Rotation, RotationAction, RotationPhase, Trust
 from wdrip.models.reconcile.dependents import NameList
 from wdrip.models.reconcile.memory import Memory
@@ -173,3 +173,13 @@ def test_the_longest_list_fits_a_payload():
     found = NameList.of(f"{number:0300}" for number in range(10_000))
     assert found.count == 10_000
     assert len(found.model_dump_json()) < 250_000
+
+
+def test_no_kubelet_is_restarted_that_would_end_a_pod(cloud, waiting, plan):
+    node, pinned = worker(cloud, waiting), pod("pinned")
+    pinned["spec"] |= {"nodeName": node, "nodeSelector": {"tier": "web"}, "containers": []}
+    cloud.api.pod_pages = lambda: [{"items": [pinned]}]
+    with pytest.raises(InvalidInput, match="no longer matches their Node: shop/pinned"):
+        plan(waiting)
+    cloud.api.label_node(node, {"tier": "web"})
+    assert not [note for note in plan(waiting).notes if "node selector" in note]

@@ -108,7 +108,7 @@ def test_a_stop_keeps_the_key_of_encryption_that_was_turned_on_during_the_rotati
 
 
 def test_everything_but_the_credentials_is_kept_and_retired_keys_are_bounded():
-    retired = tuple(RetiredKeys(str(number), "", "", "") for number in range(MAX_RETIRED))
+    retired = tuple(RetiredKeys(str(number), "", "") for number in range(MAX_RETIRED))
     bundle = replace(
         bundle_when("issuing"), packages=("p",), setups={"a": "b"}, stored={"later": 1}, retired=retired
     )

@@ -43,6 +43,10 @@ class OwnObjectsApi(ObjectsApi):
                 "DELETE", _path(manifest), f"delete {describe_object(manifest)}", seconds=WEBHOOK_SECONDS
             )
 
+    def delete_bootstrap_tokens(self) -> None:
+        path = "/api/v1/namespaces/kube-system/secrets?fieldSelector=type%3Dbootstrap.kubernetes.io/token"
+        self._send("DELETE", path, "delete the bootstrap tokens", seconds=WEBHOOK_SECONDS)
+
     def list_secret_names(self) -> dict[str, list[str]]:
         """Return the names of all Secrets by namespace, without reading their data."""
         names: dict[str, list[str]] = {}

@@ -7,6 +7,7 @@ from wdrip.models.apply.plan import Difference, Effect
 from wdrip.models.base.version import minor
 from wdrip.models.change.change import (
     FINISH_CONTROL_PLANE,
+    PUBLISH_CREDENTIALS,
     REWRITE_SECRETS,
     UPDATE_ADDONS,
     ChangePhase,
@@ -72,6 +73,8 @@ def list_stages(
         stages += _list_after_masters(worker_package, pending, replaces_workers=replaces_workers)
     if Effect.ADDONS in effects:
         stages += _switch_addons(record, with_differences(config, desired, differences, Effect.ADDONS))
+    if PUBLISH_CREDENTIALS.kind in pending:
+        stages.append(PUBLISH_CREDENTIALS)
     # This stage comes last: a Secret that an admission policy protects would block all later stages.
     encrypts = config.kubernetes.encrypt_secrets
     if encrypts and (REWRITE_SECRETS.kind in pending or not record.config.kubernetes.encrypt_secrets):
@@ -80,7 +83,7 @@ def list_stages(
 
 
 def list_pending_stages(record: ClusterRecord) -> list[ChangeStage]:
-    """Return the pool rollout and the rewrite of Secrets, if the last change left them unfinished.
+    """Return the pool rollout, the publishing of CAs and the rewrite of Secrets, if they are unfinished.
 
     They do not depend on a version. A stage with a template, such as a pool upgrade, does not count.
     """
@@ -88,6 +91,9 @@ def list_pending_stages(record: ClusterRecord) -> list[ChangeStage]:
     remaining_kinds = {stage.kind for stage in remaining if stage.template is None}
     encrypts = record.config.kubernetes.encrypt_secrets
     candidates = [_STRATEGY_POOLS, REWRITE_SECRETS] if encrypts else [_STRATEGY_POOLS]
+    if record.rotation and not record.rotation.unfinished:
+        # A recovery has restored objects with former CAs. An unfinished rotation has its own command.
+        candidates.insert(1, PUBLISH_CREDENTIALS)
     return [stage for stage in candidates if stage.kind in remaining_kinds]
 
 
@@ -106,7 +112,8 @@ def has_pending_worker_upgrade(record: ClusterRecord) -> bool:
 
 def has_pending_rollout(record: ClusterRecord) -> bool:
     """True if the last change left work on machines or add-ons, which only its stages still record."""
-    return bool(_find_pending_kinds(record) - {REWRITE_SECRETS.kind}) or has_pending_worker_upgrade(record)
+    pending = _find_pending_kinds(record) - {PUBLISH_CREDENTIALS.kind, REWRITE_SECRETS.kind}
+    return bool(pending) or has_pending_worker_upgrade(record)
 
 
 def _find_pending_kinds(record: ClusterRecord) -> set[StageKind]:

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from wdrip import names
+from wdrip.errors import InvalidInput
 from wdrip.models.api.conditions import Reason
 from wdrip.models.base.text import abbreviate_list
 from wdrip.models.change.rotation import Rotation, RotationAction, RotationPhase
@@ -71,7 +72,10 @@ def rotation_blockers(plane: ControlPlane) -> list[Obstacle]:
         remedies.append((paused, f"a paused Node catches up after {resume}"))
     # Until the rotation has settled, the others only wait for their turn.
     if rotation.settled:
-        remedies.append((others, f"wdrip keeps trying; see `wdrip get operations {plane.config.clusterid}`"))
+        effect = "its kubelet may accept retired ones, or reject `kubectl logs`"
+        remedies.append(
+            (others, f"{effect}; wdrip keeps trying, see `wdrip get operations {plane.config.clusterid}`")
+        )
     return [
         Obstacle(
             reason=Reason.CREDENTIALS_OUTDATED,
@@ -131,6 +135,15 @@ def list_remedies(
         "old one; restart those that call the API first",
     }
     return (remedy for key, remedy in remedies.items() if key in affected and affected[key].count != 0)
+
+
+def require_matching_pods(mismatched: NameList) -> list[str]:
+    """Raise InvalidInput if the restart of a kubelet would end pods. Return a note if that is unknown."""
+    problem = "a kubelet's restart ends pods whose node selector or affinity no longer matches their Node"
+    if mismatched.names:
+        remedy = "restore the Node's labels, or move those pods first"
+        raise InvalidInput("name", f"{problem}: {abbreviate_list(mismatched.names)}", remedy)
+    return [f"{problem}, and not all pods could be checked: {mismatched.error}"] if mismatched.error else []
 
 
 def _pair(

@@ -235,6 +235,12 @@ class _Machines:
         """True if the masters are about to drop a CA, and the worker node's certificate may be from it."""
         trust, node = self.rotation.trust, self.plane.nodes[machine.node_name]
         is_dropping = trust.other is None and self.rotation.settled is None and bool(self.masters)
+        published = self.rotation.published
+        never_had_new = published is None or (
+            not node.credentials and machine.created < published - _CLOCK_MARGIN
+        )
+        if trust.issuer == self.rotation.old and never_had_new:
+            return False
         return is_dropping and node.credentials != str(trust.serial - 1)
 
     def _is_ready(self, machine: MachineState) -> bool:

@@ -6,12 +6,19 @@ from datetime import datetime
 from wdrip.errors import InvalidInput
 from wdrip.models.apply.plan import ChangePlan
 from wdrip.models.base.version import minor
-from wdrip.models.change.change import PUBLISH_CREDENTIALS, ChangePhase, ChangeStage, StageKind
+from wdrip.models.change.change import (
+    FINISH_CONTROL_PLANE,
+    PUBLISH_CREDENTIALS,
+    UPDATE_ADDONS,
+    ChangePhase,
+    ChangeStage,
+    StageKind,
+)
 from wdrip.models.change.rotation import FIRST_GENERATION, Rotation, RotationAction, RotationPhase, Trust
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.planning.change.stages import has_pending_rollout
-from wdrip.planning.etcd.quorum import has_quorum, voters
+from wdrip.planning.etcd.quorum import has_quorum, healthy, voters
 
 OLDEST_MINOR = (1, 34)
 
@@ -45,6 +52,8 @@ def plan_rotation(
             f"see `wdrip status {record.name}`, and repeat the command once the control plane is healthy",
         )
     notes = list(_list_notes(record, action, stages, len(voters(members))))
+    if len(healthy(members)) < len(members):
+        notes.append("the rotation waits until every master is healthy")
     return ChangePlan(cluster=record.name, summary=_SUMMARIES[action], stages=stages, notes=notes)
 
 
@@ -58,7 +67,7 @@ def _list_stages(record: ClusterRecord, action: RotationAction) -> list[ChangeSt
         and rotation.phase is _GOALS[action]
         and any(stage.trust == rotation.trust for stage in stopped)
     ):
-        return [_update(rotation.trust, "Check the credentials of every machine"), *last]
+        return [_update(rotation.trust, "Check the credentials of every machine"), PUBLISH_CREDENTIALS, *last]
     if action is _START:
         return [*_start(record), PUBLISH_CREDENTIALS, *last]
     if rotation is None or not rotation.is_open:
@@ -94,7 +103,9 @@ def _start(record: ClusterRecord) -> list[ChangeStage]:
 
 
 def _complete(name: str, rotation: Rotation) -> list[ChangeStage]:
-    if rotation.phase not in (RotationPhase.WAITING, RotationPhase.COMPLETING):
+    # The start may have stopped at an add-on that cannot roll out, which must not delay a revocation.
+    is_issuing = rotation.trust.issuer == rotation.new and rotation.settled is not None
+    if not is_issuing and rotation.phase not in (RotationPhase.WAITING, RotationPhase.COMPLETING):
         raise _in_progress_error(name, _COMPLETE, rotation)
     trust = _advance(rotation.trust, rotation.new, None)
     return [_BACK_UP, _update(trust, "Make every machine reject the old credentials")]
@@ -142,7 +153,10 @@ def _require_no_other_change(record: ClusterRecord, action: RotationAction, now:
     """
     name, rollback = record.name, record.way_back
     is_new = action is _START and not (record.rotation and record.rotation.is_open)
-    if has_pending_rollout(record) or (is_new and (record.worker_software or record.transition)):
+    # After a recovery, one change can both finish an upgrade and update the credentials.
+    running = record.change.remaining if record.change and record.change.is_active else []
+    is_unfinished = has_pending_rollout(record) or FINISH_CONTROL_PLANE in running or UPDATE_ADDONS in running
+    if is_unfinished or (is_new and record.transition):
         raise InvalidInput(
             _FIELDS[action],
             f"an upgrade or another change of {name} is unfinished",
@@ -180,14 +194,14 @@ def _list_notes(
     if masters == 1:
         yield f"the cluster has only one master, so the API has an outage of up to a minute, {times}"
     else:
-        yield f"one master at a time restarts etcd and its API server, {times} in all"
+        yield f"each master restarts etcd and its API server {times}, one master at a time"
     yield "every kubelet restarts; no machine is replaced, and only wdrip's add-ons get new pods"
     if action is _START:
         yield "the old credentials keep working until you complete the rotation with --complete"
     elif action is _COMPLETE:
         yield (
             "kubeconfigs, client certificates and service account tokens from before the rotation stop "
-            "working, as do clients that trust only the old CA; this cannot be undone"
+            "working, as do bootstrap tokens and clients that trust only the old CA; this cannot be undone"
         )
     elif record.rotation and (restarts > 1 or record.rotation.phase is RotationPhase.STOPPING):
         yield "kubeconfigs, certificates and token Secrets that were issued during the rotation stop working"

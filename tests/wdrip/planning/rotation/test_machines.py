@@ -130,6 +130,7 @@ def test_ready_worker_that_takes_no_update_is_skipped_unless_it_would_be_cut_off
     attempt(cluster, worker, times=3)
     assert plan(cluster).rollout == Settled()
     assert plan(cluster, RETIRE).rollout.reason_code == Reason.STEP_FAILED
+    assert isinstance(plan(cluster, Trust(serial=4, issuer=1)).rollout, Act)
     annotate(cluster, [worker])
     assert plan(cluster, RETIRE).rollout.target.instance_ids == (cluster.masters()[0].id,)
 

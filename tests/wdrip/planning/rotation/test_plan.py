@@ -24,6 +24,7 @@ from wdrip.models.cluster.changes import begin_change, finish_stage, stop_change
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.planning.change.plan import plan_request
 from wdrip.planning.change.rollback import plan_finalize
+from wdrip.planning.recovery.rotation import list_credential_stages
 from wdrip.planning.rotation.plan import plan_rotation
 
 START, COMPLETE, STOP = RotationAction.START, RotationAction.COMPLETE, RotationAction.STOP
@@ -204,3 +205,18 @@ def test_completion_can_be_stopped_only_during_its_first_backup():
     assert states(plan(running(after(START), COMPLETE, 0), STOP)) == [(1, 2), (1, None)]
     assert "already being retired" in rejection(running(after(START), COMPLETE, 1), STOP)
     assert "no rotation" in rejection(running(stopped(after(START), COMPLETE, 3), COMPLETE, 0), STOP)
+
+
+def test_addon_that_cannot_roll_out_does_not_delay_the_revocation():
+    assert after(COMPLETE, record=stopped(NEW, START, 4)).rotation.phase is RotationPhase.COMPLETED
+    assert "into use yet" in rejection(stopped(NEW, START, 3), COMPLETE)
+
+
+def test_restored_objects_get_the_current_cas_even_if_the_change_after_the_recovery_stops():
+    record = after(START, COMPLETE)
+    stages = list_credential_stages(record, record.rotation, NEW, has_same_keys=False)
+    record = stop_change(
+        begin_change(record, Change(id="2", summary="", started=NOW, stages=stages)), "failed", NOW
+    )
+    for planned in (plan(record, COMPLETE), apply(record, {"kubernetes.encryptSecrets": True})):
+        assert "PublishCredentials RewriteSecrets" in kinds(planned)

@@ -177,6 +177,7 @@ def test_the_longest_list_fits_a_payload():
 
 def test_no_kubelet_is_restarted_that_would_end_a_pod(cloud, waiting, plan):
     node, pinned = worker(cloud, waiting), pod("pinned")
+    pinned["metadata"]["creationTimestamp"] = PUBLISHED.isoformat()
     pinned["spec"] |= {"nodeName": node, "nodeSelector": {"tier": "web"}, "containers": []}
     cloud.api.pod_pages = lambda: [{"items": [pinned]}]
     with pytest.raises(InvalidInput, match="no longer matches their Node: shop/pinned"):

@@ -31,7 +31,7 @@ __all__ = ["cloud", "record"]
 PUBLISHED = datetime.now(UTC) + timedelta(days=1)
 """After the creation of every machine."""
 MINUTE = timedelta(minutes=1)
-VOLUME = {"projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}}
+VOLUME = {"name": "api", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}}
 
 
 def secret(name: str, key_id: str) -> dict:

@@ -16,8 +16,8 @@ from wdrip.models.change.rotation import RotationAction
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.observation.cluster import MachineState
 from wdrip.models.reconcile.dependents import Dependent, NameList
+from wdrip.planning.change.rotation import plan_rotation
 from wdrip.planning.rotation.dependents import list_affected_nodes, list_remedies, require_matching_pods
-from wdrip.planning.rotation.plan import plan_rotation
 from wdrip.store.keys.master_key import require_key
 
 _LIST_LIMIT = timedelta(seconds=30)

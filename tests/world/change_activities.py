@@ -13,7 +13,7 @@ from wdrip.models.reconcile.memory import Memory
 from wdrip.package.versions import companions
 from wdrip.planning.change.plan import plan_request, require_well_formed, with_plan_digest
 from wdrip.planning.change.rollback import plan_finalize, plan_rollback
-from wdrip.planning.rotation.plan import plan_rotation
+from wdrip.planning.change.rotation import plan_rotation
 
 
 def package_of(version: str) -> PackageEntry:

@@ -10,6 +10,7 @@ from activities.tasks import (
     OfferTask,
     PolicyApproval,
     PolicyApprovalTask,
+    RecoveredTrust,
     RecoverTask,
     RetireTask,
     SizesTask,
@@ -107,7 +108,7 @@ class RecoveryActivities(BackupActivities):
             return self._record(task.cluster).config.network
 
     @activity.defn(no_thread_cancel_exception=True)
-    def adopt_identity(self, task: RecoverTask) -> None:
+    def adopt_identity(self, task: RecoverTask) -> RecoveredTrust | None:
         with self._world.call("adopt_identity"):
             self._world.identity[task.cluster.name] = task.plan.source
 

@@ -10,11 +10,11 @@ SCENARIOS: dict[tuple[str, str], tuple[int, list[str]]] = {
     ),
     ("wdrip/planning/masters/certificates.py", "wdrip certificates"): (1, [_WHOLE]),
     ("wdrip/planning/rotation/dependents.py", "kubectl annotate"): (1, [_WHOLE]),
-    ("wdrip/planning/rotation/plan.py", "wdrip certificates"): (
+    ("wdrip/planning/change/rotation.py", "wdrip certificates"): (
         1,
         [_TEST + "a_second_rotation_is_possible_once_the_first_is_completed_as_advised"],
     ),
-    ("wdrip/planning/rotation/plan.py", "wdrip upgrade"): (
+    ("wdrip/planning/change/rotation.py", "wdrip upgrade"): (
         1,
         [_TEST + "a_rollback_window_is_ended_as_advised"],
     ),

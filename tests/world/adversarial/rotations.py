@@ -23,7 +23,7 @@ from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act
 from wdrip.models.reconcile.memory import Attempt, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.rotation.plan import plan_rotation
+from wdrip.planning.change.rotation import plan_rotation
 
 _UPDATE = StepKind.UPDATE_CREDENTIALS
 

@@ -13,6 +13,9 @@ from enum import StrEnum
 
 from wdrip.models.base.stored import Stored, StoredEnum
 
+OLDEST_MINOR = (1, 34)
+"""The oldest version of Kubernetes whose clusters can be rotated."""
+
 FIRST_GENERATION = 1
 """The credentials with which a cluster was created."""
 

@@ -11,12 +11,11 @@ from typing import TYPE_CHECKING
 
 from wdrip import names
 from wdrip.models.base.version import minor
-from wdrip.models.change.rotation import RotationAction
+from wdrip.models.change.rotation import OLDEST_MINOR, RotationAction
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.decision import Act, Settled
 from wdrip.models.reconcile.memory import CertificateEnd, Memory, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
-from wdrip.planning.rotation.plan import OLDEST_MINOR
 
 if TYPE_CHECKING:
     # `wdrip status` imports this module, and starts faster without the planners.

@@ -24,8 +24,8 @@ from wdrip.models.cluster.changes import begin_change, finish_stage, stop_change
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.planning.change.plan import plan_request
 from wdrip.planning.change.rollback import plan_finalize
+from wdrip.planning.change.rotation import plan_rotation
 from wdrip.planning.recovery.rotation import list_credential_stages
-from wdrip.planning.rotation.plan import plan_rotation
 
 START, COMPLETE, STOP = RotationAction.START, RotationAction.COMPLETE, RotationAction.STOP
 FIELDS = {START: "name", COMPLETE: "--complete", STOP: "--stop"}

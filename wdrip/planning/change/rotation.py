@@ -14,13 +14,18 @@ from wdrip.models.change.change import (
     ChangeStage,
     StageKind,
 )
-from wdrip.models.change.rotation import FIRST_GENERATION, Rotation, RotationAction, RotationPhase, Trust
+from wdrip.models.change.rotation import (
+    FIRST_GENERATION,
+    OLDEST_MINOR,
+    Rotation,
+    RotationAction,
+    RotationPhase,
+    Trust,
+)
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.reconcile.members import EtcdMember
 from wdrip.planning.change.stages import has_pending_rollout
 from wdrip.planning.etcd.quorum import has_quorum, healthy, voters
-
-OLDEST_MINOR = (1, 34)
 
 _START, _COMPLETE, _STOP = RotationAction.START, RotationAction.COMPLETE, RotationAction.STOP
 _FIELDS = {_START: "name", _COMPLETE: "--complete", _STOP: "--stop"}

@@ -103,7 +103,7 @@ has_new_tokens() {
 }
 
 read_lease() {
-    kubectl --kubeconfig $kubelet_conf --request-timeout=5s --namespace kube-node-lease \
+    kubectl --kubeconfig "$kubelet_conf" --request-timeout=5s --namespace kube-node-lease \
         get lease "$WDRIP_NODE_NAME" --output 'jsonpath={.spec.renewTime}'
 }
 
@@ -125,13 +125,13 @@ finish() {
     printf '%s\n' "$WDRIP_SERIAL" | write_file $rotation/serial 600 >/dev/null
     rm -rf "$next" $rotation/next.tar
     say "the credentials are up to date"
-    exit 0
 }
 
 umask 077
 if [[ ! -e $rotation/next.tar ]]; then
     grep -qsx "$WDRIP_SERIAL" $rotation/serial || fail 1 "no new credentials on this machine; receive-secrets comes first"
     finish
+    exit
 fi
 rm -rf "$next"
 mkdir -p "$next"
@@ -140,7 +140,10 @@ grep -qx "$WDRIP_SERIAL" "$next$rotation/serial" || fail 1 "the machine has rece
 [[ -s $kubelet_conf ]] || fail 1 "this machine has not joined the cluster"
 prepare_kubeconfig kubelet
 if is_master; then
-    ! is_current || finish
+    if is_current; then
+        finish
+        exit
+    fi
     prepare_master
     require_quorum_without_this_member
 fi

@@ -102,7 +102,7 @@ delete_unsigned_requests() {
     # Their names may contain spaces, or begin with a hyphen.
     mapfile -t unsigned < <(awk -F'\t' '$1 ~ /^kubernetes\.io\// && $2 == "" { print $3 }' <<<"$requests")
     ((${#unsigned[@]} == 0)) ||
-        kubectl delete certificatesigningrequests --ignore-not-found --wait=false -- "${unsigned[@]}" ||
+        kubectl delete certificatesigningrequests --ignore-not-found --wait=false -- ${unsigned[@]+"${unsigned[@]}"} ||
         say "note: not all unsigned certificate requests were deleted"
 }
 

@@ -26,6 +26,12 @@ from tests.e2e.host import traces
 from tests.e2e.leftovers import assert_nothing_left
 from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
 from tests.e2e.office import own_network
+from tests.e2e.rotating import (
+    list_containers,
+    read_ca,
+    request_with_certificate,
+    write_kubeconfig,
+)
 from tests.e2e.serving import WEB, reach_by_name
 from tests.e2e.stack import BIN, Stack
 
@@ -167,6 +173,21 @@ def test_recovery_brings_back_the_data_of_the_backup(day: Day, cluster: LiveClus
     cluster.await_healthy(1)
     cluster.await_pool(POOL, 1, JOINED_SECONDS)
     assert len(reach_by_name(cluster)) == 2
+
+
+def test_rotation_revokes_a_kubeconfig_on_the_oldest_version_that_supports_it(
+    day: Day, cluster: LiveCluster
+) -> None:
+    old, containers = write_kubeconfig(cluster, day.laptop.home / "old.txt"), list_containers(cluster)
+
+    day.laptop.run(f"wdrip certificates rotate {NAME} --yes")
+    assert request_with_certificate(old) == 200
+    day.laptop.run(f"wdrip certificates rotate {NAME} --complete --yes")
+
+    write_kubeconfig(cluster, cluster.kubeconfig)
+    assert request_with_certificate(old, read_ca(cluster.kubeconfig.read_text())) == 401
+    assert len(reach_by_name(cluster)) == 2
+    assert list_containers(cluster) == containers
 
 
 def test_delete_leaves_nothing(day: Day, cluster: LiveCluster) -> None:

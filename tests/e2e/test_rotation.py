@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from temporalio.client import Client
 
+from tests.e2e.conftest import ExampleConfig
 from tests.e2e.database import Database
 from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster, answered
 from tests.e2e.recording import await_recorded, delete_masters, start_recording
@@ -38,11 +39,13 @@ from tests.e2e.rotating import (
     write_kubeconfig,
 )
 from tests.e2e.serving import busybox_image, pods, reach_by_name, serving_cluster
+from tests.world.examples import with_version
 from wdrip import names
 from wdrip.clients.oss import Bucket
 from wdrip.errors import PermanentError
 from wdrip.models.change.change import StageKind
 from wdrip.models.change.rotation import RotationPhase
+from wdrip.package import NEWEST_VERSION
 from wdrip.security.bundle import SecretsBundle
 from wdrip.security.encryption import decrypt_object, load_key
 from wdrip.security.snapshot_cipher import decrypt_bytes
@@ -432,6 +435,29 @@ def test_recovery_does_not_bring_the_old_credentials_back(recovered):
 
 def test_recovery_removes_the_old_cas_from_the_restored_objects(recovered):
     recovered.assert_only_new_cas_are_published()
+
+
+def test_recovery_onto_another_cluster_takes_the_newest_credentials_of_the_source(recovered, tmp_path):
+    source, stack = recovered.cluster, recovered.cluster.stack
+    target = LiveCluster(stack, tmp_path / "config.txt", "target", source.program)
+    config = ExampleConfig(stack, tmp_path).write(target.name)
+    config.write_text(with_version(config.read_text(), NEWEST_VERSION, ENCRYPTION))
+    stack.wdrip("create", "--wait", "--config", str(config))
+
+    stack.wdrip(
+        "recover", target.name, "-f", NAME, "--at", recovered.time_before, "--yes", seconds=CHANGE_SECONDS
+    )
+    await_change(target)
+
+    write_kubeconfig(target, target.kubeconfig)
+    assert read_ca(target.kubeconfig.read_text()) == read_keys(source).cluster_ca.certificate
+    for secret in ("in-the-snapshot", "in-a-delta"):
+        assert_secret_is_readable(target, secret)
+    tokens = [*recovered.old_tokens, source.kubectl("create", "token", "default").strip()]
+    assert [request_with_token(target, token) for token in tokens] == [401, 401, 200]
+    target.await_pool(POOL, 2, JOINED_SECONDS)
+    assert len(reach_by_name(target)) == 3
+    stack.wdrip("delete", "-n", target.name, "--delete-backups", "--yes", "--wait")
 
 
 def test_no_key_is_in_a_history_a_log_or_a_plan(completed):

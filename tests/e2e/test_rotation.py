@@ -439,10 +439,11 @@ def test_recovery_removes_the_old_cas_from_the_restored_objects(recovered):
 
 def test_recovery_onto_another_cluster_takes_the_newest_credentials_of_the_source(recovered, tmp_path):
     source, stack = recovered.cluster, recovered.cluster.stack
-    target = LiveCluster(stack, tmp_path / "config.txt", "target", source.program)
-    config = ExampleConfig(stack, tmp_path).write(target.name)
+    config, kubeconfig = ExampleConfig(stack, tmp_path).write("target"), tmp_path / "config.txt"
     config.write_text(with_version(config.read_text(), NEWEST_VERSION, ENCRYPTION))
     stack.wdrip("create", "--wait", "--config", str(config))
+    stack.wdrip("get", "-r", "kubeconfig", "-n", "target", "-w", str(kubeconfig))
+    target = LiveCluster(stack, kubeconfig, "target", source.program)
 
     stack.wdrip(
         "recover", target.name, "-f", NAME, "--at", recovered.time_before, "--yes", seconds=CHANGE_SECONDS

@@ -348,7 +348,9 @@ class ControlPlane:
     @cached_property
     def unready_masters(self) -> tuple[str, ...]:
         """Ids of the masters that are NotReady, or were restarted since the first of them became so."""
-        return self.find_affected([master.machine for master in self.masters], {symptoms.UNREADY})
+        # A master whose join has failed was never Ready, so it is no sign of a common cause.
+        joined = [master.machine for master in self.masters if not self._has_failed_join(master)]
+        return self.find_affected(joined, {symptoms.UNREADY})
 
     def find_affected(self, machines: Collection[MachineState], kinds: Collection[str]) -> tuple[str, ...]:
         """Return the ids of the machines that count towards the circuit breaker for these symptoms."""

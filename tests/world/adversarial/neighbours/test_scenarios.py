@@ -14,7 +14,7 @@ from datetime import timedelta
 import pytest
 from kubernetes.client import ApiException
 
-from tests.world.adversarial.history import POOL, Breaks, Masters, NodeDeleted, Released, Stops, Workers
+from tests.world.adversarial.history import POOL, Breaks, Masters, NodeDeleted, Part, Released, Stops, Workers
 from tests.world.adversarial.neighbours.api import ApiServer
 from tests.world.adversarial.neighbours.history import (
     AUTOSCALED,
@@ -414,4 +414,15 @@ def test_a_replacement_master_that_failed_to_join_is_removed_before_the_next_is_
     stage.run(HOUR, until=lambda: len(stage.cluster.bought) == 2)
 
     assert stage.cluster.masters() == [original, stage.cluster.bought[1]]
+    stage.play(())
+
+
+def test_a_refused_join_does_not_make_the_replacement_of_a_broken_master_surplus(start) -> None:
+    stage = start(1, 1)
+    refusal = Refuses(0, Write.UPDATE_NODE, Refuser.IS_DOWN)
+    stage.happen([refusal, Breaks(0, 0, StepKind.DELETE_MACHINE, Part.KUBELET)])
+
+    stage.run(HOUR)
+
+    assert len(stage.cluster.bought) == 1
     stage.play(())

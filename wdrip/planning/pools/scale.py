@@ -227,12 +227,29 @@ def _plan_machines(context: PoolContext) -> Decision:
         return decision
     if len(machines.active) <= desired:
         return _plan_without_excess(context)
-    if context.facts.disk_zones and machines.joining and not context.is_shrink_requested:
+    moves_first = _moves_before_shrinking(context)
+    if context.facts.disk_zones and machines.joining and (moves_first or not context.is_shrink_requested):
         # The machine above the size was launched for a volume's zone, and must join before another goes.
         return _plan_without_excess(context.with_size(len(machines.active)))
+    if moves_first and isinstance(launch := grow.launch_for_disks(context), Act):
+        return launch
     # Do not shrink if the excess consists only of machines that may no longer exist.
     wait = wait_for_uncertain(context.plane, machines.active) if len(machines.confirmed) <= desired else None
     return wait or shrink.plan_shrinking(context)
+
+
+def _moves_before_shrinking(context: PoolContext) -> bool:
+    """True if a requested scale-down is blocked, and the lower size has room for every zone with disks.
+
+    A pod that lacks a machine in its disk's zone must not wait for those drains.
+    """
+    plane, active = context.plane, context.machines.active
+    if not context.facts.disk_zones or not context.is_shrink_requested:
+        return False
+    held = [machine.zone_id for machine in active if plane.why_held(machine)]
+    zones = {*context.facts.disk_zones, *(one.zone_id for one in active if plane.node_data(one).zonal)}
+    is_blocked = any(plane.memory.last(machine.instance_id, StepKind.SHRINK_POOL) for machine in active)
+    return is_blocked and len(held) + len(zones.difference(held)) <= context.pool.desired
 
 
 def _plan_rollout(context: PoolContext) -> Decision | None:

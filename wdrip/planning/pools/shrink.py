@@ -382,6 +382,8 @@ def _sort_for_removal(context: PoolContext) -> list[MachineState]:
             machine.subscribed_until is not None,
             bool(context.plane.node_data(machine).volumes),
             machine.instance_id in ready,
+            # It was launched for a volume, and is empty until that volume's pod starts.
+            machine.zone_id in context.facts.disk_zones,
             # A machine that has just joined again is empty, but a user may have repaired its data disk.
             bool(machine.data_disks and context.plane.memory.last(machine.instance_id, StepKind.JOIN_WORKER)),
             machine.instance_id not in outdated,

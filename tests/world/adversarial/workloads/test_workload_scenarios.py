@@ -264,3 +264,15 @@ def test_a_blocked_scale_down_does_not_take_the_last_machine_in_a_disks_zone_ins
     with WorkloadStage(1, 3, workloads=(large, database)) as stage:
         stage.play([Workers(400, 1)])
         assert not [line for line in stage.loop.judge.log if "evicts db" in line]
+
+
+@pytest.mark.parametrize(("size", "launches"), [(2, 1), (1, 0)])
+def test_a_blocked_scale_down_replaces_the_lost_machine_in_a_disks_zone_if_it_can_stay(start, size, launches):
+    web = Workload("web", POOL, 3, max_unavailable=0)
+    stage = start(4, web, Workload("db", POOL, 3, storage=Storage.ZONAL, max_unavailable=0))
+    stage.happen([Workers(5, size), Released(400, 2)])
+
+    stage.run(HOUR)
+
+    assert (len(stage.cluster.bought), len(stage.cluster.pending_pods())) == (launches, 1 - launches)
+    stage.play(())

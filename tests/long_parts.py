@@ -113,7 +113,7 @@ PARTS = {
     ),
     "rotation": Part(
         "new CAs and keys despite crashes, and a recovery to before them",
-        25,
+        30,
         _e2e("rotation"),
         _BOTH,
         ("metrics-server",),

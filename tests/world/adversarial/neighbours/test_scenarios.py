@@ -426,3 +426,13 @@ def test_a_refused_join_does_not_make_the_replacement_of_a_broken_master_surplus
 
     assert len(stage.cluster.bought) == 1
     stage.play(())
+
+
+def test_a_startup_taint_is_a_stall_even_while_budgets_cannot_be_listed(start) -> None:
+    stage = start(1, 1, manifest=autoscaled(1, 1, most=4))
+    stage.happen([ListFails(0, "poddisruptionbudgets"), TaintStays(150, UNINITIALIZED), Jobs(150, 3)])
+
+    stage.run(HOUR)
+
+    assert any(UNINITIALIZED.key in action.message for action in stage.loop.memory.actions_needed)
+    assert not steps(stage, StepKind.SHRINK_POOL)

@@ -91,9 +91,21 @@ def plan_autoscaling(
     decisions = decide_scaling(
         scaled, _adjust_nodes(observed, workload, starting, setup_times), workload.pods, workload.budgets, now
     )
-    # Drop the scale-downs if volumes or budgets could not be read: it is unknown whether pods can move.
     may_remove = _NEEDED_FOR_REMOVALS.isdisjoint(observation.unreadable)
-    return {name: decision for name, decision in decisions.items() if may_remove or not decision.remove}
+    return decisions if may_remove else _drop_scale_downs(decisions)
+
+
+def _drop_scale_downs(decisions: Mapping[str, ScalingDecision]) -> dict[str, ScalingDecision]:
+    """Return the decisions without their removals. The pods that no pool can help are still reported."""
+    kept = {}
+    for name, decision in decisions.items():
+        if not decision.remove:
+            kept[name] = decision
+        elif decision.unplaced:
+            size = decision.desired + len(decision.remove)
+            reason = "no machine is removed while volumes or disruption budgets cannot be read"
+            kept[name] = decision.model_copy(update={"desired": size, "remove": (), "reason": reason})
+    return kept
 
 
 def decide_scaling(

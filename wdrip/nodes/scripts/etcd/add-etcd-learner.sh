@@ -4,7 +4,7 @@ peer=https://$WDRIP_NEW_IP:2380
 list_members
 known=$(member 4 "$peer")
 if [[ -n $known ]]; then
-    name=$(field 3 "$known")
+    name=$(nth_field 3 "$known")
     [[ -z $name || $name == "$WDRIP_NEW_NAME" ]] ||
         fail "$NO_SUCH_MEMBER" "etcd: $peer belongs to the member $name; remove that one first"
     say "the cluster knows this machine: $known"
@@ -16,4 +16,4 @@ else
     known=$(member 4 "$peer")
     [[ -n $known ]] || fail 1 "etcd: $peer was not added: $(tail -1 <<<"$refusal")"
 fi
-echo "member: $(field 1 "$known")"
+echo "member: $(nth_field 1 "$known")"

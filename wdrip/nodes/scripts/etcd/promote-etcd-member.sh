@@ -6,7 +6,7 @@ while :; do
     list_members
     line=$(member 1 "$WDRIP_MEMBER_ID")
     [[ -n $line ]] || fail "$NO_SUCH_MEMBER" "etcd: there is no member $WDRIP_MEMBER_ID"
-    url=$(field 5 "$line")
+    url=$(nth_field 5 "$line")
     [[ $line == *", true" ]] || break
     if [[ $line == *", unstarted, "* ]]; then
         now="the learner has not started yet"
@@ -16,7 +16,7 @@ while :; do
         continue
     else
         leader=$(leader_status)
-        now="the learner has entry $(field 6 "$status") of $(field 6 "$leader"): ${answer##*: }"
+        now="the learner has entry $(nth_field 6 "$status") of $(nth_field 6 "$leader"): ${answer##*: }"
     fi
     [[ $now == "$seen" ]] || say "$now"
     seen=$now

@@ -5,7 +5,7 @@ if [[ -z $(member 1 "$WDRIP_MEMBER_ID") ]]; then
     say "there is no member $WDRIP_MEMBER_ID: nothing to remove"
 else
     status=$(status_of "$LOCAL_ETCD") || true
-    [[ $(field 2 "$status") != "$WDRIP_MEMBER_ID" ]] ||
+    [[ $(nth_field 2 "$status") != "$WDRIP_MEMBER_ID" ]] ||
         fail 1 "etcd: $WDRIP_MEMBER_ID is the member on this machine; remove it from another one"
     say "removing $(member 1 "$WDRIP_MEMBER_ID")"
     refusal=$(etcd_at "$LOCAL_ETCD" member remove "$WDRIP_MEMBER_ID" 2>&1) || say "$refusal"

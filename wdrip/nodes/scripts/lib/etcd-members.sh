@@ -22,8 +22,8 @@ list_members() {
     give_up_on_etcd "the member on this machine does not answer"
 }
 
-# field N LINE
-field() {
+# nth_field N LINE
+nth_field() {
     cut -d, -f"$1" <<<"$2" | tr -d ' '
 }
 
@@ -39,7 +39,7 @@ status_of() {
 leader_status() {
     local line status
     while IFS= read -r line; do
-        status=$(status_of "$(field 5 "$line")") || continue
-        [[ $(field 3 "$status") != true ]] || echo "$status"
+        status=$(status_of "$(nth_field 5 "$line")") || continue
+        [[ $(nth_field 3 "$status") != true ]] || echo "$status"
     done < <(member 6 false | awk '/, started, /') | head -1
 }

@@ -298,18 +298,21 @@ class WatchTask(_Task):
 
     cluster: ClusterKey
     seen: str = ""
-    """The last `Change.seen`. If empty, only changes after the first read count."""
+    """The last `WatchResult.seen`. If empty, only changes after the first read count."""
     until: AwareDatetime | None = None
     """When to return at the latest; None for the activity's deadline."""
 
 
-class Change(_Task):
+class WatchResult(_Task):
     """The result of a watch."""
 
     seen: str
     """A digest of the watched state, for the next watch."""
     changed: bool = False
     """False if the time was up without a change."""
+
+
+Change = WatchResult  # released name
 
 
 class PolicyApprovalTask(_Task):

@@ -36,7 +36,7 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 
 from activities.backup.schedules import BackupSchedules
 from activities.metrics.server import MetricsServer
-from activities.tasks import Change, WatchTask
+from activities.tasks import WatchResult, WatchTask
 from activities.watch.streams import ClusterStreams, StreamCache
 from activities.watch.watch import RateLimiter, wait_for_change
 from tests.activities.indexed import add_to_index
@@ -265,7 +265,7 @@ class _Activities:
         return [*own.values(), *others]
 
     @activity.defn
-    async def await_change(self, task: WatchTask) -> Change:
+    async def await_change(self, task: WatchTask) -> WatchResult:
         self.begun["await_change"] += 1
         name = task.cluster.name
         server = names.api_server(_host(int(name.removeprefix("fleet-"))))

@@ -11,7 +11,7 @@ from activities.store.records import read_record
 from activities.store.secrets import read_session_bundle
 from activities.support.clients import Clients
 from activities.support.waiting import WaitHeartbeat, deadline
-from activities.tasks import Change, WatchTask
+from activities.tasks import WatchResult, WatchTask
 from activities.watch.streams import ClusterStreams, StreamCache
 from wdrip import names
 from wdrip.errors import TemporaryError
@@ -64,7 +64,7 @@ class Watch:
         self._pace = RateLimiter()
 
     @activity.defn
-    async def await_change(self, task: WatchTask) -> Change:
+    async def await_change(self, task: WatchTask) -> WatchResult:
         """Return when MasterSet, NodePools or Nodes had a relevant change, when the API server went
         down or came back, or when the time is up.
 
@@ -78,7 +78,7 @@ class Watch:
             return await wait_for_change(cluster, task, self._pace)
 
 
-async def wait_for_change(cluster: ClusterStreams, task: WatchTask, pace: RateLimiter) -> Change:
+async def wait_for_change(cluster: ClusterStreams, task: WatchTask, pace: RateLimiter) -> WatchResult:
     """Wait for a change or the timeout, and rate-limit the result. See `Watch.await_change`."""
     shutdown = asyncio.create_task(activity.wait_for_worker_shutdown())
     shutdown.add_done_callback(lambda _: cluster.wake())
@@ -91,7 +91,7 @@ async def wait_for_change(cluster: ClusterStreams, task: WatchTask, pace: RateLi
     return change
 
 
-async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> Change:
+async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> WatchResult:
     """Wait until the cluster's digest differs from `task.seen`, or the time is up. Changes are throttled."""
     since, until = datetime.now(UTC), deadline()
     if task.until is not None:
@@ -110,10 +110,10 @@ async def _detect_change(cluster: ClusterStreams, task: WatchTask) -> Change:
         allowed_at = _next_report_time(cluster.reported, now)
         if digest not in ("", baseline) and now >= allowed_at:
             cluster.reported = [*cluster.reported, now][-MAX_CHANGES:]
-            return Change(seen=digest, changed=True)
+            return WatchResult(seen=digest, changed=True)
         # Even if the time is up, wait for the first lists or their failure: the caller needs a baseline.
         if now >= until and (digest or cluster.problem):
-            return Change(seen=baseline)
+            return WatchResult(seen=baseline)
         message = cluster.problem or ("no change" if digest else "the first lists are being read")
         if message != last_message:
             last_message = message

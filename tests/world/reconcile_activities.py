@@ -12,10 +12,10 @@ from activities.reconcile.reconcile import reconcile, watch
 from activities.reconcile.tasks import Pass, PassTask, StepPreemption, StepWatchTask
 from activities.tasks import (
     BackupTask,
-    Change,
     ReclaimTask,
     ScaleTask,
     StepResult,
+    WatchResult,
     WatchTask,
 )
 from tests.world.access import SimulatedAccess
@@ -53,7 +53,7 @@ class ReconcileActivities:
         return watch(self._access, task, wait)
 
     @activity.defn
-    async def await_change(self, task: WatchTask) -> Change:
+    async def await_change(self, task: WatchTask) -> WatchResult:
         with self._world.look("await_change"):
             objects, seen = None, ""
         while True:
@@ -65,7 +65,7 @@ class ReconcileActivities:
             changed = bool(task.seen) and seen != task.seen
             over = task.until is not None and datetime.now(UTC) >= task.until
             if changed or over or self._cluster.ticked >= activity.info().scheduled_time:
-                return Change(seen=seen, changed=changed)
+                return WatchResult(seen=seen, changed=changed)
             self._world.quiet_watches.add((activity.info().workflow_run_id, activity.info().activity_id))
             await asyncio.sleep(_POLL_SECONDS)
 

@@ -8,7 +8,7 @@ from temporalio.exceptions import FailureError
 from temporalio.workflow import ActivityHandle
 
 with workflow.unsafe.imports_passed_through():
-    from activities.tasks import Change, WatchTask
+    from activities.tasks import WatchResult, WatchTask
     from activities.watch.watch import Watch
     from wdrip.models.cluster.record import ClusterKey
     from wdrip.names import Queue
@@ -36,7 +36,7 @@ class Wakeup:
 
     def __init__(self, state: ReconcileState) -> None:
         self._state = state
-        self._watch: ActivityHandle[Change] | None = None
+        self._watch: ActivityHandle[WatchResult] | None = None
         self._woken = False
         self._due: datetime | None = None
 

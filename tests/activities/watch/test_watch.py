@@ -18,7 +18,7 @@ import pytest
 from aiohttp import web
 from temporalio.testing import ActivityEnvironment
 
-from activities.tasks import Change, WatchTask
+from activities.tasks import WatchResult, WatchTask
 from activities.watch import streams, watch
 from activities.watch.watch import API_DOWN, Watch
 from tests.activities.recovery.recoveries import secrets_of
@@ -68,12 +68,12 @@ class WatchedCluster:
 
     async def wait(
         self, seen: str = "", seconds: float = ENOUGH_SECONDS, worker: Watch | None = None
-    ) -> Change:
+    ) -> WatchResult:
         """The result of a watch of so many seconds. worker: whose it is; None: a new one's."""
         until = datetime.now(UTC) + timedelta(seconds=seconds)
         task = WatchTask(cluster=self.record.key, seen=seen, until=until)
         watcher = worker or Watch(self.clients)
-        found: Change = await self.environment.run(watcher.await_change, task)
+        found: WatchResult = await self.environment.run(watcher.await_change, task)
         if worker is None:
             # No watch will reuse its streams, which would go on connecting until the test ends.
             for cached, _, _ in watcher._streams._cache.values():
@@ -237,7 +237,7 @@ async def test_api_server_outage_and_recovery_are_changes(
     back = asyncio.create_task(cluster.wait(gone.seen))
     await cluster.wait_for_heartbeat("Failing")
     cluster.server.has_etcd = True
-    assert await back == Change(seen=before, changed=True)
+    assert await back == WatchResult(seen=before, changed=True)
 
 
 async def test_refused_connection_is_not_a_change_at_first(watched: WatchedCluster) -> None:
@@ -468,7 +468,7 @@ async def test_api_server_counts_as_down_if_something_else_responds(
     before = await cluster.initial()
     monkeypatch.setattr(watch, "DOWN_AFTER_SECONDS", 0.3)
     cluster.server.misbehave = answering(status, "<html>Please log in</html>")
-    assert await cluster.wait(before) == Change(seen=API_DOWN, changed=True)
+    assert await cluster.wait(before) == WatchResult(seen=API_DOWN, changed=True)
 
 
 @pytest.mark.parametrize("pause", ["0", "-5", "\u00b2", "9" * 400, "Wed, 21 Oct 2099 07:28:00 GMT"])

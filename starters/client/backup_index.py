@@ -12,9 +12,9 @@ from wdrip.errors import InvalidInput, WdripError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Verification, VerificationKind
 from wdrip.models.backup.timeline import Recording
 from wdrip.models.base.stored import NotUnderstoodError
+from wdrip.models.base.times import describe_duration
 from wdrip.models.cluster.record import ClusterRecord, Phase
 from wdrip.planning.backup.health import evaluate_backup_health, find_public_access
-from wdrip.planning.backup.schedule import format_duration
 
 if TYPE_CHECKING:
     from wdrip.clients.oss import Bucket
@@ -182,5 +182,5 @@ def _warn_of_problems(index: BackupIndex, record: ClusterRecord | None) -> None:
         )
     health = evaluate_backup_health(index.of_cluster(record.uid), record.config.backup, now, record.created)
     if not health.ok:
-        age = f", {format_duration(now - health.last_good)} old" if health.last_good else ""
+        age = f", {describe_duration(now - health.last_good)} old" if health.last_good else ""
         log(f"warning: {health.reason}: {health.message}{age}")

@@ -17,6 +17,7 @@ from wdrip import names
 from wdrip.models.api.conditions import NEEDS_USER, Reason
 from wdrip.models.api.stored_objects import StoredObjects
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
+from wdrip.models.base.times import describe_duration
 from wdrip.models.change.change import ChangePhase, StageKind
 from wdrip.models.change.rotation import RotationPhase
 from wdrip.models.cluster.digests import DesiredSpecs, runs_package
@@ -30,7 +31,6 @@ from wdrip.models.recovery.plan import Offer
 from wdrip.models.sandbox.drill import FullDrills
 from wdrip.models.sandbox.machine import SandboxMachine
 from wdrip.planning.backup.health import evaluate_backup_health
-from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.etcd.consistency import describe_data_difference
 from wdrip.planning.etcd.space import describe_database_size, is_nearly_full
 from wdrip.planning.events.problems import list_stalls
@@ -180,7 +180,7 @@ def _find_outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
     """Return what is down or blocks wdrip, or why that is unknown."""
     outages = []
     if seen.api_down_since and not seen.stale:
-        outages.append(f"the API server has been down for {format_duration(now - seen.api_down_since)}")
+        outages.append(f"the API server has been down for {describe_duration(now - seen.api_down_since)}")
     elif seen.api_down_since:
         outages.append("the API server was down when the cluster was last observed")
     outages += [
@@ -196,7 +196,7 @@ def _find_outages(facts: Facts, seen: LastSeen, now: datetime) -> list[str]:
         and now - facts.observed_at > STALE_AFTER
         and not _describe_operation(facts.progress)
     ):
-        outages.append(f"the latest stored observation is {format_duration(now - facts.observed_at)} old")
+        outages.append(f"the latest stored observation is {describe_duration(now - facts.observed_at)} old")
     return outages
 
 

@@ -28,9 +28,9 @@ from starters.client.temporal import (
 from wdrip import names
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.requests import OwnedRef
+from wdrip.models.base.times import describe_duration
 from wdrip.models.cluster.record import ClusterRecord
 from wdrip.models.config.provider import Provider
-from wdrip.planning.backup.schedule import format_duration
 
 _POLL_SECONDS = 0.5
 _LONG_POLL_SECONDS = 60.0
@@ -123,7 +123,7 @@ class Run(Generic[Result]):
             waited = monotonic() - began
             if job.timeout is not None and waited > job.timeout.total_seconds():
                 raise PermanentError(
-                    f"{job.id} has not ended after {format_duration(job.timeout)}; {job.describe()}"
+                    f"{job.id} has not ended after {describe_duration(job.timeout)}; {job.describe()}"
                 )
             # After PREFLIGHT_SECONDS, poll even without a worker, so that the query's timeout ends the wait.
             may_poll = picked_up or waited > PREFLIGHT_SECONDS

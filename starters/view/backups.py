@@ -8,8 +8,8 @@ from starters.view.tables import table
 from wdrip import names
 from wdrip.models.backup.index import BackupEntry, Quality
 from wdrip.models.backup.timeline import Recording
+from wdrip.models.base.times import describe_duration
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.backup.timeline import format_time
 
 _VERIFIED_CELLS = {
@@ -50,7 +50,7 @@ def describe_recording(recording: Recording, limit: int = 5) -> list[str]:
     for period in ranges[-limit:]:
         note = "" if period.history == ranges[-1].history else " (an earlier history)"
         lines.append(f"recoverable: {format_time(period.start)} to {format_time(period.end)}{note}")
-    age = "none" if lag is None else f"{format_duration(timedelta(seconds=lag))} old"
+    age = "none" if lag is None else f"{describe_duration(timedelta(seconds=lag))} old"
     return [*lines, f"newest delta: {age}"]
 
 

@@ -12,6 +12,7 @@ from starters.view.documents import TABLES, format_document, format_list
 from starters.view.tables import table
 from wdrip.models.backup.timeline import format_exact_time
 from wdrip.models.base.text import abbreviate_list, singular_or_plural
+from wdrip.models.base.times import describe_duration
 from wdrip.models.objects.reports import (
     Action,
     BackupDiff,
@@ -25,7 +26,6 @@ from wdrip.models.objects.reports import (
     describe_counts,
     group_warnings,
 )
-from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.objects.changes import ObjectChange
 
 _MAX_ROUTINE_ROWS = 20
@@ -215,7 +215,7 @@ def _name_cells(item: ListedObject) -> tuple[str, str]:
 
 
 def _describe_backup(report: BackupDiff | RestorePlan) -> str:
-    age = format_duration(datetime.now(UTC) - report.taken_at)
+    age = describe_duration(datetime.now(UTC) - report.taken_at)
     if point := report.point:
         return (
             f"revision {point.revision} of {report.source} at {format_utc_and_local(point.time)}, {age} ago"

@@ -14,9 +14,9 @@ from starters.runtime.advice import add_context
 from starters.runtime.logging import log
 from starters.runtime.terminal import escape_controls
 from wdrip.errors import WdripError
+from wdrip.models.base.times import describe_duration
 from wdrip.models.cluster.progress import Progress, Step, StepStatus
 from wdrip.models.cluster.record import Phase
-from wdrip.planning.backup.schedule import format_duration
 
 if TYPE_CHECKING:
     from wdrip.clients.ros import RosClient, Stack, StackResource
@@ -202,9 +202,9 @@ def changed_lines(before: Sequence[Row], after: Sequence[Row], now: datetime) ->
 def wait_line(progress: Progress, now: datetime) -> str:
     """Return e.g. `… Waiting for etcd to be healthy (2 min, timeout 10 min)`."""
     since = progress.waiting_since or now
-    times = format_duration(now - since)
+    times = describe_duration(now - since)
     if progress.waiting_until:
-        times += f", timeout {format_duration(progress.waiting_until - since)}"
+        times += f", timeout {describe_duration(progress.waiting_until - since)}"
     if any(step.status is StepStatus.RUNNING for step in progress.steps):
         return escape_controls(f"… Waiting for {progress.waiting_for} ({times})")
     on_timeout = f"; then {progress.then}" if progress.then and progress.waiting_until else ""

@@ -5,9 +5,9 @@ from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from wdrip.models.base.times import describe_duration
 from wdrip.models.change.rotation import RotationPhase
 from wdrip.models.reconcile.dependents import Dependent, NameList
-from wdrip.planning.backup.schedule import format_duration
 
 if TYPE_CHECKING:
     from wdrip.security.public_facts import Authority
@@ -39,7 +39,7 @@ def describe_phase(phase: RotationPhase, since: datetime, message: str) -> str:
 
 def describe_authority(ca: "Authority", now: datetime) -> str:
     return (
-        f"CA {ca.name}, generation {ca.generation}: {format_duration(now - ca.created)} old, "
+        f"CA {ca.name}, generation {ca.generation}: {describe_duration(now - ca.created)} old, "
         f"expires on {ca.ends:%Y-%m-%d}, {'issuing' if ca.issuing else 'only trusted'}"
     )
 

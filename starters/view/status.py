@@ -24,11 +24,11 @@ from starters.view.backups import describe_recording
 from starters.view.progress import step_mark
 from starters.view.rotation import describe_dependents, describe_phase
 from starters.view.status_table import describe_age
+from wdrip.models.base.times import describe_duration
 from wdrip.models.cluster.progress import ChangeProgress, describe_wait
 from wdrip.models.reconcile.members import Health
 from wdrip.models.sandbox.drill import FullDrillResult, FullDrills
 from wdrip.models.sandbox.machine import Purpose, SandboxMachine
-from wdrip.planning.backup.schedule import format_duration
 
 _MARKS = {
     ClusterHealth.HEALTHY: ("✓", "green"),
@@ -174,7 +174,7 @@ def _add_masters(root: Tree, status: ClusterStatus, now: datetime, *, wide: bool
     elif status.members_remembered:
         members_note = f"; etcd's members were {describe_age(status.members_seen, now)}"
     elif status.members_seen and (wide or now - status.members_seen > timedelta(minutes=15)):
-        members_note = f"; members as of {format_duration(now - status.members_seen)} ago"
+        members_note = f"; members as of {describe_duration(now - status.members_seen)} ago"
     count = sum(master.machine != GONE for master in status.masters)
     branch = root.add(f"masters: {count}{desired}{members_note}")
     for master in status.masters:
@@ -237,7 +237,7 @@ def _add_backups(root: Tree, status: ClusterStatus, now: datetime) -> None:
 
 
 def _describe_backup(backup: BackupStatus | None, now: datetime) -> str:
-    return f"{backup.date}, {format_duration(now - backup.taken_at)} old" if backup else "none"
+    return f"{backup.date}, {describe_duration(now - backup.taken_at)} old" if backup else "none"
 
 
 def _add_versions(branch: Tree, status: ClusterStatus) -> None:
@@ -278,8 +278,8 @@ def _describe_sandbox(machine: SandboxMachine, now: datetime) -> str:
     purpose = _PURPOSES.get(machine.purpose, machine.purpose)
     return (
         f"sandbox for {purpose}: {machine.instance_id or 'launching'} "
-        f"({machine.instance_type}), billed for {format_duration(now - machine.since)}, "
-        f"released in {format_duration(machine.release_at - now)} at the latest"
+        f"({machine.instance_type}), billed for {describe_duration(now - machine.since)}, "
+        f"released in {describe_duration(machine.release_at - now)} at the latest"
     )
 
 
@@ -287,7 +287,9 @@ def _describe_full_drills(drills: FullDrills | None, now: datetime) -> str:
     """Describe the latest full drill's result, and why a later attempt did not complete."""
     result = drills.result if drills else None
     text = (
-        f"{describe_verdict(result)} ({format_duration(now - result.finished_at)} ago)" if result else "none"
+        f"{describe_verdict(result)} ({describe_duration(now - result.finished_at)} ago)"
+        if result
+        else "none"
     )
     return (
         f"{text}; the latest attempt had no verdict: {drills.problem}" if drills and drills.problem else text
@@ -298,7 +300,7 @@ def describe_verdict(result: FullDrillResult) -> str:
     if not result.ok:
         return f"failed with backup {result.date}: {result.reason}"
     read, seconds = result.read, result.restore_seconds or 0
-    took = f"{seconds:.0f} s" if seconds < 600 else format_duration(timedelta(seconds=seconds))
+    took = f"{seconds:.0f} s" if seconds < 600 else describe_duration(timedelta(seconds=seconds))
     text = (
         f"passed with backup {result.date}: restored in {took}, objects read: {read.objects}, "
         f"Secrets among them: {read.secrets}"

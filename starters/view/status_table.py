@@ -7,11 +7,13 @@ from starters.client.last_seen import GONE
 from starters.client.status_models import ClusterStatus
 from starters.runtime.advice import add_context
 from starters.view.tables import table
-from wdrip.planning.backup.schedule import format_duration
+from wdrip.models.base.times import describe_duration
 
 
 def describe_age(seen: datetime | None, now: datetime) -> str:
-    return f"last observed {format_duration(now - seen)} ago" if seen else "last observed at an unknown time"
+    return (
+        f"last observed {describe_duration(now - seen)} ago" if seen else "last observed at an unknown time"
+    )
 
 
 def add_own_context(message: str, status: ClusterStatus, current: str) -> str:
@@ -29,7 +31,7 @@ def status_table(overview: Overview, output: str, current: str = "") -> str:
         masters = sum(master.machine != GONE for master in status.masters)
         workers = sum(pool.machines or 0 for pool in status.pools)
         desired_workers = sum(pool.desired or 0 for pool in status.pools)
-        age = format_duration(now - status.last_backup.taken_at) if status.last_backup else "none"
+        age = describe_duration(now - status.last_backup.taken_at) if status.last_backup else "none"
         texts = (*status.reasons, *status.warnings, status.rotation.message if status.rotation else "")
         why = [add_own_context(text, status, current) for text in texts if text]
         pause = [status.pause.describe()] if status.pause else []

@@ -84,12 +84,27 @@ def parse_duration(text: str) -> timedelta:
 
 
 def format_duration(duration: timedelta) -> str:
-    """Format a duration with the largest units, e.g. `1h30m`."""
+    """Format a duration so that `parse_duration` reads it, with the largest units, e.g. `1h30m`."""
     text, seconds = "", int(duration.total_seconds())
     for unit, size in _UNIT_SECONDS.items():
         count, seconds = divmod(seconds, size)
         text += f"{count}{unit}" if count else ""
     return text or "0s"
+
+
+def describe_duration(duration: timedelta) -> str:
+    """Describe a duration for a message, in at most two units: `90 s`, `10 min`, `3 h 20 min`, `2 d 4 h`."""
+    seconds = max(0, int(duration.total_seconds()))
+    if seconds < 120:
+        return f"{seconds} s"
+    units = (("d", 86_400), ("h", 3600), ("min", 60))
+    first = next(index for index, (_, size) in enumerate(units) if seconds >= size)
+    parts = []
+    for unit, size in units[first : first + 2]:
+        count, seconds = divmod(seconds, size)
+        if count:
+            parts.append(f"{count} {unit}")
+    return " ".join(parts)
 
 
 def duration_to_seconds(value: Any) -> Any:

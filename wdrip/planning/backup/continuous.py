@@ -8,8 +8,8 @@ from itertools import takewhile
 from wdrip.models.api.conditions import Reason
 from wdrip.models.backup.index import BackupEntry
 from wdrip.models.backup.timeline import Recording, RecoverableRange
+from wdrip.models.base.times import describe_duration
 from wdrip.models.config.backup_policy import BackupPolicy
-from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.backup.timeline import Timeline, find_doubt, format_time, resolve_newest
 
 MAX_LAG = timedelta(minutes=5)
@@ -153,8 +153,8 @@ def _describe_short_window(timeline: Timeline, window: timedelta, now: datetime)
     else:
         return ""
     return (
-        f"the recovery window of {format_duration(window)} is not met, because {cause}; remove the cause, or "
-        "lower `backup.recoveryWindowSeconds`"
+        f"the recovery window of {describe_duration(window)} is not met, because {cause}; remove the cause, "
+        "or lower `backup.recoveryWindowSeconds`"
     )
 
 

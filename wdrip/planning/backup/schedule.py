@@ -15,6 +15,7 @@ from wdrip.models.backup.index import (
     VerificationKind,
 )
 from wdrip.models.base.cron import Cron
+from wdrip.models.base.times import describe_duration
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.models.reconcile.members import EtcdMember, Health
 
@@ -53,7 +54,7 @@ def build_backup_spec(cluster: str, policy: BackupPolicy) -> BackupSpec:
         note = f"Backs up {cluster} at `{policy.cron}`; {retention}"
         return BackupSpec(None, crons, timedelta(), CATCH_UP, note)
     offset = timedelta(seconds=name_hash % policy.interval_seconds)
-    note = f"Backs up {cluster} every {format_duration(policy.interval)}; {retention}"
+    note = f"Backs up {cluster} every {describe_duration(policy.interval)}; {retention}"
     return BackupSpec(policy.interval, (), offset, CATCH_UP, note)
 
 
@@ -172,16 +173,4 @@ def _pause_after(failures: int, policy: BackupPolicy) -> timedelta:
     return min(timedelta(hours=4 ** min(failures - 2, 6)), timedelta(seconds=policy.drill_every_seconds))
 
 
-def format_duration(duration: timedelta) -> str:
-    """Format in at most two units: `90 s`, `10 min`, `3 h 20 min`, `2 d 4 h`."""
-    seconds = max(0, int(duration.total_seconds()))
-    if seconds < 120:
-        return f"{seconds} s"
-    units = (("d", 86_400), ("h", 3600), ("min", 60))
-    first = next(index for index, (_, size) in enumerate(units) if seconds >= size)
-    parts = []
-    for unit, size in units[first : first + 2]:
-        count, seconds = divmod(seconds, size)
-        if count:
-            parts.append(f"{count} {unit}")
-    return " ".join(parts)
+format_duration = describe_duration  # released name

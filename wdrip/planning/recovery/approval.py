@@ -5,11 +5,11 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from wdrip.models.api.conditions import Reason
+from wdrip.models.base.times import describe_duration
 from wdrip.models.config.quorum_loss import QuorumLossPolicy
 from wdrip.models.reconcile.decision import QuorumLost, Wait
 from wdrip.models.reconcile.members import EtcdMember, Health
 from wdrip.models.recovery.plan import RecoveryPlan
-from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.etcd.quorum import describe_quorum, has_quorum
 
 _MIN_INTERVAL = timedelta(hours=24)
@@ -68,9 +68,9 @@ def decide_auto_approval(
     if not plan.in_place:
         return wait(f"The backup is of {plan.source}, and wdrip does not replace all machines automatically")
     if last_automatic is not None and now - last_automatic < _MIN_INTERVAL:
-        ago = format_duration(now - last_automatic)
+        ago = describe_duration(now - last_automatic)
         return wait(f"wdrip recovered it automatically {ago} ago and does not do so again this soon")
     due = since + timedelta(seconds=policy.act_after_seconds)
     if now < due:
-        return wait(f"wdrip recovers it automatically in {format_duration(due - now)}", due)
-    return AutoApproval(f"policy: quorum lost for {format_duration(now - since)}")
+        return wait(f"wdrip recovers it automatically in {describe_duration(due - now)}", due)
+    return AutoApproval(f"policy: quorum lost for {describe_duration(now - since)}")

@@ -14,6 +14,7 @@ from pydantic import ValidationError
 from wdrip.errors import InvalidInput, PermanentError
 from wdrip.models.backup.index import BackupEntry, BackupIndex, Quality
 from wdrip.models.backup.timeline import PointInTime
+from wdrip.models.base.times import describe_duration
 from wdrip.models.base.version import minor
 from wdrip.models.cluster.record import ClusterKey, ClusterRecord, Phase
 from wdrip.models.config.cluster import ClusterConfig, Network
@@ -26,7 +27,6 @@ from wdrip.models.recovery.plan import (
     format_recover_command,
 )
 from wdrip.models.recovery.stages import list_stages
-from wdrip.planning.backup.schedule import format_duration
 from wdrip.planning.backup.versions import Minors, can_read
 
 MAX_LISTED_BACKUPS = 5
@@ -334,9 +334,9 @@ def describe_loss(backup: BackupEntry | PointInTime, now: datetime, last_revisio
         revisions = "1 revision" if count == 1 else f"{count} revisions"
         behind = f" (at least {revisions} up to {last_revision}, the last one seen)"
     if isinstance(backup, PointInTime):
-        time, age = f"{backup.time:%Y-%m-%d %H:%M:%S}", format_duration(now - backup.time)
+        time, age = f"{backup.time:%Y-%m-%d %H:%M:%S}", describe_duration(now - backup.time)
     else:
-        time, age = f"{backup.taken_at:%Y-%m-%d %H:%M}", format_duration(now - backup.taken_at)
+        time, age = f"{backup.taken_at:%Y-%m-%d %H:%M}", describe_duration(now - backup.taken_at)
     return f"every change after {time} UTC, {age} ago, that is after revision {backup.revision}{behind}"
 
 

@@ -16,11 +16,11 @@ from wdrip.models.backup.index import (
     Verification,
     VerificationKind,
 )
+from wdrip.models.base.times import describe_duration
 from wdrip.models.config.backup_policy import BackupPolicy
 from wdrip.planning.backup.schedule import (
     build_backup_spec,
     choose_backup_to_drill,
-    format_duration,
     next_date,
 )
 
@@ -113,5 +113,5 @@ def test_no_drill_is_due_without_backups() -> None:
     ("seconds", "words"),
     [(-5, "0 s"), (90, "90 s"), (120, "2 min"), (3600, "1 h"), (12_345, "3 h 25 min"), (190_000, "2 d 4 h")],
 )
-def test_format_duration(seconds: int, words: str) -> None:
-    assert format_duration(timedelta(seconds=seconds)) == words
+def test_describe_duration(seconds: int, words: str) -> None:
+    assert describe_duration(timedelta(seconds=seconds)) == words

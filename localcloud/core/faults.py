@@ -13,13 +13,18 @@ Effect = Literal["throttle", "error", "lost_reply", "latency", "hang"]
 class Fault(BaseModel):
     """One rule.
 
-    service, action: what it applies to; the action `*` means every action of the service.
-    effect: `throttle` answers Throttling.User (400); `error` answers `status`, `code`, `message`, or `body`
-        unchanged if given (for answers that are not the cloud's, such as a gateway's 502 page);
+    service, action: what it applies to; the action `*` means every action of the service. The actions of
+        `ecs`, `ros` and `oss` have the names of the API reference. Those of `ros.resource` are the types of a
+        stack's resources, to which `lost_reply` does not apply.
+    effect: `throttle` answers Throttling.User (400), or in OSS QpsLimitExceeded (503);
+        `error` answers `status`, `code`, `message`, or `body` unchanged if given (for answers that are not
+        the cloud's, such as a gateway's 502 page);
         `lost_reply` performs the call and closes the connection; `latency` waits `seconds` first;
-        `hang` never answers.
+        `hang` never answers, and the call has no effect.
     count: how many calls it applies to; None: all until it is removed.
-    match: parameter name to a regular expression that must match in the parameter's value.
+    match: parameter name to a regular expression that must match in the parameter's value. `oss` has the
+        query parameters, `bucket` and `key`. `ros.resource` has `StackName`, `LogicalResourceId` and
+        `Operation` (CREATE, UPDATE or DELETE).
     retry_after: value of the `x-acs-retry-after` header of a throttle or error (the SDK reads milliseconds).
     """
 

@@ -53,12 +53,15 @@ class EventActions:
             change(path["id"], SystemEvent=event)
 
         async def set_lock(path: Mapping[str, str], body: dict[str, Any]) -> None:
+            """Lock the machine, so that it cannot be started. An empty `reason` unlocks it."""
             change(path["id"], Lock=body.get("reason", ""))
 
         async def set_heartbeat(path: Mapping[str, str], body: dict[str, Any]) -> None:
+            """Show Cloud Assistant as connected with this last heartbeat, as after a forced reboot."""
             change(path["id"], StaleHeartbeat=body.get("time", ""))
 
         async def subscribe(path: Mapping[str, str], body: dict[str, Any]) -> None:
+            """Convert the machine to a subscription, which cannot be deleted until it expires."""
             if self.instances.get(path["id"]).get("Spot"):
                 raise ApiError(400, "InvalidParameter", "A spot instance cannot become a subscription.")
             end = self.context.now() + timedelta(days=body.get("days", 30))
@@ -68,6 +71,7 @@ class EventActions:
             change(path["id"], ExpiredTime="")
 
         async def reclaim(path: Mapping[str, str], body: dict[str, Any]) -> None:
+            """Announce a spot instance's end, and remove it after `seconds`, even in its protected hour."""
             self.instances.reclaim(path["id"], body.get("seconds", NOTICE_SECONDS))
 
         self.context.add_admin_route("POST", "/machines/{id}/reclaim", reclaim)

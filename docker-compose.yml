@@ -10,7 +10,7 @@
 # mounted read-only, as the user ${WDRIP_UID}: only the owner can read these files.
 # Leave encryptionKeyFile at its default, or write it as ~/.wdrip/NAME: no other path is in the container.
 # If you ran wdrip 0.3.0 with WDRIP_UID=0, the only key may be in the worker's container, which `up` replaces.
-# Copy it out first, as docs/tasks/upgrading-wdrip.md says.
+# Copy it out first, as the notes of 0.4.0 in CHANGELOG.md say.
 #
 # The first worker makes its version the current one. Upgrade as docs/tasks/upgrading-wdrip.md says, with
 # the new version's worker (`worker-next`) beside the old one: a worker that is merely replaced leaves the
@@ -108,7 +108,7 @@ services:
       args:
         WDRIP_IMAGE_REGISTRY: ${WDRIP_IMAGE_REGISTRY:-docker.io}
         PIP_INDEX_URL: ${PIP_INDEX_URL:-}
-    image: wdrip-worker:${WDRIP_WORKER:-0.5.0}
+    image: wdrip-worker:${WDRIP_WORKER:-0.6.0}
     user: ${WDRIP_UID:-10001}
     environment:
       TEMPORAL_ADDRESS: temporal:7233

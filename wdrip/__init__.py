@@ -1,3 +1,3 @@
 """wdrip: the life of self-managed Kubernetes clusters on Alibaba Cloud."""
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"

@@ -21,7 +21,7 @@ CORRECTED = {
 }
 """Today's values where a release misread the file.
 
-docs/tasks/upgrading-wdrip.md lists each, and `BASE_60`.
+CHANGELOG.md lists each, and `BASE_60`.
 """
 BASE_60 = ("0.3.0", "cluster: base 60")
 

@@ -108,7 +108,7 @@ def test_status_column_has_its_released_words(managed, cell):
 @pytest.mark.parametrize("release", releases_with("columns.json"), ids=lambda release: release.name)
 def test_columns_of_the_crds_are_only_added_at_the_end(release):
     today = list_columns(current.CRDS)
-    # 0.4.0 was released with this column in the middle: see docs/tasks/upgrading-wdrip.md.
+    # 0.4.0 was released with this column in the middle: see docs/reference/compatibility.md.
     inserted = {"UP-TO-DATE"} if "-0.3.0-" in release.name else set()
     for crd, recorded in json.loads((release / "columns.json").read_text()).items():
         assert [name for name in today[crd] if name.upper() not in inserted][: len(recorded)] == recorded

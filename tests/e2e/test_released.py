@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 from contextlib import contextmanager
+from typing import NamedTuple
 
 import pytest
 
@@ -12,16 +13,23 @@ from tests.contract.releases import REPOSITORY, unpack
 from tests.e2e.conftest import ExampleConfig
 from tests.e2e.host import traces
 from tests.e2e.leftovers import assert_nothing_left, machines
-from tests.e2e.live_cluster import JOINED_SECONDS, LiveCluster
+from tests.e2e.live_cluster import JOINED_SECONDS, POOL, LiveCluster
 from tests.e2e.recording import await_recorded
+from tests.e2e.serving import WEB, reach_by_name
 from tests.e2e.stack import Output, Stack, transcribe
+from tests.world.examples import with_version
 from wdrip import __version__
 from wdrip.clients.oss import Bucket
+from wdrip.package import NEWEST_VERSION
+from wdrip.store.backup_secrets import BackupSecrets
+from wdrip.store.backups import BackupStore
 from wdrip.store.delta_maintenance import delete_all_deltas
+from wdrip.store.deltas import decode_lineage, list_deltas
 
 pytestmark = [pytest.mark.machines, pytest.mark.long, pytest.mark.timeout(2400)]
 
 CLUSTER = "released"
+SHOP = ("--namespace", "shop")
 
 
 @pytest.fixture
@@ -33,7 +41,6 @@ def own_stack(tmp_path):
         stack.environment["WDRIP_BUILD_ID"] = "setup"
         stack.wdrip("up")
         del stack.environment["WDRIP_BUILD_ID"]
-        stack.build()
         stack.kill("worker")
         yield stack
     finally:
@@ -106,6 +113,7 @@ def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(
     own_stack, tmp_path_factory, release, version
 ):
     stack, kubeconfig = own_stack, own_stack.home / "kubeconfig"
+    stack.build()
     old = Version(stack, unpack(release, tmp_path_factory.mktemp("released")))
     new = Version(stack, REPOSITORY)
 
@@ -150,4 +158,114 @@ def test_a_cluster_of_the_release_is_rolled_out_to_this_code_and_back(
         old.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
     # 0.4.0 does not know the deltas, so a user has to delete them.
     delete_all_deltas(Bucket(stack.provider), CLUSTER)
+    assert_nothing_left(stack, CLUSTER)
+
+
+class Point(NamedTuple):
+    """A time whose data is in no snapshot, so that a recovery must replay deltas."""
+
+    at: str
+    secrets: dict
+    has_lineage: bool
+    """Whether its deltas have a lineage, which the recorder of 0.5.0 does not write."""
+
+
+def create_serving_cluster(stack, version):
+    """Create a master and a worker node, each with a pod. No scheduled backup interferes."""
+    config, kubeconfig = ExampleConfig(stack, stack.home).write(CLUSTER), stack.home / "kubeconfig"
+    text = with_version(config.read_text(), NEWEST_VERSION, "  encryptSecrets: true\n")
+    config.write_text(f"{text}backup: {{intervalSeconds: 86400}}\naddons: {{manifests: [web.yaml]}}\n")
+    (stack.home / "web.yaml").write_text(WEB.replace("{version}", NEWEST_VERSION))
+    version.wdrip("create", "--wait", "--config", str(config))
+    version.wdrip("get", "-r", "kubeconfig", "-n", CLUSTER, "-w", str(kubeconfig))
+    version.scale_pool(kubeconfig, 1)
+    cluster = LiveCluster(stack, kubeconfig, CLUSTER)
+    cluster.kubectl("create", "namespace", "shop")
+    assert len(reach_by_name(cluster)) == 2
+    return cluster
+
+
+def read_secrets(cluster):
+    items = cluster.get(*SHOP, "secrets")["items"]
+    return {item["metadata"]["name"]: (item["metadata"]["uid"], item["data"]) for item in items}
+
+
+def record_point(cluster, version, prefix):
+    """Create Secrets after a snapshot, and return that point. Then edit, delete and add one."""
+    create = (*SHOP, "create", "secret", "generic", "--from-literal=state=first")
+    version.wdrip("backup", CLUSTER)
+    await_recorded(cluster)
+    cluster.kubectl(*create, f"{prefix}-edited")
+    revision = int(cluster.kubectl(*create, f"{prefix}-deleted", "-o=jsonpath={.metadata.resourceVersion}"))
+    secrets, at = read_secrets(cluster), await_recorded(cluster)
+
+    bucket = Bucket(cluster.stack.provider)
+    base = BackupStore(bucket, CLUSTER).index().entries[0]
+    assert base.revision < revision
+    deltas = list_deltas(bucket, CLUSTER, base.cluster_uid, base.history)
+    delta = next(one for one in deltas if one.first_revision <= revision <= one.last_revision)
+    password = BackupSecrets(cluster.stack.provider, bucket, CLUSTER).of_backup(base.date).backup_key
+
+    cluster.kubectl(*SHOP, "patch", "secret", f"{prefix}-edited", '--patch={"stringData":{"state":"later"}}')
+    cluster.kubectl(*SHOP, "delete", "secret", f"{prefix}-deleted")
+    cluster.kubectl(*create, f"{prefix}-added")
+    await_recorded(cluster)
+    return Point(at, secrets, bool(decode_lineage(bucket.get(delta.key), password)))
+
+
+def assert_takes_over(cluster, version):
+    """The version's recorder continues the other's deltas without a gap, and no machine is outdated."""
+    # The first backup replaces the recorder, so the deltas before the second are the new recorder's.
+    for _ in range(2):
+        date = version.json("backup", CLUSTER)["date"]
+        await_recorded(cluster)
+        proof = version.json("backup", "verify", CLUSTER, "--backup", date)["deltaProof"]
+        assert proof["outcome"] == "match", proof
+    version.wdrip("status", CLUSTER, "--wait", "--timeout", "600")
+    for group in (("masterset", "masterset"), ("nodepool", POOL)):
+        assert cluster.get(*group)["status"]["upToDateReplicas"] == 1
+
+
+def assert_recovers(cluster, version, point):
+    """The data of the point comes back, later changes are gone, and both old and new pods serve."""
+    assert read_secrets(cluster) != point.secrets
+
+    version.wdrip("recover", CLUSTER, "--at", point.at, "--yes")
+
+    cluster.await_healthy(1)
+    assert read_secrets(cluster) == point.secrets
+    cluster.await_pool(POOL, 1, JOINED_SECONDS)
+    assert len(reach_by_name(cluster)) == 2
+
+
+def test_0_5_0_and_this_code_recover_each_others_deltas_to_a_point_in_time(own_stack, tmp_path_factory):
+    stack = own_stack
+    stack.build(NEWEST_VERSION)
+    old = Version(stack, unpack("90b5f5c8", tmp_path_factory.mktemp("released")))
+    new = Version(stack, REPOSITORY)
+
+    with old.worker() as old_build:
+        assert old_build.startswith("0.5.0-")
+        old.wdrip("rollout", "promote", "--build-id", old_build)
+        cluster = create_serving_cluster(stack, old)
+        old_point = record_point(cluster, old, "old")
+        assert not old_point.has_lineage
+
+        with new.worker() as new_build:
+            new.move_cluster(new_build, "promote", "--build-id", new_build)
+            assert_takes_over(cluster, new)
+            assert_recovers(cluster, new, old_point)
+            new_point = record_point(cluster, new, "new")
+            assert new_point.has_lineage
+            assert new_point.secrets.keys() == {"old-edited", "old-deleted", "new-edited", "new-deleted"}
+            new.wdrip("rollout", "status", "-w", "--timeout", "600")
+            new.move_cluster(old_build, "undo")
+            stack.until(lambda: new.versions()[new_build]["mayStop"], 600, "this version to be drained")
+
+        assert_takes_over(cluster, old)
+        assert_recovers(cluster, old, new_point)
+        old.wdrip("backup", CLUSTER)
+        old.scale_pool(cluster.kubeconfig, 2)
+        assert len(reach_by_name(cluster)) == 3
+        old.wdrip("delete", "-n", CLUSTER, "--delete-backups", "--yes", "--wait")
     assert_nothing_left(stack, CLUSTER)

@@ -26,7 +26,7 @@ as JSON Schema.
 | `WDRIP_DOWNLOAD_MIRROR` | base URL under which `wdrip build` finds `dl.k8s.io/…` and `github.com/…` |
 | `WDRIP_DEBUG` | `1` shows tracebacks |
 | `WDRIP_BUILD_ID` | the worker's version in Temporal, instead of the one made from release and code, \
-e.g. `0.5.0-1f2e3d4c`; workers of one version must run the same code |
+e.g. `0.6.0-1f2e3d4c`; workers of one version must run the same code |
 | `WDRIP_GENERATE_KEY` | `0`: only `wdrip key create` generates a key; set in the container image |
 | `WDRIP_METRICS_ADDRESS` | `host:port` on which the worker serves metrics for Prometheus; none by default |
 """

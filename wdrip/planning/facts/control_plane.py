@@ -1,6 +1,6 @@
-"""A cluster at one moment: its observation, memory and configuration, and the facts derived from them.
+"""Which masters are healthy, which need a remediation, and which must be replaced.
 
-Facts that several planners need are derived here, once. This module connects to nothing and chooses no step.
+This module connects to nothing and chooses no step.
 """
 
 from collections.abc import Collection
@@ -8,20 +8,12 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
 
-from wdrip.models.base.refusal import Refusal
-from wdrip.models.cluster.digests import DesiredSpecs
-from wdrip.models.cluster.record import ClusterRecord
-from wdrip.models.config.cluster import ClusterConfig
-from wdrip.models.observation.cluster import ClusterObservation, MachineState, NodeState
-from wdrip.models.observation.workload import NodeData
-from wdrip.models.reconcile.decision import Wait
-from wdrip.models.reconcile.members import EtcdMember, Health
-from wdrip.models.reconcile.memory import MASTERS, Attempt, Memory, Outcome
+from wdrip.models.reconcile.members import Health
+from wdrip.models.reconcile.memory import MASTERS, Outcome
 from wdrip.models.reconcile.step_kind import StepKind
 from wdrip.planning.etcd.quorum import ChangeKind, MembershipChange, Projection, healthy, project_change
 from wdrip.planning.facts import (
     circuit_breakers,
-    leases,
     overload,
     remediation,
     retries,
@@ -29,198 +21,23 @@ from wdrip.planning.facts import (
     system_events,
     topology,
 )
-from wdrip.planning.facts.outdated_masters import OutdatedMasters, list_failed_drains
+from wdrip.planning.facts.cluster_facts import ClusterFacts
+from wdrip.planning.facts.outdated_masters import list_failed_drains
 from wdrip.planning.facts.remediation import CONFIRM_AFTER, UNHEALTHY_AFTER, Remediation
-from wdrip.planning.facts.retries import MAX_TRIES, RECENT
-from wdrip.planning.facts.subscriptions import why_subscription_holds
+from wdrip.planning.facts.retries import MAX_TRIES
 from wdrip.planning.facts.topology import Master
-from wdrip.planning.workloads.volumes import has_consent, why_held
 
 LEASE_OVERDUE = timedelta(seconds=12)
 """A kubelet renews its lease every 10 s. This delay proves nothing alone, but can confirm another symptom."""
-
-_NO_DATA = NodeData()
-_ON_DATA_DISKS = NodeData(unknown="it has data disks, and failed to join with a new system disk")
 
 _OUTDATED = "an outdated master is being replaced"
 
 
 @dataclass(frozen=True)
-class ControlPlane:
-    """The input of every planner."""
+class ControlPlane(ClusterFacts):
+    """The input of every planner: the facts about a cluster, and what follows from them for its masters."""
 
-    observation: ClusterObservation
-    memory: Memory
-    """Already updated with this observation by `refresh_memory`."""
-    config: ClusterConfig
-    record: ClusterRecord | None = None
-    """If None, the planners assume that no change is running and no machine is outdated."""
-
-    # --- what exists ---
-
-    @property
-    def at(self) -> datetime:
-        """The time of the observation."""
-        return self.observation.at
-
-    @property
-    def members(self) -> tuple[EtcdMember, ...]:
-        """The etcd members; empty if no master listed them."""
-        return self.observation.members or ()
-
-    @property
-    def nodes_readable(self) -> bool:
-        """True if the API server is healthy and has listed its Nodes. Otherwise no Node is evaluated."""
-        return self.observation.api is Health.HEALTHY and self.observation.nodes is not None
-
-    @property
-    def is_etcd_full(self) -> bool:
-        """True if etcd rejects writes because its database has reached its quota."""
-        return any(member.full for member in self.members)
-
-    def has_different_data(self, master: Master) -> bool:
-        """True if the master's etcd data differs from the majority's."""
-        return master.member is not None and master.member.id in self.memory.different_members
-
-    @cached_property
-    def masters(self) -> tuple[Master, ...]:
-        """Every master's machine with its member and its Node, oldest first."""
-        return topology.list_masters(self._with_stopped_leases)
-
-    @cached_property
-    def nodes(self) -> dict[str, NodeState]:
-        """The Nodes by name; empty if unreadable. A Node whose lease is no longer renewed is not Ready."""
-        return topology.nodes_by_name(self._with_stopped_leases)
-
-    @cached_property
-    def _with_stopped_leases(self) -> ClusterObservation:
-        return leases.mark_stopped(self.observation, self.memory.first_seen)
-
-    @cached_property
-    def machines_by_pool(self) -> dict[str, tuple[MachineState, ...]]:
-        """The machines of each pool that has any, by the pool's name, except those that ECS is reclaiming."""
-        by_pool: dict[str, list[MachineState]] = {}
-        for machine in self.observation.machines:
-            if machine.node_pool and not machine.is_reclaimed:
-                by_pool.setdefault(machine.node_pool, []).append(machine)
-        return {pool: tuple(machines) for pool, machines in by_pool.items()}
-
-    @cached_property
-    def orphaned_members(self) -> tuple[EtcdMember, ...]:
-        return topology.members_without_machine(self.observation)
-
-    @cached_property
-    def orphaned_nodes(self) -> tuple[NodeState, ...]:
-        return topology.nodes_without_machine(self.observation)
-
-    @property
-    def desired_masters(self) -> int | None:
-        """`spec.replicas` of the MasterSet; None if it could not be read.
-
-        A scale-down stops early, at an odd number, if it would have to remove a master with a subscription.
-        """
-        master_set = self.observation.master_set
-        if master_set is None:
-            return None
-        was_lowered = 0 < master_set.replicas < self.memory.masters_scaled_from
-        if not was_lowered:
-            return master_set.replicas
-        held = [
-            master.machine for master in self.masters if master.is_voter and self.why_held(master.machine)
-        ]
-        if len(held) <= master_set.replicas or not any(machine.subscribed_until for machine in held):
-            return master_set.replicas
-        # Keep every voter that has a subscription or local volumes, but no more masters than before.
-        odd_count = len(held) if len(held) % 2 else len(held) + 1
-        return min(odd_count, self.memory.masters_scaled_from)
-
-    def is_paused(self, instance_id: str) -> bool:
-        """True if the machine's Node is annotated so that no step touches the machine."""
-        return instance_id in self.memory.paused_machines
-
-    @cached_property
-    def specs(self) -> DesiredSpecs | None:
-        return DesiredSpecs.of(self.record) if self.record is not None else None
-
-    @cached_property
-    def outdated(self) -> OutdatedMasters:
-        return OutdatedMasters(self.masters, self.memory, self.record)
-
-    # --- local volumes ---
-
-    def node_data(self, machine: MachineState) -> NodeData:
-        """Return the machine's local volumes and other ties to workloads; empty if they were not read."""
-        return self.observation.node_data.get(machine.node_name, _NO_DATA)
-
-    def was_node_deleted(self, machine: MachineState) -> bool:
-        """True if a user has deleted the machine's Node, which tells wdrip to replace the machine."""
-        if node := self.nodes.get(machine.node_name):
-            return node.deleted is not None
-        by_wdrip = machine.instance_id in self.memory.lost_nodes
-        return self.nodes_readable and machine.instance_id in self.memory.joined and not by_wdrip
-
-    def was_given_up(self, instance_id: str) -> bool:
-        """True if the machine was being healed when its Node disappeared, and a restart has not helped.
-
-        Then a user has deleted the Node, even if many are missing. Nodes that an older snapshot of etcd lacks
-        belong to working machines, which register them again.
-        """
-        since = self.since(symptoms.NODE_MISSING, instance_id)
-        if since is None or instance_id in self.memory.lost_nodes:
-            return False
-        # While a circuit breaker is tripped, a broken machine's services are restarted once an hour.
-        restarts = self.memory.tried(instance_id, (StepKind.RESTART_SERVICES,), since - 2 * RECENT)
-        grace = remediation.GRACE_PERIODS[StepKind.RESTART_SERVICES]
-        return any(restart.finished <= since for restart in restarts) and any(
-            since < restart.finished <= self.at - grace for restart in restarts
-        )
-
-    @property
-    def change_ignores_nodes(self) -> bool:
-        """True if the running change ignores the preflight check `nodes`, so local volumes may be lost."""
-        change = self.record.change if self.record else None
-        return change is not None and change.is_active and change.ignores_nodes
-
-    def why_held(self, machine: MachineState, *, planned: bool = False) -> str:
-        """Return why a subscription or local volumes keep wdrip from deleting the machine; else empty.
-
-        planned: the machine would be replaced because it is outdated.
-        """
-        return why_subscription_holds(machine) or self.why_data_held(machine, planned=planned)
-
-    def has_cause_for_hold(self, machine: MachineState) -> bool:
-        """True if the machine has a subscription or local volumes. Unreadable volumes do not count."""
-        return bool(machine.subscribed_until or self.node_data(machine).volumes)
-
-    def why_data_held(self, machine: MachineState, *, planned: bool = False) -> str:
-        """Return why local volumes keep wdrip from destroying the machine; empty if it may be destroyed.
-
-        planned: the machine would be replaced because it is outdated.
-        """
-        reason = why_held(machine.instance_id, machine.node_name, self.node_data(machine))
-        if not reason and self._failed_rejoin_with_data(machine):
-            reason = why_held(machine.instance_id, machine.node_name, _ON_DATA_DISKS)
-        if not reason:
-            return ""
-        # A user accepts the loss by deleting the Node, with `--ignore-preflight nodes` for a planned
-        # replacement, or by consenting on the Node or its NodePool.
-        if self.was_node_deleted(machine) or (planned and self.change_ignores_nodes):
-            return ""
-        specs = {pool.name: pool.spec for pool in self.observation.node_pools or ()}
-        may_delete = has_consent(self.nodes.get(machine.node_name), specs.get(machine.node_pool))
-        return "" if may_delete else reason
-
-    def _failed_rejoin_with_data(self, machine: MachineState) -> bool:
-        """True if the machine failed to join again, and has a data disk that is not for containers."""
-        if machine.instance_id not in self.memory.failed_rejoins:
-            return False
-        pools = (pool for pool in self.observation.node_pools or () if pool.name == machine.node_pool)
-        disks = (disk for pool in pools for disk in pool.spec.infra.data_disks)
-        return machine.data_disks > sum(disk.container_storage for disk in disks)
-
-    def why_master_held(self, master: Master) -> str:
-        """Return why wdrip must not replace a working master; empty if it may."""
-        return self.why_held(master.machine, planned=master.id in self.outdated.ids)
+    # --- removals that a user has requested ---
 
     @property
     def is_scaling_down(self) -> bool:
@@ -236,100 +53,7 @@ class ControlPlane:
             return True
         return self.is_scaling_down or (self.change_ignores_nodes and master.id in self.outdated.ids)
 
-    # --- symptoms and attempts ---
-
-    def since(self, kind: str, subject: str = "") -> datetime | None:
-        """Return since when the subject has had the symptom; None if it does not have it."""
-        return symptoms.since(self.memory, kind, subject)
-
-    def has_symptom_for(self, kind: str, subject: str, duration: timedelta) -> bool:
-        since = self.since(kind, subject)
-        return since is not None and self.at - since >= duration
-
-    def count_failures(self, subject: str, step: StepKind) -> int:
-        """Count the step's recent failures on the subject since its last success."""
-        period = RECENT
-        if step in retries.SETUP_STEPS:
-            # Look further back, or the first failure of a slow node set-up would expire before the last try.
-            # The time is doubled because the attempts of two masters may alternate.
-            period += 2 * MAX_TRIES * self.config.node_setup.extra_time
-        return retries.count_failures(self.memory, subject, step, self.at, period)
-
-    def has_given_up(self, subject: str, step: StepKind) -> bool:
-        """True if the step has failed MAX_TRIES times on the subject.
-
-        False while a webhook or a policy rejects the step, because a replacement would be rejected too.
-        """
-        return self.count_failures(subject, step) >= MAX_TRIES and self.last_refusal(subject, step) is None
-
-    def last_refusal(self, subject: str, step: StepKind) -> Refusal | None:
-        """Return what (a webhook, policy, quota...) rejected the step's last attempt on the subject."""
-        return retries.last_refusal(self.memory, subject, step)
-
-    def pause_until(self, subject: str, step: StepKind) -> datetime | None:
-        """Return when the step may be retried on the subject; None means now."""
-        return retries.pause_until(self.memory, subject, step, self.at)
-
-    def recent_attempts(self, subject: str, step: StepKind) -> tuple[Attempt, ...]:
-        """Return the step's attempts on the subject within the last hour, oldest first."""
-        return self.memory.tried(subject, (step,), self.at - RECENT)
-
-    def last_error(self, subject: str, step: StepKind) -> str:
-        """Return why the step's last attempt on the subject failed, for a message."""
-        last = self.memory.last(subject, step)
-        return (last.detail if last is not None else "") or "no reason given"
-
-    def was_drained(self, subject: str) -> bool:
-        """True if a drain of the machine was attempted recently."""
-        return bool(self.recent_attempts(subject, StepKind.DRAIN))
-
-    def is_left_cordoned(self, subject: str) -> bool:
-        """True if a drain has cordoned the machine's Node, and wdrip has not uncordoned it since."""
-        last = self.memory.last(subject, StepKind.DRAIN, StepKind.UNCORDON)
-        return last is not None and (last.step is StepKind.DRAIN or last.outcome is Outcome.FAILED)
-
-    def describe_remediations(self, subject: str) -> str:
-        """List the recent remediations of the machine; empty if there were none."""
-        return remediation.describe_remediations(self.memory, subject, self.at)
-
     # --- circuit breakers ---
-
-    @cached_property
-    def _gone(self) -> dict[str, circuit_breakers.GoneMachine]:
-        return circuit_breakers.find_gone(self.observation, self.memory)
-
-    @cached_property
-    def disrupted_zones(self) -> dict[str, str]:
-        """The zones that lost their workers at once while most others are healthy, each with a message.
-
-        These workers are neither rebooted nor replaced, and new machines go to another zone if possible.
-        """
-        return circuit_breakers.disrupted_zones(self.observation, self.memory, self._gone)
-
-    def circuit_breaker_for_gone(self, pool: str) -> Wait | None:
-        """Return a wait if too many machines have just disappeared at once. pool: empty for the masters."""
-        return circuit_breakers.circuit_breaker_for_gone(
-            self._gone, self.observation, self.disrupted_zones, pool
-        )
-
-    def wait_to_confirm_gone(self, pool: str) -> Wait | None:
-        """Return a wait if machines of the pool have only just disappeared: the ECS list may lag."""
-        return circuit_breakers.wait_to_confirm_gone(self._gone, self.at, pool)
-
-    def throttled_until(self, group: str, size: int, besides: str = "") -> datetime | None:
-        """Return when the hourly limit allows the next replacement in a group of `size`; None means now.
-
-        besides: the id of a machine whose own replacement is not counted.
-        """
-        # Outdated masters, e.g. those of a failed change, do not count towards the hourly limit.
-        ignored = {besides, *self.outdated.ids}
-        if group == MASTERS and self.config.node_setup.all:
-            # Nor do masters whose `nodeSetup` failed. Otherwise a failing scale-up could use up the limit,
-            # and delay the replacement of a broken master.
-            ignored |= {
-                attempt.subject for attempt in self.memory.attempts if attempt.cause and attempt.cause.setup
-            }
-        return circuit_breakers.throttled_until(self.memory, group, size, ignored, self.at)
 
     def master_throttled_until(self, master: Master) -> datetime | None:
         """Return when the master may be replaced; None means now."""
@@ -351,17 +75,6 @@ class ControlPlane:
         # A master whose join has failed was never Ready, so it is no sign of a common cause.
         joined = [master.machine for master in self.masters if not self._has_failed_join(master)]
         return self.find_affected(joined, {symptoms.UNREADY})
-
-    def find_affected(self, machines: Collection[MachineState], kinds: Collection[str]) -> tuple[str, ...]:
-        """Return the ids of the machines that count towards the circuit breaker for these symptoms."""
-        only_missing = set(kinds) == {symptoms.NODE_MISSING}
-        instance_ids = [
-            machine.instance_id
-            for machine in machines
-            if not only_missing
-            or circuit_breakers.may_have_lost_node(self.nodes.get(machine.node_name), self.at)
-        ]
-        return circuit_breakers.find_affected(self.memory, instance_ids, kinds, self.at)
 
     def is_tripped(self, master: Master) -> bool:
         """True if the circuit breaker protects the master: its etcd is healthy, and so many masters are not
